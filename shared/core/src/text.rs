@@ -25,16 +25,16 @@ pub fn escape(letter: char) -> String {
 
 /// Returns a text that a user has supplied as one line, with escapes for all control characters.
 pub fn one_line(text: &str) -> Cow<'_, str> {
-    let is_hidden = |letter: char| is_unprintable(letter) || letter.is_control();
-    if !text.contains(is_hidden) {
+    let needs_escape = |letter: char| is_unprintable(letter) || letter.is_control();
+    if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
-    let shown = |letter: char| match letter {
+    let as_shown = |letter: char| match letter {
         '\n' => "\\n".to_owned(),
-        _ if is_hidden(letter) => escape(letter),
+        _ if needs_escape(letter) => escape(letter),
         _ => letter.to_string(),
     };
-    Cow::Owned(text.chars().map(shown).collect())
+    Cow::Owned(text.chars().map(as_shown).collect())
 }
 
 /// Returns options that break lines only at spaces, and never within a command, which could not be copied then.
@@ -63,11 +63,11 @@ fn words_and_commands(line: &str) -> Box<dyn Iterator<Item = textwrap::core::Wor
 
 /// Whether a text has opened a command of `cdkdctl` or `aws` with a backtick, and has not closed it.
 fn ends_within_command(text: &str) -> bool {
-    let Some((_, code)) = text.split_once('`') else { return false };
-    let Some((program, _)) = code.split_once(' ') else { return false };
+    let Some((_, after_backtick)) = text.split_once('`') else { return false };
+    let Some((program, _)) = after_backtick.split_once(' ') else { return false };
 
     let is_command = ["cdkdctl", "aws"].contains(&program) || program.starts_with("AWS_REGION=");
-    is_command && !code.contains('`')
+    is_command && !after_backtick.contains('`')
 }
 
 /// Adds a text in lines of 80 characters. A word that is longer has a line of its own.
@@ -103,11 +103,11 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 }
 
 /// Returns a text with at most this many letters. If something is missing, it ends with `…`.
-pub(crate) fn clipped(text: &str, most: usize) -> String {
-    if text.chars().nth(most).is_none() {
+pub(crate) fn clipped(text: &str, max_letters: usize) -> String {
+    if text.chars().nth(max_letters).is_none() {
         return text.to_owned();
     }
-    text.chars().take(most.saturating_sub(1)).chain(['…']).collect()
+    text.chars().take(max_letters.saturating_sub(1)).chain(['…']).collect()
 }
 
 /// The markers that the runners of GitHub and Azure Pipelines take for a command, wherever they stand in a line of a log.
@@ -123,24 +123,24 @@ pub fn quoted(text: &str) -> String {
     }
 
     // An unprintable character is written with `printf`, because some shells, such as dash, do not know `$'…'`.
-    let mut inner = String::new();
+    let mut between_quotes = String::new();
     for letter in text.chars() {
         if letter == '\'' {
-            inner.push_str(r"'\''");
+            between_quotes.push_str(r"'\''");
         } else if is_unprintable(letter) {
             let bytes: Vec<String> = letter.to_string().bytes().map(|byte| format!(r"\{byte:03o}")).collect();
-            inner.extend([r#"'"$(printf '"#, &bytes.concat(), r#"')"'"#]);
+            between_quotes.extend([r#"'"$(printf '"#, &bytes.concat(), r#"')"'"#]);
         } else {
-            inner.push(letter);
+            between_quotes.push(letter);
         }
     }
 
     // Empty quotes keep the runner of a pipeline from reading a command, and leave the value as it is.
     for marker in COMMANDS_OF_RUNNERS {
-        inner = inner.replace(marker, &marker.replace('[', "''["));
+        between_quotes = between_quotes.replace(marker, &marker.replace('[', "''["));
     }
     let mut quoted = String::from("'");
-    for line in inner.split_inclusive('\n') {
+    for line in between_quotes.split_inclusive('\n') {
         // GitHub also takes a line that begins with `::` for a command.
         if line.trim_start().starts_with("::") {
             quoted.push_str("''");
@@ -153,10 +153,14 @@ pub fn quoted(text: &str) -> String {
 
 /// Joins the first ten names with commas, and says how many more there are.
 pub(crate) fn listed(names: &[impl AsRef<str>]) -> String {
-    let (shown, more) = names.split_at(names.len().min(10));
+    let (shown, left_out) = names.split_at(names.len().min(10));
     let shown: Vec<&str> = shown.iter().map(AsRef::as_ref).collect();
 
-    if more.is_empty() { shown.join(", ") } else { format!("{} and {} more", shown.join(", "), more.len()) }
+    if left_out.is_empty() {
+        shown.join(", ")
+    } else {
+        format!("{} and {} more", shown.join(", "), left_out.len())
+    }
 }
 
 #[cfg(test)]

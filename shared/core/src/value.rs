@@ -65,9 +65,9 @@ impl Secret {
         if let Some(GeneratedSecret { type_name, identifier, attribute }) = &self.minted {
             name = format!("{type_name} {identifier} {attribute}");
         }
-        for scope in [&self.account, &self.region].into_iter().flatten() {
+        for account_or_region in [&self.account, &self.region].into_iter().flatten() {
             name.push(' ');
-            name.push_str(scope);
+            name.push_str(account_or_region);
         }
         name
     }
@@ -172,40 +172,40 @@ impl Text {
     /// here.
     pub fn split(&self, delimiter: &str) -> Vec<Self> {
         let mut parts = Vec::new();
-        let mut current = Self::default();
+        let mut current_part = Self::default();
         for piece in &self.0 {
             match piece {
                 Piece::Plain(plain) => {
                     for (index, part) in plain.split(delimiter).enumerate() {
                         if index > 0 {
-                            parts.push(std::mem::take(&mut current));
+                            parts.push(std::mem::take(&mut current_part));
                         }
-                        current.push(Piece::Plain(part.to_owned()));
+                        current_part.push(Piece::Plain(part.to_owned()));
                     }
                 }
-                other => current.push(other.clone()),
+                other => current_part.push(other.clone()),
             }
         }
-        parts.push(current);
+        parts.push(current_part);
         parts
     }
 
     /// Removes white space at both ends, as far as they are plain.
     #[must_use]
     pub fn trimmed(&self) -> Self {
-        let last = self.0.len().saturating_sub(1);
-        let mut out = Self::default();
+        let last_index = self.0.len().saturating_sub(1);
+        let mut trimmed = Self::default();
         for (index, piece) in self.0.iter().enumerate() {
-            out.push(match piece {
+            trimmed.push(match piece {
                 Piece::Plain(plain) => {
                     let plain = if index == 0 { plain.trim_start() } else { plain };
-                    let plain = if index == last { plain.trim_end() } else { plain };
+                    let plain = if index == last_index { plain.trim_end() } else { plain };
                     Piece::Plain(plain.to_owned())
                 }
                 other => other.clone(),
             });
         }
-        out
+        trimmed
     }
 
     /// Returns the reason of the first unknown piece.
@@ -213,21 +213,21 @@ impl Text {
         self.0.iter().find_map(|piece| if let Piece::Unknown(reason) = piece { Some(reason) } else { None })
     }
 
-    /// Replaces dynamic references to `ssm` by their values. `value` gets the text of a reference and returns
+    /// Replaces dynamic references to `ssm` by their values. `look_up` gets the text of a reference and returns
     /// `None` if its value is unknown.
     #[must_use]
-    pub fn replace_ssm_references(self, value: &dyn Fn(&str) -> Option<Piece>) -> Self {
+    pub fn replace_ssm_references(self, look_up: &dyn Fn(&str) -> Option<Piece>) -> Self {
         let is_ssm_reference = |piece: &Piece| matches!(piece, Piece::Unknown(Reason::Parameter { .. }));
         if !self.0.iter().any(is_ssm_reference) {
             return self;
         }
-        let mut out = Self::default();
+        let mut replaced = Self::default();
         for piece in self.0 {
             let known =
-                if let Piece::Unknown(Reason::Parameter { token }) = &piece { value(token) } else { None };
-            out.push(known.unwrap_or(piece));
+                if let Piece::Unknown(Reason::Parameter { token }) = &piece { look_up(token) } else { None };
+            replaced.push(known.unwrap_or(piece));
         }
-        out
+        replaced
     }
 
     pub fn secrets(&self) -> impl Iterator<Item = &Secret> {
@@ -237,15 +237,15 @@ impl Text {
     /// Returns the stored form, which contains the dynamic references of secrets. The result is `None` if a
     /// piece is unknown.
     pub fn stored(&self) -> Option<String> {
-        let mut out = String::new();
+        let mut stored = String::new();
         for piece in &self.0 {
             match piece {
-                Piece::Plain(text) => out.push_str(text),
-                Piece::Secret(secret) => out.push_str(&secret.token),
+                Piece::Plain(text) => stored.push_str(text),
+                Piece::Secret(secret) => stored.push_str(&secret.token),
                 Piece::Unknown(_) => return None,
             }
         }
-        Some(out)
+        Some(stored)
     }
 }
 
@@ -337,11 +337,11 @@ impl Node {
     /// Replaces dynamic references to `ssm` in a string, or in the strings of a list, by their values
     /// ([`Text::replace_ssm_references`]).
     #[must_use]
-    pub fn replace_ssm_references(self, value: &dyn Fn(&str) -> Option<Piece>) -> Self {
+    pub fn replace_ssm_references(self, look_up: &dyn Fn(&str) -> Option<Piece>) -> Self {
         match self {
-            Node::Text(text) => Node::Text(text.replace_ssm_references(value)),
+            Node::Text(text) => Node::Text(text.replace_ssm_references(look_up)),
             Node::List(items) => {
-                Node::List(items.into_iter().map(|item| item.replace_ssm_references(value)).collect())
+                Node::List(items.into_iter().map(|item| item.replace_ssm_references(look_up)).collect())
             }
             other => other,
         }
@@ -363,9 +363,9 @@ impl Node {
         match self {
             Node::List(items) => 1 + items.iter().map(Node::depth).max().unwrap_or(0),
             Node::Map(map) => {
-                let inner = map.values().map(Node::depth).max().unwrap_or(0);
+                let deepest_member = map.values().map(Node::depth).max().unwrap_or(0);
                 // The document form wraps such a map in another one.
-                1 + inner + usize::from(map.keys().any(|key| key.starts_with('$')))
+                1 + deepest_member + usize::from(map.keys().any(|key| key.starts_with('$')))
             }
             _ => 0,
         }
@@ -417,28 +417,28 @@ impl Node {
         self.stored_with(&|_| "_".to_owned())
     }
 
-    /// Returns the stored form with the text that `unknown` returns in the place of each unknown part.
-    fn stored_with(&self, unknown: &dyn Fn(&Reason) -> String) -> Value {
+    /// Returns the stored form with the text that `text_for_unknown` returns in the place of each unknown part.
+    fn stored_with(&self, text_for_unknown: &dyn Fn(&Reason) -> String) -> Value {
         match self {
             Node::Text(text) => {
                 let parts = text.0.iter().map(|piece| match piece {
                     Piece::Plain(text) => text.clone(),
                     Piece::Secret(secret) => secret.token.clone(),
-                    Piece::Unknown(reason) => unknown(reason),
+                    Piece::Unknown(reason) => text_for_unknown(reason),
                 });
                 Value::String(parts.collect())
             }
             Node::List(items) => {
                 let items = items.iter().filter(|item| **item != Node::NoValue);
-                Value::Array(items.map(|item| item.stored_with(unknown)).collect())
+                Value::Array(items.map(|item| item.stored_with(text_for_unknown)).collect())
             }
             Node::Map(map) => Value::Object(
                 map.iter()
                     .filter(|(_, item)| **item != Node::NoValue)
-                    .map(|(key, item)| (key.clone(), item.stored_with(unknown)))
+                    .map(|(key, item)| (key.clone(), item.stored_with(text_for_unknown)))
                     .collect(),
             ),
-            Node::Unknown(reason) => Value::String(unknown(reason)),
+            Node::Unknown(reason) => Value::String(text_for_unknown(reason)),
             Node::Null | Node::NoValue => Value::Null,
             Node::Bool(flag) => Value::Bool(*flag),
             Node::Number(number) => Value::Number(number.clone()),
@@ -463,12 +463,12 @@ impl Node {
             },
             Node::List(items) => Value::Array(items.iter().map(Node::to_document).collect()),
             Node::Map(map) => {
-                let inner: Map<String, Value> =
+                let member_documents: Map<String, Value> =
                     map.iter().map(|(key, item)| (key.clone(), item.to_document())).collect();
                 if map.keys().any(|key| key.starts_with('$')) {
-                    json!({ "$map": inner })
+                    json!({ "$map": member_documents })
                 } else {
-                    Value::Object(inner)
+                    Value::Object(member_documents)
                 }
             }
             Node::Unknown(reason) => json!({ "$unknown": reason_to_document(reason) }),
@@ -523,28 +523,28 @@ impl<'de> Deserialize<'de> for Node {
 }
 
 fn map_from_document(map: &Map<String, Value>) -> Result<Node> {
-    let mut out = IndexMap::new();
+    let mut nodes_by_key = IndexMap::new();
     for (key, item) in map {
-        out.insert(key.clone(), Node::from_document(item)?);
+        nodes_by_key.insert(key.clone(), Node::from_document(item)?);
     }
-    Ok(Node::Map(out))
+    Ok(Node::Map(nodes_by_key))
 }
 
 fn piece_to_document(piece: &Piece) -> Value {
     match piece {
         Piece::Plain(text) => json!(text),
         Piece::Secret(secret) => {
-            let mut out = json!({ "secret": secret.token });
+            let mut document = json!({ "secret": secret.token });
             if let Some(GeneratedSecret { type_name, identifier, attribute }) = &secret.minted {
-                out["minted"] =
+                document["minted"] =
                     json!({ "type": type_name, "identifier": identifier, "attribute": attribute });
             }
-            for (key, scope) in [("account", &secret.account), ("region", &secret.region)] {
-                if let Some(scope) = scope {
-                    out[key] = json!(scope);
+            for (key, account_or_region) in [("account", &secret.account), ("region", &secret.region)] {
+                if let Some(account_or_region) = account_or_region {
+                    document[key] = json!(account_or_region);
                 }
             }
-            out
+            document
         }
         Piece::Unknown(reason) => json!({ "unknown": reason_to_document(reason) }),
     }
@@ -555,19 +555,19 @@ fn piece_from_document(value: &Value) -> Option<Piece> {
         return Some(Piece::Plain(text.to_owned()));
     }
     if let Some(token) = value["secret"].as_str() {
-        let text = |value: &Value| value.as_str().map(str::to_owned);
+        let owned_string = |value: &Value| value.as_str().map(str::to_owned);
         let minted = match &value["minted"] {
             Value::Null => None,
             generated => Some(GeneratedSecret {
-                type_name: text(&generated["type"])?,
-                identifier: text(&generated["identifier"])?,
-                attribute: text(&generated["attribute"])?,
+                type_name: owned_string(&generated["type"])?,
+                identifier: owned_string(&generated["identifier"])?,
+                attribute: owned_string(&generated["attribute"])?,
             }),
         };
         return Some(Piece::Secret(Secret {
             token: token.to_owned(),
-            account: text(&value["account"]),
-            region: text(&value["region"]),
+            account: owned_string(&value["account"]),
+            region: owned_string(&value["region"]),
             minted,
         }));
     }
@@ -591,10 +591,10 @@ fn reason_to_document(reason: &Reason) -> Value {
 
 fn reason_from_document(value: &Value) -> Option<Reason> {
     let attribute = value["attribute"].as_str().map(str::to_owned);
-    if let Some(logical_id) = value["pending"].as_str() {
-        Some(Reason::Pending { address: logical_id.into(), attribute })
-    } else if let Some(logical_id) = value["mayChange"].as_str() {
-        Some(Reason::MayChange { address: logical_id.into(), attribute: attribute? })
+    if let Some(address) = value["pending"].as_str() {
+        Some(Reason::Pending { address: address.into(), attribute })
+    } else if let Some(address) = value["mayChange"].as_str() {
+        Some(Reason::MayChange { address: address.into(), attribute: attribute? })
     } else if let Some(token) = value["parameter"].as_str() {
         Some(Reason::Parameter { token: token.to_owned() })
     } else if let Some(name) = value["unwritten"].as_str() {
@@ -613,8 +613,8 @@ pub fn strictly_equal(left: &Value, right: &Value) -> bool {
         (Value::Number(a), Value::Number(b)) => {
             // Integers are not compared as floats, because different integers above 2^53 may become the same
             // float.
-            let whole = |number: &Number| number.is_i64() || number.is_u64();
-            a == b || (!(whole(a) && whole(b)) && a.as_f64().is_some() && a.as_f64() == b.as_f64())
+            let is_integer = |number: &Number| number.is_i64() || number.is_u64();
+            a == b || (!(is_integer(a) && is_integer(b)) && a.as_f64().is_some() && a.as_f64() == b.as_f64())
         }
         (Value::Array(a), Value::Array(b)) => {
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| strictly_equal(a, b))

@@ -69,6 +69,7 @@ impl Failure {
             || !self.throttled() && ["LimitExceeded", "Quota"].iter().any(|word| self.code.contains(word));
         let failure = Self { follows_lost_response: true, ..self };
 
+        // Despite its name, `for_change` is applied to reads too here. It turns the refusal into an unanswered request.
         if leaves_effect_unknown { failure.for_change() } else { failure }
     }
 
@@ -96,8 +97,8 @@ impl Failure {
 
     /// Whether the caller lacks a permission. Services with a JSON protocol say so with the status 400.
     pub fn denied(&self) -> bool {
-        let codes = ["AccessDenied", "AuthorizationError", "UnauthorizedOperation"];
-        matches!(self.status, Some(401 | 403)) || codes.iter().any(|code| self.code.contains(code))
+        let denial_codes = ["AccessDenied", "AuthorizationError", "UnauthorizedOperation"];
+        matches!(self.status, Some(401 | 403)) || denial_codes.iter().any(|code| self.code.contains(code))
     }
 
     /// Whether it is unknown if the request had an effect. This is so if there was no response, if the response
@@ -145,10 +146,10 @@ impl Failure {
 pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
-    while let Some(inner) = source {
+    while let Some(cause) = source {
         text.push_str(": ");
-        text.push_str(&inner.to_string());
-        source = inner.source();
+        text.push_str(&cause.to_string());
+        source = cause.source();
     }
     text
 }

@@ -119,7 +119,7 @@ pub async fn send(
     request: Request,
     parse_error: fn(&[u8]) -> ErrorMetadata,
 ) -> Result<ServiceResponse, Failure> {
-    let lost = LostResponses::default();
+    let lost_responses = LostResponses::default();
     let mut operation = Operation::builder()
         .service_name("AWS")
         .operation_name("request")
@@ -127,16 +127,16 @@ pub async fn send(
         .with_connection_poisoning()
         .retry_classifier(AwsErrorCodeClassifier::<ErrorMetadata>::new())
         .retry_classifier(TransientErrorClassifier::<ErrorMetadata>::new())
-        .retry_classifier(lost.clone())
+        .retry_classifier(lost_responses.clone())
         .retry_classifier(HttpStatusCodeClassifier::default())
         .serializer(|request: Request| {
-            let mut wire = HttpRequest::new(SdkBody::from(request.body));
-            wire.set_method(request.method)?;
-            wire.set_uri(request.path)?;
+            let mut http_request = HttpRequest::new(SdkBody::from(request.body));
+            http_request.set_method(request.method)?;
+            http_request.set_uri(request.path)?;
             for (name, value) in request.headers {
-                wire.headers_mut().try_insert(name, value)?;
+                http_request.headers_mut().try_insert(name, value)?;
             }
-            Ok(wire)
+            Ok(http_request)
         })
         .deserializer(move |response: &HttpResponse| {
             let status = response.status();
@@ -153,7 +153,7 @@ pub async fn send(
         });
 
     operation = match service {
-        Some(service) => operation.runtime_plugin(signature(config, service)),
+        Some(service) => operation.runtime_plugin(signing_plugin(config, service)),
         None => operation.no_auth(),
     };
     if let Some(retry) = config.retry_config() {
@@ -171,7 +171,7 @@ pub async fn send(
 
     operation.build().invoke(request).await.map_err(|error| {
         let failure = Failure::from_sdk(&error);
-        if lost.0.load(Ordering::Relaxed) { failure.after_lost_response() } else { failure }
+        if lost_responses.0.load(Ordering::Relaxed) { failure.after_lost_response() } else { failure }
     })
 }
 
@@ -204,17 +204,18 @@ pub async fn json(
     operation: &str,
     input: &Value,
 ) -> Result<Value, Failure> {
-    let version = if ["cloudcontrolapi", "dynamodb", "monitoring", "sqs", "states"].contains(&service) {
-        "1.0"
-    } else {
-        "1.1"
-    };
+    let protocol_version =
+        if ["cloudcontrolapi", "dynamodb", "monitoring", "sqs", "states"].contains(&service) {
+            "1.0"
+        } else {
+            "1.1"
+        };
     let request = Request {
         method: "POST",
         endpoint: endpoint(config, if service == "ecr" { "api.ecr" } else { service }, region),
         path: "/".to_owned(),
         headers: vec![
-            ("content-type", format!("application/x-amz-json-{version}")),
+            ("content-type", format!("application/x-amz-json-{protocol_version}")),
             ("x-amz-target", operation.to_owned()),
         ],
         body: input.to_string(),
@@ -274,12 +275,12 @@ pub fn query_error(body: &[u8]) -> ErrorMetadata {
     let response = xml::read(body).unwrap_or_default();
     // EC2 has a list of errors with one item.
     let error = response.get("Error").unwrap_or(&response["Errors"]["Error"]);
-    let text = |name: &str| error[name].as_str().unwrap_or_default();
-    ErrorMetadata::builder().code(text("Code")).message(text("Message")).build()
+    let error_field = |name: &str| error[name].as_str().unwrap_or_default();
+    ErrorMetadata::builder().code(error_field("Code")).message(error_field("Message")).build()
 }
 
 /// Returns the configuration with which the SDK signs requests to a service.
-fn signature(config: &SdkConfig, service: &'static str) -> StaticRuntimePlugin {
+fn signing_plugin(config: &SdkConfig, service: &'static str) -> StaticRuntimePlugin {
     let mut signing_options = SigningOptions::default();
     if service == "s3" {
         // Source: Amazon S3 API Reference, "Authenticating Requests: Using the Authorization Header".

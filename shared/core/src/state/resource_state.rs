@@ -75,7 +75,7 @@ pub enum ProvisionedBy {
 }
 
 /// Reads a policy. A policy that only another tool knows is treated as `Retain`, so that nothing is deleted by mistake.
-fn policy(field: &Field<DeletionPolicy>) -> Option<DeletionPolicy> {
+fn policy_or_retain(field: &Field<DeletionPolicy>) -> Option<DeletionPolicy> {
     field.get().copied().or(field.is_unreadable().then_some(DeletionPolicy::Retain))
 }
 
@@ -106,9 +106,10 @@ impl ResourceState {
 
     /// Returns the ARN of the resource, if its attributes or its physical id contain it.
     pub fn arn(&self) -> Option<&str> {
-        let type_arn = format!("{}Arn", self.type_name().rsplit("::").next().unwrap_or_default());
-        let in_attributes =
-            ["Arn", "ARN", &type_arn].map(|name| self.stored_attributes()?.get(name)?.as_str());
+        let attribute_named_after_type =
+            format!("{}Arn", self.type_name().rsplit("::").next().unwrap_or_default());
+        let in_attributes = ["Arn", "ARN", &attribute_named_after_type]
+            .map(|name| self.stored_attributes()?.get(name)?.as_str());
         let in_id = self.id().split('|').next();
 
         in_attributes.into_iter().flatten().chain(in_id).find(|candidate| candidate.starts_with("arn:"))
@@ -129,8 +130,8 @@ impl ResourceState {
 
     /// Returns the properties that were last sent, with references instead of secrets.
     pub fn properties(&self) -> &Value {
-        static NONE: LazyLock<Value> = LazyLock::new(|| json!({}));
-        self.properties.as_ref().unwrap_or(&NONE)
+        static NO_PROPERTIES: LazyLock<Value> = LazyLock::new(|| json!({}));
+        self.properties.as_ref().unwrap_or(&NO_PROPERTIES)
     }
 
     pub fn set_properties(&mut self, properties: Value) {
@@ -169,7 +170,7 @@ impl ResourceState {
 
     /// Returns the `DeletionPolicy`, if the template had one.
     pub fn deletion_policy(&self) -> Option<DeletionPolicy> {
-        policy(&self.deletion_policy)
+        policy_or_retain(&self.deletion_policy)
     }
 
     pub fn set_deletion_policy(&mut self, policy: Option<DeletionPolicy>) {
@@ -178,7 +179,7 @@ impl ResourceState {
 
     /// Returns the `UpdateReplacePolicy`, if the template had one.
     pub fn update_replace_policy(&self) -> Option<DeletionPolicy> {
-        policy(&self.update_replace_policy)
+        policy_or_retain(&self.update_replace_policy)
     }
 
     pub fn set_update_replace_policy(&mut self, policy: Option<DeletionPolicy>) {
@@ -200,8 +201,8 @@ impl ResourceState {
 
     /// Returns `metadata.cdkd`.
     pub(crate) fn cdkd_metadata(&self) -> &OwnMetadata {
-        static NONE: LazyLock<OwnMetadata> = LazyLock::new(OwnMetadata::default);
-        self.metadata.get().and_then(|metadata| metadata.cdkd.get()).unwrap_or(&NONE)
+        static NO_METADATA: LazyLock<OwnMetadata> = LazyLock::new(OwnMetadata::default);
+        self.metadata.get().and_then(|metadata| metadata.cdkd.get()).unwrap_or(&NO_METADATA)
     }
 
     /// Changes `metadata.cdkd`. An absent field is not added if it would be empty, because the record would then look changed.
@@ -323,19 +324,21 @@ impl ResourceState {
     /// Returns properties and attributes as one object. Attributes take precedence, unless they are masked.
     pub fn model(&self) -> Value {
         let mut model = self.properties().clone();
-        if let (Some(map), Some(Value::Object(attributes))) = (model.as_object_mut(), &self.attributes) {
+        if let (Some(model_fields), Some(Value::Object(attributes))) =
+            (model.as_object_mut(), &self.attributes)
+        {
             for (name, value) in attributes {
                 // Earlier versions of cdkd have masked even identifiers, by which AWS would find nothing.
                 let value = match value.as_str().filter(|text| text.contains(MASK)) {
                     None => value.clone(),
                     // The property of the same name is better than a masked attribute.
-                    Some(_) if map.contains_key(name) => continue,
+                    Some(_) if model_fields.contains_key(name) => continue,
                     // The attribute is the physical id with a part masked.
                     Some(text) if text != MASK && Pattern::new(text).matches(self.id()) => self.id().into(),
                     Some(text) if text.starts_with("arn:") => value.clone(),
                     Some(_) => continue,
                 };
-                map.insert(name.clone(), value);
+                model_fields.insert(name.clone(), value);
             }
         }
         model
@@ -363,19 +366,19 @@ impl ResourceState {
 
     /// Adds to the properties that the next deploy sets again: see [`Self::changed_by_hand`].
     pub fn add_changed_by_hand<'n>(&mut self, names: impl IntoIterator<Item = &'n str>) {
-        let mut all: BTreeSet<String> = self.changed_by_hand().map(str::to_owned).collect();
-        all.extend(names.into_iter().map(str::to_owned));
-        self.change_cdkd_metadata(|cdkd| cdkd.changed_by_hand.set_items(all));
+        let mut all_names: BTreeSet<String> = self.changed_by_hand().map(str::to_owned).collect();
+        all_names.extend(names.into_iter().map(str::to_owned));
+        self.change_cdkd_metadata(|cdkd| cdkd.changed_by_hand.set_items(all_names));
     }
 
-    /// Notes the properties that a failed update may have changed, so that the next deploy sets them again. `attempted` is the
+    /// Notes the properties that a failed update may have changed, so that the next deploy sets them again. `intended_state` is the
     /// state that the update should have produced, and `call` is its client token.
-    pub fn note_failed_update(&mut self, attempted: &ResourceState, call: &str) {
+    pub fn note_failed_update(&mut self, intended_state: &ResourceState, call: &str) {
         let before = self.properties();
-        let desired = attempted.properties();
+        let desired = intended_state.properties();
         let schema = schema::lookup(self.type_name()).unwrap_or_default();
 
-        let mut all: Map<String, Value> =
+        let mut attempted_values: Map<String, Value> =
             self.attempted().map(|(name, value)| (name.to_owned(), value.clone())).collect();
         let changed = changed(self.type_name(), before, desired);
         if changed.is_empty() && self.failed_call().is_some() {
@@ -384,13 +387,15 @@ impl ResourceState {
         }
 
         // Leave out the properties that must not be sent twice, such as the snapshot from which a database is restored.
-        all.extend(changed.into_iter().filter(|name| !does_harm_again(&schema, name)).map(|name| {
-            let value = desired.get(&name).cloned().unwrap_or_default();
-            (name, value)
-        }));
-        if !all.is_empty() {
+        attempted_values.extend(changed.into_iter().filter(|name| !does_harm_again(&schema, name)).map(
+            |name| {
+                let value = desired.get(&name).cloned().unwrap_or_default();
+                (name, value)
+            },
+        ));
+        if !attempted_values.is_empty() {
             let call = Field::Known(call.to_owned());
-            let properties = Field::Known(Object(all));
+            let properties = Field::Known(Object(attempted_values));
             self.change_cdkd_metadata(|cdkd| {
                 cdkd.attempted.set(Some(Attempted { call, properties, ..Attempted::default() }));
             });
@@ -522,8 +527,9 @@ impl ResourceState {
         if self.lists_parts() {
             return self.cdkd_metadata().parts.items().cloned().collect();
         }
-        let all = schema::expand(self.type_name(), self.properties()).into_iter().flatten();
-        all.filter_map(|part| Some(Part::new(&part.key, &part.type_name.into(), &part.identifier?.into())))
+        let derived_parts = schema::expand(self.type_name(), self.properties()).into_iter().flatten();
+        derived_parts
+            .filter_map(|part| Some(Part::new(&part.key, &part.type_name.into(), &part.identifier?.into())))
             .collect()
     }
 
@@ -568,8 +574,9 @@ impl ResourceState {
         if !self.lists_parts() {
             return self.may_deviate();
         }
-        let is_stale = |part: &Part| part.identifier == identifier && part.stale.get() == Some(&true);
-        self.changed_by_hand().next().is_some() || self.cdkd_metadata().parts.items().any(is_stale)
+        let is_this_part_stale =
+            |part: &Part| part.identifier == identifier && part.stale.get() == Some(&true);
+        self.changed_by_hand().next().is_some() || self.cdkd_metadata().parts.items().any(is_this_part_stale)
     }
 
     /// Whether two resource states of one logical id are versions of the same resource. An expanded resource stays
@@ -587,12 +594,12 @@ impl ResourceState {
 
     /// Whether both have the same type and physical id.
     pub fn has_same_id(&self, other: &ResourceState) -> bool {
-        let has_same_id = match (self.stack(), other.stack()) {
+        let is_same_stack_or_id = match (self.stack(), other.stack()) {
             // CloudFormation may have replaced the resource in its stack.
-            (Some(stack), Some(other)) => stack == other,
+            (Some(stack), Some(other_stack)) => stack == other_stack,
             _ => self.id() == other.id(),
         };
-        has_same_id && self.type_name() == other.type_name()
+        is_same_stack_or_id && self.type_name() == other.type_name()
     }
 }
 
@@ -602,8 +609,11 @@ impl ResourceState {
 /// Unlike [`ResourceState::is_same_resource`], this ignores the generation, and is never true for an expanded type.
 pub fn is_same(one: &ResourceState, other: &ResourceState) -> bool {
     // Some identifiers lack the parent, such as the group of a schedule. The parent has to be the same too.
-    let scope = |state: &ResourceState| facts(state.type_name()).hidden_scope(state.properties());
-    !schema::is_expanded(one.type_name()) && one.has_same_id(other) && scope(one) == scope(other)
+    let parent_missing_from_id =
+        |state: &ResourceState| facts(state.type_name()).hidden_scope(state.properties());
+    !schema::is_expanded(one.type_name())
+        && one.has_same_id(other)
+        && parent_missing_from_id(one) == parent_missing_from_id(other)
 }
 
 #[cfg(test)]

@@ -113,8 +113,8 @@ impl StackRecords {
             if !self.nested.contains_key(&path)
                 && let Some(state) = self.record.resource(&path)
             {
-                let made = new_record(&self.root, &path, state.id());
-                self.nested.insert(path, made);
+                let nested_record = new_record(&self.root, &path, state.id());
+                self.nested.insert(path, nested_record);
             }
         }
         for (path, record) in &mut self.nested {
@@ -127,9 +127,9 @@ impl StackRecords {
     /// With `rewrite_all`, unchanged records are written too, so that a delayed write of an earlier lock owner fails.
     pub fn writes(&mut self, rewrite_all: bool) -> Vec<Write> {
         self.sync();
-        let mut root = extract(&self.record, &StackPath::ROOT, self.record.clone());
+        let mut root_record = extract(&self.record, &StackPath::ROOT, self.record.clone());
         if self.is_intact {
-            self.nested.values_mut().chain([&mut root]).for_each(Record::renew_checksum);
+            self.nested.values_mut().chain([&mut root_record]).for_each(Record::renew_checksum);
         }
 
         let reachable: BTreeSet<StackPath> = paths(&self.record).into_iter().collect();
@@ -141,32 +141,32 @@ impl StackRecords {
         let mut writes = Vec::new();
         for path in &innermost_first {
             let Some(record) = self.nested.get(path) else { continue };
-            let differs = match self.stored(path) {
+            let needs_write = match self.stored(path) {
                 Some(stored) => rewrite_all || !stored.says_the_same(record),
                 None => reachable.contains(path),
             };
-            if differs {
+            if needs_write {
                 writes.push(Write { path: path.clone(), record: Some(record.clone()) });
             }
         }
 
-        let differs = match self.stored(&StackPath::ROOT) {
-            Some(stored) => rewrite_all || !stored.says_the_same(&root),
+        let needs_write = match self.stored(&StackPath::ROOT) {
+            Some(stored) => rewrite_all || !stored.says_the_same(&root_record),
             // A record that is not stored yet is written only if it has any content.
-            None => !root.says_the_same(&Record::new(&self.root)),
+            None => !root_record.says_the_same(&Record::new(&self.root)),
         };
-        if differs {
-            writes.push(Write { path: StackPath::ROOT, record: Some(root) });
+        if needs_write {
+            writes.push(Write { path: StackPath::ROOT, record: Some(root_record) });
         }
 
         // Only an empty record is deleted. The journal of an earlier version may retain a nested stack with its record.
-        let gone = innermost_first.into_iter().filter(|path| {
+        let paths_to_delete = innermost_first.into_iter().filter(|path| {
             !reachable.contains(path)
                 && self.record.resource(path).is_none()
                 && self.stored.contains_key(path)
                 && self.nested.get(path).is_some_and(Record::is_empty)
         });
-        writes.extend(gone.map(|path| Write { path, record: None }));
+        writes.extend(paths_to_delete.map(|path| Write { path, record: None }));
         writes
     }
 

@@ -36,15 +36,15 @@ pub fn paths(record: &Record) -> Vec<StackPath> {
 /// Adds the resource states and pending deletes of nested stacks to the record of their root. The record of an unreachable stack
 /// is ignored, because that stack was removed from its parent and retained.
 pub fn merge(mut root: Record, nested: &BTreeMap<StackPath, Record>) -> Record {
-    let mut waiting = VecDeque::from(paths(&root));
+    let mut paths_to_merge = VecDeque::from(paths(&root));
 
-    while let Some(path) = waiting.pop_front() {
+    while let Some(path) = paths_to_merge.pop_front() {
         let Some(child) = nested.get(&path) else { continue };
 
         for (own_address, state) in child.resource_states() {
             let address = path.join(own_address);
             if state.type_name() == NESTED {
-                waiting.push_back(address.nested_stack());
+                paths_to_merge.push_back(address.nested_stack());
             }
             root.put_resource(&address, seen_from_root(state, &path));
         }
@@ -213,13 +213,13 @@ fn seen_from_own_stack(state: &ResourceState, path: &StackPath) -> ResourceState
 /// Returns these addresses, the nested stacks that contain them, and everything that they depend on, directly or indirectly.
 pub(crate) fn with_sources(
     record: &Record,
-    ids: impl IntoIterator<Item = ResourceAddress>,
+    addresses: impl IntoIterator<Item = ResourceAddress>,
 ) -> BTreeSet<ResourceAddress> {
-    let sources = |address: &ResourceAddress| {
+    let dependencies_and_ancestors = |address: &ResourceAddress| {
         let needs = record.view(address).into_iter().flat_map(ResourceState::depends_on);
         needs.cloned().chain(address.ancestors()).collect()
     };
-    reachable(ids, sources).into_iter().collect()
+    reachable(addresses, dependencies_and_ancestors).into_iter().collect()
 }
 
 #[cfg(test)]

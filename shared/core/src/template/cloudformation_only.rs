@@ -54,18 +54,18 @@ pub(crate) fn may_have_attributes(type_name: &ResourceType) -> bool {
 }
 
 /// Returns each property that needs a macro, with the prefix that the names of all versions of the macro share.
-fn macros() -> impl Iterator<Item = (&'static str, &'static str)> {
+fn properties_and_macro_prefixes() -> impl Iterator<Item = (&'static str, &'static str)> {
     resource_types::all().filter_map(|facts| facts.cloudformation.needed_macro)
 }
 
 /// Whether only a macro can carry out a property.
 pub(crate) fn is_for_macro(property: &str) -> bool {
-    macros().any(|(macro_property, _)| macro_property == property)
+    properties_and_macro_prefixes().any(|(macro_property, _)| macro_property == property)
 }
 
 /// Whether cdkd can run the macro of this name in a single-resource stack, because some resource type needs it.
 pub(crate) fn is_supported_macro(name: &str) -> bool {
-    macros().any(|(_, prefix)| name.starts_with(prefix))
+    properties_and_macro_prefixes().any(|(_, prefix)| name.starts_with(prefix))
 }
 
 /// Returns the property because of which a resource needs a macro, and the prefix of the macro's name, such as `AWS::SecretsManager-`.
@@ -89,13 +89,16 @@ pub fn find_resource_with_macro(template: &Value) -> Option<&str> {
 
 /// Returns the property for which a resource needs a macro that its template does not have, and the name of the macro to declare.
 pub(super) fn missing_macro(resource: &Resource) -> Option<(&'static str, &'static str)> {
-    const NEWEST: [&str; 2] = ["AWS::SecretsManager-2024-09-16", "AWS::Serverless-2016-10-31"];
+    const NEWEST_MACRO_VERSIONS: [&str; 2] = ["AWS::SecretsManager-2024-09-16", "AWS::Serverless-2016-10-31"];
 
     if resource.properties.get(TRANSFORM).is_some() {
         return None;
     }
     let (property, prefix) = needed_macro(&resource.type_name, &resource.properties)?;
-    Some((property, NEWEST.into_iter().find(|name| name.starts_with(prefix)).unwrap_or(prefix)))
+    Some((
+        property,
+        NEWEST_MACRO_VERSIONS.into_iter().find(|name| name.starts_with(prefix)).unwrap_or(prefix),
+    ))
 }
 
 /// Whether a resource with these properties needs a single-resource stack because of its attributes.
@@ -123,11 +126,11 @@ pub(super) fn remove_attributes(resources: &mut IndexMap<LogicalId, Resource>) {
     }
 }
 
-/// Gives each resource that needs a macro the property `Transform` with the macro's name. `macros` are those that the template declares.
-pub(super) fn note_macros(resources: &mut IndexMap<LogicalId, Resource>, macros: &[String]) {
+/// Gives each resource that needs a macro the property `Transform` with the macro's name, if the template declares that macro.
+pub(super) fn note_macros(resources: &mut IndexMap<LogicalId, Resource>, declared_macros: &[String]) {
     for resource in resources.values_mut() {
         let Some((_, prefix)) = needed_macro(&resource.type_name, &resource.properties) else { continue };
-        if let Some(name) = macros.iter().find(|name| name.starts_with(prefix)) {
+        if let Some(name) = declared_macros.iter().find(|name| name.starts_with(prefix)) {
             resource.properties[TRANSFORM] = json!(name);
         }
     }
@@ -144,8 +147,8 @@ pub(super) fn copy_attributes_into_properties(resources: &mut IndexMap<LogicalId
 
         // Scripts on the instances contain the name of the single-resource stack, so that name has to be known in advance.
         if is_used_by_instances {
-            let name = json!([STACK_PREFIX, { "Ref": "AWS::StackName" }, format!("-{id}")]);
-            resource.properties[STACK_NAME] = json!({ "Fn::Join": ["", name] });
+            let stack_name_parts = json!([STACK_PREFIX, { "Ref": "AWS::StackName" }, format!("-{id}")]);
+            resource.properties[STACK_NAME] = json!({ "Fn::Join": ["", stack_name_parts] });
             resource.properties["Metadata"] = instances::configuration(resource).into();
         }
         for (name, attribute) in
@@ -160,10 +163,12 @@ pub(super) fn copy_attributes_into_properties(resources: &mut IndexMap<LogicalId
 
 /// Whether a resource has a policy that only CloudFormation can carry out.
 fn has_cloudformation_only_policy(resource: &Resource) -> bool {
-    let is_set = |policy: &Value| policy.as_object().is_some_and(|parts| !parts.is_empty());
+    let has_parts = |policy: &Value| policy.as_object().is_some_and(|parts| !parts.is_empty());
     let features = &facts(&resource.type_name).cloudformation;
 
-    if features.acts_on_any_policy && (is_set(&resource.update_policy) || is_set(&resource.creation_policy)) {
+    if features.acts_on_any_policy
+        && (has_parts(&resource.update_policy) || has_parts(&resource.creation_policy))
+    {
         return true;
     }
     features.update_policies.iter().any(|part| resource.update_policy.get(part).is_some())

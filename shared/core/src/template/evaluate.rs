@@ -89,27 +89,27 @@ pub(super) fn collect_evaluation_errors(
 }
 
 fn eval_list(items: &[Value], scope: &Scope<'_>, at: &Path<'_>) -> Result<Vec<Node>> {
-    let mut out = Vec::with_capacity(items.len());
+    let mut nodes = Vec::with_capacity(items.len());
     for (index, item) in items.iter().enumerate() {
         match eval(item, scope, &at.index(index))? {
             Node::NoValue => {}
-            node => out.push(node),
+            node => nodes.push(node),
         }
     }
-    Ok(out)
+    Ok(nodes)
 }
 
 fn eval_map(map: &Map<String, Value>, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
-    let mut out = IndexMap::with_capacity(map.len());
+    let mut nodes_by_key = IndexMap::with_capacity(map.len());
     for (key, item) in map {
         match eval(item, scope, &at.key(key))? {
             Node::NoValue => {}
             node => {
-                out.insert(key.clone(), node);
+                nodes_by_key.insert(key.clone(), node);
             }
         }
     }
-    Ok(Node::Map(out))
+    Ok(Node::Map(nodes_by_key))
 }
 
 /// Replaces the dynamic references to `ssm` whose values were looked up.
@@ -117,17 +117,17 @@ fn replace_ssm_references(text: Text, scope: &Scope<'_>) -> Text {
     text.replace_ssm_references(&|token| scope.lookups.ssm_reference(token))
 }
 
-/// Appends `before` and the value of an expression, which must be a string. If the value is `AWS::NoValue`,
+/// Appends `prefix` and the value of an expression, which must be a string. If the value is `AWS::NoValue`,
 /// this appends nothing and returns false.
 pub(super) fn append_text(
     expression: &Value,
     scope: &Scope<'_>,
     at: &Path<'_>,
-    before: &str,
+    prefix: &str,
     builder: &mut TextBuilder,
 ) -> Result<bool> {
     if let Value::String(text) = expression {
-        builder.push_template_text(before);
+        builder.push_template_text(prefix);
         builder.push_template_text(text);
         return Ok(true);
     }
@@ -136,7 +136,7 @@ pub(super) fn append_text(
     if let Some(Call { name, argument }) = expression.as_object().and_then(intrinsic::call)
         && let Some(Evaluate::Text(function)) = intrinsic::find(name).map(|function| &function.evaluate)
     {
-        builder.push_template_text(before);
+        builder.push_template_text(prefix);
         let at = at.key(name);
         function(argument, scope, &at, builder).map_err(|error| intrinsic::add_location(error, name, &at))?;
         return Ok(true);
@@ -145,7 +145,7 @@ pub(super) fn append_text(
     if node == Node::NoValue {
         return Ok(false);
     }
-    builder.push_template_text(before);
+    builder.push_template_text(prefix);
     builder.push_value(&expect_text(&node, at)?);
     Ok(true)
 }

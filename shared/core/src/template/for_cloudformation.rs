@@ -30,12 +30,12 @@ pub const LONGEST_BODY: usize = 51_200;
 /// CloudFormation may ignore one that changes only policies.
 const ORIGINAL_POLICIES: &str = "cdkd:adopted";
 /// The `Metadata` entry that saves the original expressions of outputs, as JSON texts, while the outputs have literal values.
-const EXPRESSIONS: &str = "cdkd:expressions";
+const ORIGINAL_EXPRESSIONS: &str = "cdkd:expressions";
 /// The metadata that has the [`StackProtection`] from before an adoption.
-const PROTECTION: &str = "cdkd:protection";
-const POLICIES: [&str; 2] = ["DeletionPolicy", "UpdateReplacePolicy"];
+const ORIGINAL_PROTECTION: &str = "cdkd:protection";
+const POLICY_ATTRIBUTES: [&str; 2] = ["DeletionPolicy", "UpdateReplacePolicy"];
 
-/// Writes a template for CloudFormation, with escapes for all letters outside ASCII. CloudFormation carries such letters out, but
+/// Writes a template for CloudFormation, with escapes for all letters outside ASCII. CloudFormation deploys such letters, but
 /// returns them as question marks (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>).
 pub fn in_ascii(template: &Value) -> String {
     let mut text = String::new();
@@ -45,7 +45,7 @@ pub fn in_ascii(template: &Value) -> String {
             continue;
         }
         for unit in letter.encode_utf16(&mut [0; 2]) {
-            // A text can always be written to.
+            // Writing to a `String` cannot fail.
             let _written = write!(text, "\\u{unit:04x}");
         }
     }
@@ -56,7 +56,7 @@ pub fn in_ascii(template: &Value) -> String {
 pub fn is_retained(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flatten();
     resources.all(|(id, resource)| {
-        id == probes::SECRET || POLICIES.iter().all(|policy| resource[*policy] == "Retain")
+        id == probes::SECRET || POLICY_ATTRIBUTES.iter().all(|policy| resource[*policy] == "Retain")
     })
 }
 
@@ -86,13 +86,13 @@ pub struct StackProtection {
 impl StackProtection {
     /// Returns what the stack had before the adoption that has given it this template.
     pub fn from_template(template: &Value) -> Self {
-        Self::deserialize(&template["Metadata"][PROTECTION]).unwrap_or_default()
+        Self::deserialize(&template["Metadata"][ORIGINAL_PROTECTION]).unwrap_or_default()
     }
 
     /// Saves the protection in the `Metadata` of a template, unless the stack has none.
     pub fn add_to(&self, template: &mut Value) {
         if *self != Self::default() {
-            template["Metadata"][PROTECTION] = json!(self);
+            template["Metadata"][ORIGINAL_PROTECTION] = json!(self);
         }
     }
 }
@@ -122,14 +122,14 @@ pub fn retained(template: &Value) -> Value {
             // CloudFormation refuses templates with `null` (Amazon EventBridge User Guide, "Using null values in AWS
             // CloudFormation templates"). So a policy that is not set is left out.
             let mut policies = Map::new();
-            for name in POLICIES {
+            for name in POLICY_ATTRIBUTES {
                 if let Some(policy) = resource.get(name) {
                     policies.insert(name.to_owned(), policy.clone());
                 }
             }
             resource["Metadata"][ORIGINAL_POLICIES] = Value::Object(policies);
         }
-        for policy in POLICIES {
+        for policy in POLICY_ATTRIBUTES {
             resource[policy] = json!("Retain");
         }
     }
@@ -142,7 +142,7 @@ pub fn with_literals<'o>(template: &Value, outputs: impl IntoIterator<Item = (&'
     for (name, value) in outputs {
         let expression = &template["Outputs"][name]["Value"];
         if expression.is_object() {
-            template["Metadata"][EXPRESSIONS][name] = expression.to_string().into();
+            template["Metadata"][ORIGINAL_EXPRESSIONS][name] = expression.to_string().into();
             template["Outputs"][name]["Value"] = value.into();
         }
     }
@@ -152,12 +152,14 @@ pub fn with_literals<'o>(template: &Value, outputs: impl IntoIterator<Item = (&'
 /// Reverts the edits of an adoption. The [pins] stay, because resources might change without them.
 pub fn original(template: &Value) -> Value {
     let mut template = probes::without(template);
-    take_metadata(&mut template, PROTECTION);
+    take_metadata(&mut template, ORIGINAL_PROTECTION);
 
-    let expressions = take_metadata(&mut template, EXPRESSIONS);
-    for (name, text) in expressions.as_object().into_iter().flatten() {
-        template["Outputs"][name]["Value"] =
-            text.as_str().and_then(|text| text.parse().ok()).unwrap_or_default();
+    let expressions = take_metadata(&mut template, ORIGINAL_EXPRESSIONS);
+    for (name, expression_json) in expressions.as_object().into_iter().flatten() {
+        template["Outputs"][name]["Value"] = expression_json
+            .as_str()
+            .and_then(|expression_json| expression_json.parse().ok())
+            .unwrap_or_default();
     }
 
     for resource in template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut) {
@@ -169,7 +171,7 @@ pub fn original(template: &Value) -> Value {
         if metadata.is_empty() {
             resource.shift_remove("Metadata");
         }
-        for policy in POLICIES {
+        for policy in POLICY_ATTRIBUTES {
             match original_policies.get(policy) {
                 Some(value) => drop(resource.insert(policy.to_owned(), value.clone())),
                 None => drop(resource.shift_remove(policy)),

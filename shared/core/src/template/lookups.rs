@@ -47,9 +47,9 @@ pub struct Lookups {
     /// The results so far. The fields are cells, because an evaluation has only a shared reference and still notes what it lacks.
     answers: RefCell<BTreeMap<Lookup, LookupResult>>,
     /// The open lookups, which an evaluation has asked for and which have no result yet.
-    asked: RefCell<BTreeSet<Lookup>>,
+    open_lookups: RefCell<BTreeSet<Lookup>>,
     /// The SSM parameters that do not exist yet. It is `None` if all of them have to exist.
-    missing: Option<RefCell<BTreeSet<Lookup>>>,
+    missing_parameters: Option<RefCell<BTreeSet<Lookup>>>,
 }
 
 impl Lookups {
@@ -57,14 +57,14 @@ impl Lookups {
     /// parameter may be missing then, because one of these stacks creates it. Its value is unknown until
     /// later.
     pub fn before_others() -> Self {
-        Self { missing: Some(RefCell::default()), ..Self::default() }
+        Self { missing_parameters: Some(RefCell::default()), ..Self::default() }
     }
 
     /// Returns the result if it is known, and otherwise remembers the lookup.
     pub fn get(&self, lookup: Lookup) -> Option<LookupResult> {
         let answer = self.answers.borrow().get(&lookup).cloned();
         if answer.is_none() && !self.is_missing(&lookup) {
-            self.asked.borrow_mut().insert(lookup);
+            self.open_lookups.borrow_mut().insert(lookup);
         }
         answer
     }
@@ -76,13 +76,15 @@ impl Lookups {
 
     /// Whether a lookup will have a result only after earlier stacks are deployed.
     pub fn is_missing(&self, lookup: &Lookup) -> bool {
-        self.missing.as_ref().is_some_and(|missing| missing.borrow().contains(lookup))
+        self.missing_parameters
+            .as_ref()
+            .is_some_and(|missing_parameters| missing_parameters.borrow().contains(lookup))
     }
 
     /// Notes that an SSM parameter does not exist. Returns false if these lookups allow no missing parameters.
     pub fn note_missing(&self, lookup: &Lookup) -> bool {
-        let Some(missing) = &self.missing else { return false };
-        missing.borrow_mut().insert(lookup.clone());
+        let Some(missing_parameters) = &self.missing_parameters else { return false };
+        missing_parameters.borrow_mut().insert(lookup.clone());
         true
     }
 
@@ -97,7 +99,9 @@ impl Lookups {
 
     /// Whether an SSM parameter was asked for that does not exist yet.
     pub fn lacks_parameters(&self) -> bool {
-        self.missing.as_ref().is_some_and(|missing| !missing.borrow().is_empty())
+        self.missing_parameters
+            .as_ref()
+            .is_some_and(|missing_parameters| !missing_parameters.borrow().is_empty())
     }
 
     /// Whether a result depends on resources, which a deploy may change.
@@ -113,12 +117,15 @@ impl Lookups {
             !name.starts_with("/aws/service/") && !name.starts_with("/cdk-bootstrap/")
         };
         self.answers.borrow().keys().any(is_writable)
-            || self.missing.as_ref().is_some_and(|missing| missing.borrow().iter().any(is_writable))
+            || self
+                .missing_parameters
+                .as_ref()
+                .is_some_and(|missing_parameters| missing_parameters.borrow().iter().any(is_writable))
     }
 
     /// Returns the open lookups and forgets them.
     pub fn take_asked(&self) -> BTreeSet<Lookup> {
-        self.asked.take()
+        self.open_lookups.take()
     }
 
     /// Adds results.
@@ -139,10 +146,15 @@ pub struct LookupResults {
 impl LookupResults {
     /// Whether an SSM parameter has another value than it had `earlier`.
     pub fn have_changed_since(&self, earlier: &Self) -> bool {
-        let differs = |now: &BTreeMap<String, LookupResult>, earlier: &BTreeMap<String, LookupResult>| {
-            earlier.iter().any(|(name, old)| now.get(name).is_some_and(|new| new != old))
-        };
-        differs(&self.tokens, &earlier.tokens) || differs(&self.parameters, &earlier.parameters)
+        let has_changed_value =
+            |current_results: &BTreeMap<String, LookupResult>,
+             earlier_results: &BTreeMap<String, LookupResult>| {
+                earlier_results
+                    .iter()
+                    .any(|(name, old)| current_results.get(name).is_some_and(|new| new != old))
+            };
+        has_changed_value(&self.tokens, &earlier.tokens)
+            || has_changed_value(&self.parameters, &earlier.parameters)
     }
 }
 
@@ -150,13 +162,13 @@ impl From<&Lookups> for LookupResults {
     fn from(lookups: &Lookups) -> Self {
         let mut results = Self::default();
         for (lookup, result) in lookups.answers.borrow().iter() {
-            let (part, name) = match lookup {
+            let (results_of_kind, name) = match lookup {
                 Lookup::Token(name) => (&mut results.tokens, name),
                 Lookup::Parameter(name) => (&mut results.parameters, name),
                 Lookup::Zones(name) => (&mut results.zones, name),
                 Lookup::All(_) | Lookup::Attribute { .. } => continue,
             };
-            part.insert(name.clone(), result.clone());
+            results_of_kind.insert(name.clone(), result.clone());
         }
         results
     }

@@ -106,12 +106,12 @@ impl Template {
         }
         expressions.extend(self.conditions.values());
 
-        expressions.into_iter().any(|expression| mentions(expression, parameter))
+        expressions.into_iter().any(|expression| may_refer_to(expression, parameter))
     }
 
     /// Whether a condition refers to a parameter.
     pub fn has_condition_with(&self, parameter: &str) -> bool {
-        self.conditions.values().any(|condition| mentions(condition, parameter))
+        self.conditions.values().any(|condition| may_refer_to(condition, parameter))
     }
 
     /// Returns the place of a resource's properties, for errors.
@@ -127,7 +127,7 @@ impl Template {
 
 /// Whether an expression may refer to a parameter. Each string is treated as a possible name and as a possible argument of `Fn::Sub`.
 /// So the answer can be true by mistake, which does no harm.
-fn mentions(expression: &Value, parameter: &str) -> bool {
+fn may_refer_to(expression: &Value, parameter: &str) -> bool {
     strings(expression).into_iter().any(|text| {
         text == parameter
             || text.contains("${")

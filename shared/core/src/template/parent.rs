@@ -16,7 +16,7 @@ use crate::name::LogicalId;
 use crate::state::tree::NESTED;
 use crate::value::Node;
 
-const URL: &str = "TemplateURL";
+const URL_PROPERTY: &str = "TemplateURL";
 
 /// The template of a parent stack after its macros have run, with the values that are known before the deploy.
 pub struct Parent<'a> {
@@ -55,7 +55,7 @@ impl<'a> Parent<'a> {
     /// # Errors
     /// Returns the errors of the evaluation.
     pub fn passed(&self, logical_id: &LogicalId) -> Result<IndexMap<String, Node>> {
-        match self.property(logical_id, "Parameters", &UnknownImports)? {
+        match self.evaluate_property(logical_id, "Parameters", &UnknownImports)? {
             Node::Map(passed) => Ok(passed),
             _ => Ok(IndexMap::new()),
         }
@@ -69,10 +69,12 @@ impl<'a> Parent<'a> {
         let Some(resource) = self.template.resources.get(logical_id) else { return Ok(Reads::default()) };
 
         // `reads` searches a whole template, so it gets one that has nothing but the URL.
-        let only_url =
-            Resource { properties: json!({ URL: resource.properties[URL] }), ..Resource::default() };
+        let resource_with_only_url = Resource {
+            properties: json!({ URL_PROPERTY: resource.properties[URL_PROPERTY] }),
+            ..Resource::default()
+        };
         let template = Template {
-            resources: IndexMap::from([(logical_id.to_owned(), only_url)]),
+            resources: IndexMap::from([(logical_id.to_owned(), resource_with_only_url)]),
             outputs: IndexMap::new(),
             ..self.template.clone()
         };
@@ -84,11 +86,11 @@ impl<'a> Parent<'a> {
     /// # Errors
     /// Returns the errors of the evaluation.
     pub fn url(&self, logical_id: &LogicalId, imports: &dyn Imports) -> Result<Option<String>> {
-        Ok(self.property(logical_id, URL, imports)?.as_plain().map(str::to_owned))
+        Ok(self.evaluate_property(logical_id, URL_PROPERTY, imports)?.as_plain().map(str::to_owned))
     }
 
     /// Evaluates a property of the resource of a nested stack. All resources count as unknown.
-    fn property(&self, logical_id: &LogicalId, name: &str, imports: &dyn Imports) -> Result<Node> {
+    fn evaluate_property(&self, logical_id: &LogicalId, name: &str, imports: &dyn Imports) -> Result<Node> {
         let Self { template, parameters, pseudo, conditions, lookups } = self;
         let Some(resource) = template.resources.get(logical_id) else { return Ok(Node::NoValue) };
         let scope = Scope {

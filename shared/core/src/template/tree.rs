@@ -49,22 +49,22 @@ pub struct NestedStack {
 pub(crate) fn nest(
     templates: impl IntoIterator<Item = (StackPath, Template)>,
 ) -> IndexMap<LogicalId, NestedStack> {
-    let mut roots: IndexMap<LogicalId, NestedStack> = IndexMap::new();
+    let mut children_of_root: IndexMap<LogicalId, NestedStack> = IndexMap::new();
     for (path, template) in templates {
         let (parent, logical_id) = path.address().parts();
-        let mut siblings = &mut roots;
+        let mut siblings = &mut children_of_root;
         for segment in parent.segments() {
             siblings = &mut siblings.entry(segment).or_default().nested;
         }
         siblings.insert(logical_id, NestedStack { template, nested: IndexMap::new() });
     }
-    roots
+    children_of_root
 }
 
 /// The values of resources and of other stacks that an evaluation of the tree uses.
 #[derive(Clone, Copy)]
 pub struct ValueSources<'k> {
-    /// The resources of the whole tree, by ids such as `Child~Queue`.
+    /// The resources of the whole tree, by addresses such as `Child~Queue`.
     pub resources: &'k dyn Resources,
     pub imports: &'k dyn Imports,
 }
@@ -157,9 +157,9 @@ impl<'t> StackTree<'t> {
         stack_id: impl Fn(&StackPath) -> String,
     ) -> Result<Self> {
         let mut tree = Self::new(root);
-        let mut next = vec![StackPath::ROOT];
-        while let Some(path) = next.pop() {
-            next.extend(tree.open(&path, imports, &stack_id)?);
+        let mut paths_to_open = vec![StackPath::ROOT];
+        while let Some(path) = paths_to_open.pop() {
+            paths_to_open.extend(tree.open(&path, imports, &stack_id)?);
         }
 
         // The stacks of the tree may import from each other. That can be resolved only now that all of them are open.
@@ -257,18 +257,18 @@ impl<'t> StackTree<'t> {
         })
     }
 
-    /// Finds a resource and its stack by the id of the resource, such as `Child~Queue`.
+    /// Finds a resource and its stack by the address of the resource, such as `Child~Queue`.
     pub fn resource(&self, address: &ResourceAddress) -> Option<(&OpenedStack<'t>, &Resource)> {
         let (path, logical_id) = address.parts();
         let stack = self.stacks.get(&path)?;
         Some((stack, stack.template.resources.get(&logical_id)?))
     }
 
-    /// Returns the ids that a resource names in `DependsOn`.
-    pub fn depends_on(&self, resource_id: &ResourceAddress) -> Vec<ResourceAddress> {
-        let (path, _) = resource_id.parts();
-        let named = self.resource(resource_id).map(|(_, resource)| resource.depends_on.iter());
-        named.into_iter().flatten().map(|logical_id| path.join(logical_id)).collect()
+    /// Returns the addresses of the resources that a resource names in `DependsOn`.
+    pub fn depends_on(&self, address: &ResourceAddress) -> Vec<ResourceAddress> {
+        let (path, _) = address.parts();
+        let declared_ids = self.resource(address).map(|(_, resource)| resource.depends_on.iter());
+        declared_ids.into_iter().flatten().map(|logical_id| path.join(logical_id)).collect()
     }
 
     /// Returns the parameters of the stack at a path. Those of a nested stack get the values that its parent
@@ -358,7 +358,7 @@ impl<'t> StackTree<'t> {
         })
     }
 
-    /// Evaluates all properties of a resource, which is found by its id.
+    /// Evaluates all properties of the resource at an address.
     ///
     /// # Errors
     /// Returns the errors of the expressions, and [`Code::UnrewrittenAssetReference`] for a property that
@@ -391,20 +391,20 @@ impl<'t> StackTree<'t> {
     ) -> Result<IndexMap<String, OutputValue>> {
         let outputs = self.scope(path, sources, outputs)?;
         let stack = self.stack(path)?.key.stack.as_str();
-        let check = |(name, output): (&String, &OutputValue)| {
+        let check_asset_references = |(name, output): (&String, &OutputValue)| {
             self.root.assets.check_references(&output.value, &|| {
                 TemplateLocation::stack(stack).down("Outputs").down(name.as_str()).down("Value")
             })
         };
-        Error::all(outputs.iter().map(check).filter_map(Result::err).collect())?;
+        Error::all(outputs.iter().map(check_asset_references).filter_map(Result::err).collect())?;
         Ok(outputs)
     }
 
     /// Returns the outputs of a nested stack as the attributes of its resource: `Outputs.X`.
     pub fn attributes(&self, path: &StackPath, sources: ValueSources<'_>) -> Result<IndexMap<String, Node>> {
         let outputs = self.outputs(path, sources)?;
-        let attribute = |name: String| format!("{OUTPUTS_PREFIX}{name}");
-        Ok(outputs.into_iter().map(|(name, output)| (attribute(name), output.value)).collect())
+        let attribute_name = |name: String| format!("{OUTPUTS_PREFIX}{name}");
+        Ok(outputs.into_iter().map(|(name, output)| (attribute_name(name), output.value)).collect())
     }
 
     /// Returns the tags of the stack at a path. A nested stack has the tags of its parent, except those that
@@ -429,23 +429,23 @@ impl<'t> StackTree<'t> {
     /// # Errors
     /// Returns [`Code::CircularDependency`] if there is a cycle.
     pub fn dependencies(&self) -> Result<IndexMap<ResourceAddress, Vec<ResourceAddress>>> {
-        let mut all: IndexMap<ResourceAddress, Vec<ResourceAddress>> = IndexMap::new();
+        let mut prerequisites_by_address: IndexMap<ResourceAddress, Vec<ResourceAddress>> = IndexMap::new();
         for (path, stack) in &self.stacks {
             for (logical_id, prerequisites) in dependencies(&stack.template, &stack.conditions)? {
-                all.insert(
+                prerequisites_by_address.insert(
                     path.join(&logical_id),
                     prerequisites.iter().map(|prerequisite| path.join(prerequisite)).collect(),
                 );
             }
         }
         for (importer, exporter) in self.imports_within()? {
-            if let Some(prerequisites) = all.get_mut(&importer)
+            if let Some(prerequisites) = prerequisites_by_address.get_mut(&importer)
                 && !prerequisites.contains(&exporter)
             {
                 prerequisites.push(exporter);
             }
         }
-        Ok(all)
+        Ok(prerequisites_by_address)
     }
 
     /// Lists what the stack at a path reads from stacks outside of the tree. Only the imports of `sources` are used.
@@ -489,9 +489,9 @@ impl<'t> StackTree<'t> {
             return Ok(pending(&path.address(), Some(attribute)));
         };
         let name = attribute.strip_prefix(OUTPUTS_PREFIX).unwrap_or_default();
-        let found = stack.template.outputs.get(name);
+        let declared_output = stack.template.outputs.get(name);
         let Some(output) =
-            found.filter(|output| is_condition_met(output.condition.as_deref(), &stack.conditions))
+            declared_output.filter(|output| is_condition_met(output.condition.as_deref(), &stack.conditions))
         else {
             let message = format!("nested stack `{logical_id}` has no attribute `{attribute}`");
             let error = Error::new(Code::UnresolvedReference, message).detail("logicalId", logical_id);
@@ -555,7 +555,7 @@ struct StackResources<'r, 't> {
 }
 
 impl StackResources<'_, '_> {
-    fn is_nested(&self, logical_id: &str) -> bool {
+    fn is_nested_stack(&self, logical_id: &str) -> bool {
         let stack = self.tree.stacks.get(self.path);
         stack
             .and_then(|stack| stack.template.resources.get(logical_id))
@@ -565,22 +565,22 @@ impl StackResources<'_, '_> {
 
 impl Resources for StackResources<'_, '_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
-        let id = self.path.join(address);
-        if !self.is_nested(address) {
-            return self.sources.resources.reference(&id);
+        let address_in_tree = self.path.join(address);
+        if !self.is_nested_stack(address) {
+            return self.sources.resources.reference(&address_in_tree);
         }
-        match self.tree.stacks.get(&id.nested_stack()) {
+        match self.tree.stacks.get(&address_in_tree.nested_stack()) {
             Some(stack) => Node::text(stack.pseudo.stack_id.as_str()),
-            None => pending(&id, None),
+            None => pending(&address_in_tree, None),
         }
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
-        let id = self.path.join(address);
-        if self.is_nested(address) {
-            self.tree.nested_output(&id.nested_stack(), name, self.sources)
+        let address_in_tree = self.path.join(address);
+        if self.is_nested_stack(address) {
+            self.tree.nested_output(&address_in_tree.nested_stack(), name, self.sources)
         } else {
-            self.sources.resources.attribute(&id, name)
+            self.sources.resources.attribute(&address_in_tree, name)
         }
     }
 }

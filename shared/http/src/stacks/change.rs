@@ -82,6 +82,7 @@ impl StackSettings {
             });
         }
 
+        // A list or map without items would leave no trace in the form. So the empty field says that all tags are removed.
         if self.tags.as_ref().is_some_and(BTreeMap::is_empty) {
             form.push(field("Tags", ""));
         }
@@ -109,23 +110,23 @@ impl UpdateOptions<'_> {
 
 impl ChangeSetKind<'_> {
     pub(super) fn form(self) -> Form {
-        let kind = |name: &str| field("ChangeSetType", name);
+        let type_field = |name: &str| field("ChangeSetType", name);
         let resources = match self {
-            Self::Create => return vec![kind("CREATE")],
-            Self::Update => return vec![kind("UPDATE")],
-            Self::Expansion => return vec![kind("CREATE"), field("DisableValidation", "true")],
+            Self::Create => return vec![type_field("CREATE")],
+            Self::Update => return vec![type_field("UPDATE")],
+            Self::Expansion => return vec![type_field("CREATE"), field("DisableValidation", "true")],
             Self::Import(resources) => resources,
         };
 
-        let mut form = vec![kind("IMPORT")];
+        let mut form = vec![type_field("IMPORT")];
         for (resource, number) in resources.iter().zip(1..) {
             let member = format!("ResourcesToImport.member.{number}");
             form.push(field(format!("{member}.ResourceType"), &resource.type_name));
             form.push(field(format!("{member}.LogicalResourceId"), &resource.logical_id));
 
             // An unused optional part of an identifier is empty, and CloudFormation refuses empty values.
-            let parts = resource.identifier.iter().filter(|(_, value)| !value.is_empty());
-            for ((key, value), number) in parts.zip(1..) {
+            let identifier_parts = resource.identifier.iter().filter(|(_, value)| !value.is_empty());
+            for ((key, value), number) in identifier_parts.zip(1..) {
                 form.push(field(format!("{member}.ResourceIdentifier.entry.{number}.key"), key));
                 form.push(field(format!("{member}.ResourceIdentifier.entry.{number}.value"), value));
             }

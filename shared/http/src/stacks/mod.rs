@@ -39,12 +39,13 @@ pub struct StackDriver {
 impl StackDriver {
     pub fn new(config: &SdkConfig, region: &Region, stack: &str) -> Self {
         // The SDK honors an endpoint that is configured for CloudFormation alone. Changes have to go to the same endpoint as its reads.
-        let key = ServiceConfigKey::builder()
+        let endpoint_key = ServiceConfigKey::builder()
             .service_id("CloudFormation")
             .env("AWS_ENDPOINT_URL")
             .profile("endpoint_url");
         let service_endpoint =
-            config.service_config().and_then(|settings| settings.load_config(key.build().ok()?));
+            config.service_config().and_then(|settings| settings.load_config(endpoint_key.build().ok()?));
+        // An endpoint that the program has set on the configuration itself takes precedence.
         let config = match service_endpoint.filter(|_| !config.get_origin("endpoint_url").is_client_config())
         {
             Some(endpoint) => config.to_builder().endpoint_url(endpoint).build(),
@@ -75,7 +76,7 @@ impl StackDriver {
     ) -> Result<String, Failure> {
         let mut form = settings.form_with(template);
         form.extend((on_failure == OnFailure::Delete).then(|| field("OnFailure", "DELETE")));
-        self.begin("CreateStack", form).await
+        self.begin_operation("CreateStack", form).await
     }
 
     /// Begins to update the stack, and returns its id.
@@ -85,7 +86,7 @@ impl StackDriver {
         settings: &StackSettings,
         options: UpdateOptions<'_>,
     ) -> Result<String, Failure> {
-        self.begin("UpdateStack", [settings.form_with(template), options.form()].concat()).await
+        self.begin_operation("UpdateStack", [settings.form_with(template), options.form()].concat()).await
     }
 
     /// Begins to update the template of a stack that has no parameters, and leaves its other settings unchanged.
@@ -99,11 +100,11 @@ impl StackDriver {
 
     /// Begins to delete the stack, and retains one resource. CloudFormation allows that only after the resource's delete has failed.
     pub async fn delete_retaining(&self, logical_id: Option<&str>) -> Result<(), Failure> {
-        self.begin("DeleteStack", list("RetainResources", logical_id)).await.map(drop)
+        self.begin_operation("DeleteStack", list("RetainResources", logical_id)).await.map(drop)
     }
 
     pub async fn continue_rollback(&self) -> Result<(), Failure> {
-        self.begin("ContinueUpdateRollback", Form::new()).await.map(drop)
+        self.begin_operation("ContinueUpdateRollback", Form::new()).await.map(drop)
     }
 
     /// Returns the id of the change set, or its name if the response with the id was lost.
@@ -160,34 +161,37 @@ impl StackDriver {
     }
 
     /// Begins an operation, and returns the id of the stack.
-    async fn begin(&self, action: &str, mut form: Form) -> Result<String, Failure> {
+    async fn begin_operation(&self, action: &str, mut form: Form) -> Result<String, Failure> {
         form.extend(self.role.iter().map(|role| field("RoleARN", role)));
         form.extend(self.client_token.iter().map(|token| field("ClientRequestToken", token)));
 
         match self.ask(action, form).await {
             Ok(begun) => Ok(begun["StackId"].as_str().unwrap_or(&self.stack).to_owned()),
-            Err(failure) if failure.follows_lost_response => self.begun_with_token().await.ok_or(failure),
+            Err(failure) if failure.follows_lost_response => self.stack_id_if_begun().await.ok_or(failure),
             Err(failure) => Err(failure),
         }
     }
 
     /// Returns the id of the stack if an earlier try of this request has begun its latest operation. All events of an operation have its
     /// client token.
-    async fn begun_with_token(&self) -> Option<String> {
+    async fn stack_id_if_begun(&self) -> Option<String> {
         let token = self.client_token.as_deref()?;
         let response = self.ask("DescribeStackEvents", Form::new()).await.ok()?;
 
-        let newest = &response["StackEvents"][0];
-        if newest["ClientRequestToken"] != token {
+        let newest_event = &response["StackEvents"][0];
+        if newest_event["ClientRequestToken"] != token {
             return None;
         }
-        newest["StackId"].as_str().map(str::to_owned)
+        newest_event["StackId"].as_str().map(str::to_owned)
     }
 
+    /// Sends any request about this stack, a read or a change, and returns the element `<action>Result` of the response.
     async fn ask(&self, action: &str, form: Form) -> Result<Value, Failure> {
-        let head = [("Action", action), ("Version", "2010-05-15"), ("StackName", &self.stack)];
-        let body =
-            form_urlencoded::Serializer::new(String::new()).extend_pairs(head).extend_pairs(form).finish();
+        let common_fields = [("Action", action), ("Version", "2010-05-15"), ("StackName", &self.stack)];
+        let body = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(common_fields)
+            .extend_pairs(form)
+            .finish();
 
         let response =
             Box::pin(crate::form(&self.config, &self.region, "cloudformation", body)).await?.xml()?;

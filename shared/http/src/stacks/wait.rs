@@ -55,19 +55,20 @@ impl StackDriver {
             StackState::Idle(description) => {
                 description["StackStatus"].as_str().unwrap_or_default().to_owned()
             }
+            // `Busy` cannot occur, because this wait always has time.
             StackState::Gone | StackState::Busy => "DELETE_COMPLETE".to_owned(),
         })
     }
 
     pub async fn wait_while(&self, has_time: impl Fn() -> bool) -> Result<StackState, Failure> {
-        let mut polls = 0;
+        let mut poll_count = 0;
         loop {
             let description = self.describe().await?;
             match description["StackStatus"].as_str() {
                 None | Some("DELETE_COMPLETE") => return Ok(StackState::Gone),
                 Some(status) if !is_busy(status) => return Ok(StackState::Idle(description)),
                 Some(_) if !has_time() => return Ok(StackState::Busy),
-                Some(_) => self.pause(&mut polls).await,
+                Some(_) => self.pause(&mut poll_count).await,
             }
         }
     }
@@ -77,7 +78,7 @@ impl StackDriver {
         name: &str,
         has_time: impl Fn() -> bool,
     ) -> Result<ChangeSetState, Failure> {
-        let mut polls = 0;
+        let mut poll_count = 0;
         loop {
             let description = self.ask("DescribeChangeSet", vec![field("ChangeSetName", name)]).await?;
             let reason =
@@ -85,7 +86,9 @@ impl StackDriver {
 
             match description["Status"].as_str() {
                 Some("CREATE_COMPLETE") => return Ok(ChangeSetState::Created(description)),
-                Some("CREATE_PENDING" | "CREATE_IN_PROGRESS") if has_time() => self.pause(&mut polls).await,
+                Some("CREATE_PENDING" | "CREATE_IN_PROGRESS") if has_time() => {
+                    self.pause(&mut poll_count).await
+                }
                 Some("CREATE_PENDING" | "CREATE_IN_PROGRESS") => return Ok(ChangeSetState::Pending),
                 Some(_) if StackMessage::parse(&reason) == StackMessage::NoUpdates => {
                     return Ok(ChangeSetState::NoChanges { reason });
@@ -96,10 +99,10 @@ impl StackDriver {
         }
     }
 
-    async fn pause(&self, polls: &mut u32) {
-        *polls += 1;
+    async fn pause(&self, poll_count: &mut u32) {
+        *poll_count += 1;
         if let Some(timer) = self.config.sleep_impl() {
-            timer.sleep(if *polls <= POLLS_WITH_SHORT_PAUSE { SHORT_PAUSE } else { LONG_PAUSE }).await;
+            timer.sleep(if *poll_count <= POLLS_WITH_SHORT_PAUSE { SHORT_PAUSE } else { LONG_PAUSE }).await;
         }
     }
 }

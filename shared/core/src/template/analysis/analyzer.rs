@@ -63,17 +63,17 @@ impl<'t> Analyzer<'t> {
 
     /// Visits a branch that is evaluated only if `taken` is true.
     pub(crate) fn visit_branch(&mut self, taken: bool, visit: impl FnOnce(&mut Self)) {
-        let before = self.taken;
-        self.taken = before && taken;
+        let was_taken = self.taken;
+        self.taken = was_taken && taken;
         visit(self);
-        self.taken = before;
+        self.taken = was_taken;
     }
 
     /// Visits expressions in another context.
     pub(crate) fn visit_in_context(&mut self, context: Context, visit: impl FnOnce(&mut Self)) {
-        let before = std::mem::replace(&mut self.context, context);
+        let outer_context = std::mem::replace(&mut self.context, context);
         visit(self);
-        self.context = before;
+        self.context = outer_context;
     }
 
     pub(crate) fn visit_expression(&mut self, expression: &'t Value, at: &Path<'_>) {
@@ -251,14 +251,14 @@ impl<'t> Analyzer<'t> {
 /// Returns the error for a name that is neither a parameter nor a resource.
 pub(crate) fn unknown_name(template: &Template, name: &str, at: &Path<'_>) -> Error {
     let message = format!("`{name}` is neither a resource nor a parameter of the template");
-    let known = template
+    let declared_names = template
         .resources
         .keys()
         .map(LogicalId::as_str)
         .chain(template.parameters.keys().map(String::as_str));
     Error::new(Code::UnresolvedReference, message)
         .location(&at.location())
-        .suggest(name, known.chain(PseudoParameters::NAMES))
+        .suggest(name, declared_names.chain(PseudoParameters::NAMES))
 }
 
 pub(crate) fn unknown_condition(template: &Template, name: &str, at: &Path<'_>) -> Error {

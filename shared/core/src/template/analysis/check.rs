@@ -46,7 +46,7 @@ pub fn check(
     pseudo: &PseudoParameters,
     rule_lookups: &Lookups,
 ) -> Result<()> {
-    let root = TemplateLocation::stack(template.stack.as_str());
+    let stack_location = TemplateLocation::stack(template.stack.as_str());
     // Look-ups for properties and outputs are made when the plan evaluates them.
     let lookups = Lookups::default();
     let scope = Scope {
@@ -54,23 +54,23 @@ pub fn check(
         imports: &UnknownImports,
         ..Scope::before_deploy(template, bound, conditions, pseudo, &lookups)
     };
-    let mut errors = check_macros(template, &root);
-    errors.extend(check_names(template, &root));
-    errors.extend(check_references_in_parameters(bound, &root));
+    let mut errors = check_macros(template, &stack_location);
+    errors.extend(check_names(template, &stack_location));
+    errors.extend(check_references_in_parameters(bound, &stack_location));
     errors.extend(rules::check(template, bound, pseudo, rule_lookups));
-    errors.extend(check_mappings(&scope, &root));
+    errors.extend(check_mappings(&scope, &stack_location));
     let mut graph = Graph::default();
     for (logical_id, resource) in &template.resources {
         errors.extend(check_resource(logical_id, resource, &scope, &mut graph));
     }
-    errors.extend(check_outputs(&scope, &root));
+    errors.extend(check_outputs(&scope, &stack_location));
     errors.extend(graph.cycle_error(template));
     Error::all(errors)
 }
 
 /// Refuses the macros in the section `Transform` that cdkd does not support.
-fn check_macros(template: &Template, root: &TemplateLocation) -> Vec<Error> {
-    let location = root.down("Transform");
+fn check_macros(template: &Template, stack_location: &TemplateLocation) -> Vec<Error> {
+    let location = stack_location.down("Transform");
     template
         .transform
         .iter()
@@ -87,8 +87,8 @@ fn check_macros(template: &Template, root: &TemplateLocation) -> Vec<Error> {
 }
 
 /// Refuses a resource that has the name of a parameter, because a `Ref` would mean either of them.
-fn check_names(template: &Template, root: &TemplateLocation) -> Vec<Error> {
-    let location = root.down("Resources");
+fn check_names(template: &Template, stack_location: &TemplateLocation) -> Vec<Error> {
+    let location = stack_location.down("Resources");
     let clashing = template.resources.keys().filter(|name| template.parameters.contains_key(name.as_str()));
     clashing
         .map(|name| {
@@ -102,9 +102,9 @@ fn check_names(template: &Template, root: &TemplateLocation) -> Vec<Error> {
 /// Checks the form of dynamic references in the values of parameters.
 fn check_references_in_parameters<'b>(
     bound: &'b BoundParameters,
-    root: &TemplateLocation,
+    stack_location: &TemplateLocation,
 ) -> impl Iterator<Item = Error> + use<'b> {
-    let location = root.down("Parameters");
+    let location = stack_location.down("Parameters");
     bound.values.iter().filter_map(move |(name, value)| {
         let errors = value.secrets().into_iter().filter_map(|secret| reference::check(&secret.token).err());
         Error::all(errors.collect()).err().map(|error| error.location(&location.down(name.as_str())))
@@ -113,16 +113,16 @@ fn check_references_in_parameters<'b>(
 
 /// Refuses dynamic references in mappings. Nothing else can be wrong there, because the parser lets only
 /// constants pass.
-fn check_mappings(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
-    let location = root.down("Mappings");
+fn check_mappings(scope: &Scope<'_>, stack_location: &TemplateLocation) -> Vec<Error> {
+    let location = stack_location.down("Mappings");
     let here = Path::Root(&location);
 
     // A mapping is no argument of a read. That context is used because it forbids dynamic references.
     let mut analyzer = Analyzer::new(scope.template, scope.conditions, Context::ReadArgument);
     for (name, mapping) in &scope.template.mappings {
         let here = here.key(name);
-        for (top, values) in mapping {
-            analyzer.visit_map(values, &here.key(top));
+        for (top_level_key, values) in mapping {
+            analyzer.visit_map(values, &here.key(top_level_key));
         }
     }
     analyzer.errors
@@ -141,7 +141,7 @@ fn check_resource<'t>(
         ..template.properties_location(logical_id)
     };
     let here = Path::Root(&location);
-    let exists = is_condition_met(resource.condition.as_deref(), scope.conditions);
+    let is_deployed = is_condition_met(resource.condition.as_deref(), scope.conditions);
 
     let mut analyzer = Analyzer::new(template, scope.conditions, Context::Value);
     if let Some(condition) = &resource.condition {
@@ -153,7 +153,7 @@ fn check_resource<'t>(
             analyzer.errors.push(error.detail("fragment", target.as_str()));
         }
     }
-    if exists {
+    if is_deployed {
         analyzer.errors.extend(unsupported_policies(resource, &here));
         analyzer.errors.extend(missing_macro(resource).map(|(property, name)| {
             let message =
@@ -166,18 +166,18 @@ fn check_resource<'t>(
 
     // The form of the properties is checked even if the resource does not exist, but then its references are not collected.
     let here = here.key("Properties");
-    analyzer.visit_branch(exists, |analyzer| analyze_properties(analyzer, resource, &here));
-    if exists {
+    analyzer.visit_branch(is_deployed, |analyzer| analyze_properties(analyzer, resource, &here));
+    if is_deployed {
         graph.add(template, scope.conditions, logical_id, &analyzer.references);
     }
 
     let mut errors = analyzer.errors;
     // Evaluating a malformed expression would report the same errors again.
     if errors.is_empty() {
-        analyzer.cross_stack_calls.iter().for_each(|read| read.check(scope, &mut errors));
+        analyzer.cross_stack_calls.iter().for_each(|call| call.check(scope, &mut errors));
     }
     if errors.is_empty()
-        && exists
+        && is_deployed
         && let Some(properties) = resource.properties.as_object()
     {
         for (key, value) in properties {
@@ -208,13 +208,13 @@ fn unsupported_policies<'r>(
 }
 
 /// Checks the value and the export name of each output whose condition is true.
-fn check_outputs(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
+fn check_outputs(scope: &Scope<'_>, stack_location: &TemplateLocation) -> Vec<Error> {
     let template = scope.template;
-    let location = root.down("Outputs");
-    let outputs = Path::Root(&location);
+    let location = stack_location.down("Outputs");
+    let outputs_path = Path::Root(&location);
     let mut errors = Vec::new();
     for (name, output) in &template.outputs {
-        let here = outputs.key(name);
+        let here = outputs_path.key(name);
         if let Some(condition) = &output.condition
             && !template.conditions.contains_key(condition)
         {
@@ -227,12 +227,13 @@ fn check_outputs(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
         analyzer.visit_expression(&output.value, &here.key("Value"));
         let mut output_errors = analyzer.errors;
         if output_errors.is_empty() {
-            analyzer.cross_stack_calls.iter().for_each(|read| read.check(scope, &mut output_errors));
+            analyzer.cross_stack_calls.iter().for_each(|call| call.check(scope, &mut output_errors));
         }
         // A literal name is used as it is, even if it looks like a dynamic reference (requirement E3).
-        if let Some(name) = output.export_name.as_ref().filter(|name| !name.is_string()) {
+        if let Some(export_name) = output.export_name.as_ref().filter(|export_name| !export_name.is_string())
+        {
             let mut analyzer = Analyzer::new(template, scope.conditions, Context::ExportName);
-            analyzer.visit_expression(name, &here.key("Export").key("Name"));
+            analyzer.visit_expression(export_name, &here.key("Export").key("Name"));
             output_errors.append(&mut analyzer.errors);
         }
         if output_errors.is_empty() {

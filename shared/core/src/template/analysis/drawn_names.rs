@@ -56,10 +56,12 @@ pub fn find(
     must_stay: &dyn Fn(&str, &str) -> bool,
 ) -> Vec<DrawnName> {
     let mut search = Search::new(templates);
-    let mut names = Vec::new();
+    let mut drawn_names = Vec::new();
 
     for (stack, template) in templates {
-        for (logical_id, resource) in members(&template["Resources"]).filter(|(id, _)| must_stay(stack, id)) {
+        for (logical_id, resource) in
+            entries_of(&template["Resources"]).filter(|(id, _)| must_stay(stack, id))
+        {
             let Some(schema) = resource["Type"].as_str().and_then(schema::lookup) else { continue };
             if schema::is_custom(&schema.type_name) {
                 continue;
@@ -69,7 +71,7 @@ pub fn find(
             for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
                 search.visit(stack, expression_at(&resource["Properties"], path));
                 for source in search.found.drain(..) {
-                    names.push(DrawnName {
+                    drawn_names.push(DrawnName {
                         source,
                         is_secret: false,
                         consequence: format!("would replace `{logical_id}`, which uses it in {path}"),
@@ -80,7 +82,7 @@ pub fn find(
             for (name, expression) in credentials_in(&resource["Properties"]) {
                 search.visit(stack, expression);
                 for source in search.found.drain(..) {
-                    names.push(DrawnName {
+                    drawn_names.push(DrawnName {
                         source,
                         is_secret: true,
                         consequence: format!("would overwrite {name} of `{logical_id}`"),
@@ -102,20 +104,20 @@ pub fn find(
             }
         };
         for source in search.found.drain(..) {
-            names.push(DrawnName {
+            drawn_names.push(DrawnName {
                 source,
                 is_secret: false,
                 consequence: format!("would change `{name}`, which other stacks use"),
             });
         }
     }
-    names
+    drawn_names
 }
 
 /// Returns the credentials that a resource sets, at any depth. Environment variables are skipped, because they only pass one on.
 fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
     let mut found: Vec<_> = properties.as_array().into_iter().flatten().flat_map(credentials_in).collect();
-    for (name, member) in members(properties).filter(|(name, _)| !name.starts_with("Environment")) {
+    for (name, member) in entries_of(properties).filter(|(name, _)| !name.starts_with("Environment")) {
         if names_credential(name) {
             found.push((name, member));
         } else {
@@ -131,7 +133,7 @@ pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
     let mut search = Search::new(templates);
 
     for (stack, template) in templates {
-        for (_, resource) in members(&template["Resources"]) {
+        for (_, resource) in entries_of(&template["Resources"]) {
             let type_name = resource["Type"].as_str().unwrap_or_default();
             if schema::is_custom(type_name)
                 && second_create(type_name, &resource["Properties"]) != SecondCreate::Harmless
@@ -143,7 +145,7 @@ pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
     search.found
 }
 
-fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+fn entries_of(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
@@ -152,7 +154,7 @@ fn expression_at<'v>(properties: &'v Value, path: &PropertyPath) -> &'v Value {
     let mut expression = properties;
     for segment in path.segments() {
         if expression.is_array()
-            || members(expression).any(|(name, _)| name == "Ref" || name.starts_with("Fn::"))
+            || entries_of(expression).any(|(name, _)| name == "Ref" || name.starts_with("Fn::"))
         {
             break;
         }
@@ -165,7 +167,7 @@ fn expression_at<'v>(properties: &'v Value, path: &PropertyPath) -> &'v Value {
 struct Search<'t> {
     templates: &'t Templates<'t>,
     /// The sources that have been visited. They stay across all visits, so each is reported only for its first use.
-    seen: BTreeSet<Source>,
+    seen_sources: BTreeSet<Source>,
     /// The outputs that have been visited, as pairs of stack name and output name.
     seen_outputs: BTreeSet<(String, String)>,
     /// The values of custom resources that the visits have reached, and that the caller has not taken yet.
@@ -174,7 +176,7 @@ struct Search<'t> {
 
 impl<'t> Search<'t> {
     fn new(templates: &'t Templates<'t>) -> Self {
-        Self { templates, seen: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() }
+        Self { templates, seen_sources: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() }
     }
 
     fn template(&self, stack: &str) -> &'t Value {
@@ -187,7 +189,7 @@ impl<'t> Search<'t> {
             self.visit(stack, item);
         }
 
-        for (function, argument) in members(expression) {
+        for (function, argument) in entries_of(expression) {
             let first_argument = argument.as_str().or(argument[0].as_str()).unwrap_or_default();
             match (function.as_str(), argument[1].as_str()) {
                 ("Fn::GetAtt", Some(attribute)) => {
@@ -197,8 +199,8 @@ impl<'t> Search<'t> {
                 ("Fn::Sub", _) => self.visit_variables(stack, first_argument),
                 ("Fn::ImportValue", _) => self.visit_export(argument),
                 ("Fn::GetStackOutput", _) => {
-                    let text = |name: &str| argument[name].as_str().unwrap_or_default();
-                    self.visit_output(text("StackName"), text("OutputName"));
+                    let string_argument = |name: &str| argument[name].as_str().unwrap_or_default();
+                    self.visit_output(string_argument("StackName"), string_argument("OutputName"));
                 }
                 _ => {}
             }
@@ -218,7 +220,7 @@ impl<'t> Search<'t> {
     /// Visits the outputs that may be exported under the `imported` name. A computed name, on either side, matches every name.
     fn visit_export(&mut self, imported: &Value) {
         for (stack, template) in self.templates {
-            for (name, output) in members(&template["Outputs"]) {
+            for (name, output) in entries_of(&template["Outputs"]) {
                 let Some(exported) = output["Export"].get("Name") else { continue };
                 if exported == imported || !exported.is_string() || !imported.is_string() {
                     self.visit_output(stack, name);
@@ -244,7 +246,7 @@ impl<'t> Search<'t> {
             logical_id: logical_id.to_owned(),
             attribute: attribute.map(str::to_owned),
         };
-        if !self.seen.insert(source.clone()) {
+        if !self.seen_sources.insert(source.clone()) {
             return;
         }
 
@@ -253,9 +255,10 @@ impl<'t> Search<'t> {
         match resource["Type"].as_str() {
             None => {
                 // The name is that of a parameter, whose value the parent passes.
-                let Some((parent, nested)) = split_parent(stack) else { return };
-                let given = &self.template(parent)["Resources"][nested]["Properties"]["Parameters"];
-                self.visit(parent, &given[logical_id]);
+                let Some((parent, id_in_parent)) = split_parent(stack) else { return };
+                let passed_parameters =
+                    &self.template(parent)["Resources"][id_in_parent]["Properties"]["Parameters"];
+                self.visit(parent, &passed_parameters[logical_id]);
             }
             Some(NESTED) => {
                 self.visit_output(&nested_name(stack, logical_id), attribute.trim_start_matches("Outputs."));

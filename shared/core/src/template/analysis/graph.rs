@@ -68,7 +68,7 @@ impl<'t> Graph<'t> {
         }
         if let Some(resource) = template.resources.get(logical_id) {
             for target in &resource.depends_on {
-                if exists(template, conditions, target) {
+                if is_declared_and_active(template, conditions, target) {
                     positions.extend(template.resources.get_index_of(target.as_str()));
                 }
             }
@@ -82,9 +82,9 @@ impl<'t> Graph<'t> {
     /// Returns an error that names a circular dependency, if there is one.
     pub(crate) fn cycle_error(&self, template: &'t Template) -> Option<Error> {
         let logical_ids: Vec<&LogicalId> = template.resources.keys().collect();
-        let by_position: Vec<Vec<usize>> =
+        let dependencies_by_position: Vec<Vec<usize>> =
             logical_ids.iter().map(|id| self.edges.get(id).cloned().unwrap_or_default()).collect();
-        let Cycle(positions) = topological_order(&by_position).err()?;
+        let Cycle(positions) = topological_order(&dependencies_by_position).err()?;
 
         let cycle: Vec<&str> = positions.into_iter().map(|position| logical_ids[position].as_str()).collect();
         let location = TemplateLocation::stack(template.stack.as_str());
@@ -108,7 +108,11 @@ pub(super) fn analyze_properties<'t>(analyzer: &mut Analyzer<'t>, resource: &'t 
     }
 }
 
-fn exists(template: &Template, conditions: &IndexMap<String, bool>, logical_id: &str) -> bool {
+fn is_declared_and_active(
+    template: &Template,
+    conditions: &IndexMap<String, bool>,
+    logical_id: &str,
+) -> bool {
     template
         .resources
         .get(logical_id)

@@ -49,8 +49,8 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
     let mut links = Links::default();
 
     // A version may follow the name, as in `/path/name:3`.
-    let read = bound.fetched.values().filter_map(|name| name.split(':').next());
-    links.read_parameters.extend(read.map(str::to_owned));
+    let ssm_names = bound.fetched.values().filter_map(|name| name.split(':').next());
+    links.read_parameters.extend(ssm_names.map(str::to_owned));
     for resource in template.resources.values() {
         links.add_ssm_references(&resource.properties);
     }
@@ -58,14 +58,14 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
     // If a loop depends on a parameter that only the record has, the template cannot be expanded. Then the
     // links outside of loops are returned.
     let template = &*template.expand(&bound, pseudo).unwrap_or(Cow::Borrowed(template));
-    if let Ok(decided) = conditions(template, &bound, pseudo) {
-        links.add(template, &bound, &decided, pseudo);
+    if let Ok(decided_conditions) = conditions(template, &bound, pseudo) {
+        links.add(template, &bound, &decided_conditions, pseudo);
     } else {
         // The conditions cannot be decided yet. So links are collected once with all of them true, and once with all of them false.
-        for value in [true, false] {
-            let all: IndexMap<String, bool> =
-                template.conditions.keys().map(|name| (name.clone(), value)).collect();
-            links.add(template, &bound, &all, pseudo);
+        for assumed_outcome in [true, false] {
+            let assumed_conditions: IndexMap<String, bool> =
+                template.conditions.keys().map(|name| (name.clone(), assumed_outcome)).collect();
+            links.add(template, &bound, &assumed_conditions, pseudo);
         }
     }
     links
@@ -75,8 +75,9 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
 fn with_unknown_parameters(template: &Template, sources: &ParameterSources) -> ParameterSources {
     let mut sources = sources.clone();
     for (name, parameter) in &template.parameters {
-        let is_given =
-            [&sources.run, &sources.manifest, &sources.previous].iter().any(|all| all.contains_key(name));
+        let is_given = [&sources.run, &sources.manifest, &sources.previous]
+            .iter()
+            .any(|source_values| source_values.contains_key(name));
         if !is_given && parameter.default.is_none() {
             let unknown = Node::Unknown(Reason::Other(format!("parameter `{name}`")));
             sources.passed.entry(name.clone()).or_insert(unknown);
@@ -132,11 +133,11 @@ impl Links {
             }
         }
 
-        for (name, resource) in &template.resources {
+        for (logical_id, resource) in &template.resources {
             if let Some(property) = facts(&resource.type_name).plan.parameter_name
                 && is_condition_met(resource.condition.as_deref(), conditions)
                 && let Some(expression) = resource.properties.get(property)
-                && let Some(parameter_name) = evaluate_name(name, expression)
+                && let Some(parameter_name) = evaluate_name(logical_id, expression)
             {
                 self.parameters.insert(parameter_name);
             }

@@ -86,15 +86,15 @@ pub(crate) struct NoImports;
 
 impl Imports for NoImports {
     fn import(&self, export: &ExportName) -> Result<Node> {
-        Err(refused(import_value::FUNCTION.name, &format!("export `{export}`")))
+        Err(cannot_read_here(import_value::FUNCTION.name, &format!("export `{export}`")))
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
-        Err(refused(get_stack_output::FUNCTION.name, &read.to_string()))
+        Err(cannot_read_here(get_stack_output::FUNCTION.name, &read.to_string()))
     }
 }
 
-fn refused(function: &str, target: &str) -> Error {
+fn cannot_read_here(function: &str, target: &str) -> Error {
     Error::new(Code::UnsupportedIntrinsic, format!("`{function}` cannot read the {target} here"))
 }
 
@@ -196,11 +196,11 @@ pub(super) fn cross_stack_calls<'t>(
         analyze_properties(&mut analyzer, resource, &Path::Root(&location));
         calls.append(&mut analyzer.cross_stack_calls);
     }
-    let root = TemplateLocation::stack(template.stack.as_str()).down("Outputs");
+    let outputs_location = TemplateLocation::stack(template.stack.as_str()).down("Outputs");
     for (name, output) in &template.outputs {
         if is_condition_met(output.condition.as_deref(), conditions) {
             let mut analyzer = Analyzer::new(template, conditions, Context::Value);
-            analyzer.visit_expression(&output.value, &Path::Root(&root).key(name).key("Value"));
+            analyzer.visit_expression(&output.value, &Path::Root(&outputs_location).key(name).key("Value"));
             calls.append(&mut analyzer.cross_stack_calls);
         }
     }

@@ -28,9 +28,9 @@ use crate::resource_types::facts;
 use crate::template::Resource;
 
 /// The pattern for the ARNs of all single-resource stacks of a stack.
-const SINGLE_RESOURCE_STACKS: &str = "arn:${AWS::Partition}:cloudformation:${AWS::Region}:${AWS::AccountId}:stack/cdkd-resource-${AWS::StackName}-*";
+const SINGLE_RESOURCE_STACKS_ARN: &str = "arn:${AWS::Partition}:cloudformation:${AWS::Region}:${AWS::AccountId}:stack/cdkd-resource-${AWS::StackName}-*";
 /// The prefix of the `Metadata` entries that `cfn-init` reads, such as `AWS::CloudFormation::Init`.
-const CONFIGURATION: &str = "AWS::CloudFormation::";
+const CONFIGURATION_PREFIX: &str = "AWS::CloudFormation::";
 
 /// Takes the three steps of this module. Returns the logical ids of the resources that get a single-resource stack.
 pub(super) fn redirect_to_single_resource_stacks(
@@ -42,15 +42,15 @@ pub(super) fn redirect_to_single_resource_stacks(
     // Step 1. `targets` maps each logical id that a script may name to the resource whose single-resource stack serves it.
     let mut targets = move_configurations(resources, &launchers);
 
-    let mut with_stack = BTreeSet::new();
+    let mut ids_with_own_stack = BTreeSet::new();
     for (id, resource) in resources.iter() {
         if needs_stack_for_instances(resource) {
-            with_stack.insert(id.clone());
+            ids_with_own_stack.insert(id.clone());
             targets.insert(id.clone(), id.clone());
         }
     }
-    if with_stack.is_empty() {
-        return with_stack;
+    if ids_with_own_stack.is_empty() {
+        return ids_with_own_stack;
     }
 
     // Steps 2 and 3.
@@ -63,7 +63,7 @@ pub(super) fn redirect_to_single_resource_stacks(
             allow_single_resource_stacks(value);
         }
     }
-    with_stack
+    ids_with_own_stack
 }
 
 /// Whether instances will read the configuration of this resource, or send signals to it.
@@ -76,17 +76,18 @@ fn needs_stack_for_instances(resource: &Resource) -> bool {
 
 /// Whether the `CreationPolicy` or a rolling update of a resource waits for `cfn-signal`.
 fn waits_for_signals(resource: &Resource) -> bool {
-    let waits = &resource.update_policy["AutoScalingRollingUpdate"]["WaitOnResourceSignals"];
-    let does_not_wait =
-        waits.is_null() || *waits == false || waits.as_str().and_then(json::boolean) == Some(false);
+    let wait_setting = &resource.update_policy["AutoScalingRollingUpdate"]["WaitOnResourceSignals"];
+    let does_not_wait = wait_setting.is_null()
+        || *wait_setting == false
+        || wait_setting.as_str().and_then(json::boolean) == Some(false);
     resource.creation_policy.get("ResourceSignal").is_some() || !does_not_wait
 }
 
 /// Returns the metadata that `cfn-init` reads.
 pub(super) fn configuration(resource: &Resource) -> Map<String, Value> {
     let metadata = resource.metadata.as_object().into_iter().flatten();
-    let read = metadata.filter(|(name, _)| name.starts_with(CONFIGURATION));
-    read.map(|(name, value)| (name.clone(), value.clone())).collect()
+    let for_cfn_init = metadata.filter(|(name, _)| name.starts_with(CONFIGURATION_PREFIX));
+    for_cfn_init.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 /// Returns for each launch template the group or the instance that uses it, if there is only one.
@@ -118,14 +119,14 @@ fn move_configurations(
 ) -> BTreeMap<LogicalId, LogicalId> {
     let mut moved = BTreeMap::new();
     for (launch_template, launcher) in launchers {
-        let metadata = configuration(&resources[launch_template]);
-        if metadata.is_empty() || !configuration(&resources[launcher]).is_empty() {
+        let entries_to_move = configuration(&resources[launch_template]);
+        if entries_to_move.is_empty() || !configuration(&resources[launcher]).is_empty() {
             continue;
         }
         if let Some(remaining_metadata) = resources[launch_template].metadata.as_object_mut() {
-            remaining_metadata.retain(|name, _| !name.starts_with(CONFIGURATION));
+            remaining_metadata.retain(|name, _| !name.starts_with(CONFIGURATION_PREFIX));
         }
-        for (name, value) in metadata {
+        for (name, value) in entries_to_move {
             resources[launcher].metadata[name] = value;
         }
         moved.insert(launch_template.clone(), launcher.clone());
@@ -156,19 +157,20 @@ fn allow_single_resource_stacks(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(allow_single_resource_stacks),
         Value::Object(fields) => {
-            let is_call = |action: &Value| {
+            let is_signal_or_read = |action: &Value| {
                 action == "cloudformation:SignalResource" || action == "cloudformation:DescribeStackResource"
             };
-            let allows_call = fields.get("Action").is_some_and(|actions| listed(actions).iter().any(is_call));
+            let allows_signal_or_read =
+                fields.get("Action").is_some_and(|actions| listed(actions).iter().any(is_signal_or_read));
             let names_stack = |text: &str| text.contains("AWS::StackId") || text.contains("AWS::StackName");
-            if allows_call
-                && let Some(allowed) = fields.get_mut("Resource")
-                && json::strings(allowed).any(names_stack)
+            if allows_signal_or_read
+                && let Some(allowed_arns) = fields.get_mut("Resource")
+                && json::strings(allowed_arns).any(names_stack)
             {
-                *allowed = listed(allowed)
+                *allowed_arns = listed(allowed_arns)
                     .iter()
                     .cloned()
-                    .chain([json!({ "Fn::Sub": SINGLE_RESOURCE_STACKS })])
+                    .chain([json!({ "Fn::Sub": SINGLE_RESOURCE_STACKS_ARN })])
                     .collect();
                 return;
             }
@@ -210,27 +212,27 @@ impl Redirection<'_> {
             _ => {}
         }
 
-        let runs = |program: &str| words.iter().any(|word| word.text.contains(program));
+        let mentions_program = |program: &str| words.iter().any(|word| word.text.contains(program));
         // `-s` and `-r` name the stack and the resource only for these two programs. `cfn-signal` uses them for other options.
-        let has_short_options = runs("cfn-init") || runs("cfn-get-metadata");
+        let has_short_options = mentions_program("cfn-init") || mentions_program("cfn-get-metadata");
 
         // Returns the word that follows an option, which is the option's value.
-        let option = |long: [&str; 2], short: &str| {
+        let value_of_option = |long: [&str; 2], short: &str| {
             let is_option =
                 |word: &Word<'_>| long.contains(&word.text) || has_short_options && word.text == short;
             words.get(words.iter().position(is_option)? + 1)
         };
-        let stack =
-            option(["--stack", "--stack-name"], "-s").filter(|word| self.may_name_this_stack(word.text))?;
-        let resource = option(["--resource", "--logical-resource-id"], "-r");
-        let literal_resource = resource.filter(|word| !is_variable(word.text));
+        let stack_word = value_of_option(["--stack", "--stack-name"], "-s")
+            .filter(|word| self.may_name_this_stack(word.text))?;
+        let resource_word = value_of_option(["--resource", "--logical-resource-id"], "-r");
+        let literal_resource = resource_word.filter(|word| !is_variable(word.text));
         let target = match literal_resource {
             Some(word) => self.targets.get(word.text)?,
-            None if runs("cfn-") || runs("signal-resource") => self.default_target?,
+            None if mentions_program("cfn-") || mentions_program("signal-resource") => self.default_target?,
             None => return None,
         };
 
-        let mut edits = vec![(stack.range.clone(), self.single_resource_stack_name(target))];
+        let mut edits = vec![(stack_word.range.clone(), self.single_resource_stack_name(target))];
         if let Some(word) = literal_resource {
             edits.push((word.range.clone(), target.to_owned()));
         }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use serde_json::Value;
 
 /// The placeholder for a value that is known only after an evaluation.
-const UNKNOWN: &str = "${?}";
+const UNKNOWN_PLACEHOLDER: &str = "${?}";
 
 /// A part of the text, with the part of the expression that it comes from.
 enum Segment<'v> {
@@ -51,29 +51,29 @@ pub(super) fn edit_texts(value: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edi
     let mut edits = find_edits(&whole_text);
     edits.sort_by_key(|(range, _)| range.start);
 
-    let mut start = 0;
+    let mut segment_start = 0;
 
     // The edits are written back. `span` is the range that a segment has in the whole text.
     for segment in segments {
-        let span = start..start + segment.text().len();
-        start = span.end;
+        let span = segment_start..segment_start + segment.text().len();
+        segment_start = span.end;
 
-        let overlaps = |(range, _): &&Edit| range.start < span.end && span.start < range.end;
+        let overlaps_segment = |(range, _): &&Edit| range.start < span.end && span.start < range.end;
         // An edit that spans several segments puts its whole text into the first, and only deletes from the others.
-        let replacement =
+        let replacement_in_segment =
             |(range, text): &Edit| if range.start >= span.start { text.clone() } else { String::new() };
         match segment {
             Segment::Text(text) => {
                 // The last edit comes first, so that the ranges of the others stay valid.
-                for edit in edits.iter().rev().filter(overlaps) {
+                for edit in edits.iter().rev().filter(overlaps_segment) {
                     let (range, _) = edit;
                     let from = range.start.max(span.start) - span.start;
                     let to = range.end.min(span.end) - span.start;
-                    text.replace_range(from..to, &replacement(edit));
+                    text.replace_range(from..to, &replacement_in_segment(edit));
                 }
             }
-            Segment::Call(call, _) => match edits.iter().find(overlaps) {
-                Some(edit) => *call = Value::String(replacement(edit)),
+            Segment::Call(call, _) => match edits.iter().find(overlaps_segment) {
+                Some(edit) => *call = Value::String(replacement_in_segment(edit)),
                 // The branches of an `Fn::If` are texts of their own.
                 None => edit_texts(call, find_edits),
             },
@@ -92,12 +92,12 @@ fn is_text(value: &Value) -> bool {
 /// Appends the segments of an expression, in the order of the text.
 fn collect_segments<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
     if !is_text(value) {
-        let text = match value["Ref"].as_str() {
+        let placeholder = match value["Ref"].as_str() {
             Some("AWS::StackName") => "${AWS::StackName}",
             Some("AWS::StackId") => "${AWS::StackId}",
-            _ => UNKNOWN,
+            _ => UNKNOWN_PLACEHOLDER,
         };
-        segments.push(Segment::Call(value, text));
+        segments.push(Segment::Call(value, placeholder));
         return;
     }
     let (function, argument) = match value {
@@ -144,36 +144,37 @@ pub(super) fn commands(script: &str) -> Vec<Vec<Word<'_>>> {
     const CONTINUATIONS: [char; 3] = ['\\', '`', '^'];
     let mut commands = Vec::new();
     let mut words = Vec::new();
-    let mut start = 0;
-    let mut quote = None;
+    let mut word_start = 0;
+    let mut open_quote = None;
 
     // A line break is added at the end, so that the last word and the last command end like all others.
-    for (at, letter) in script.char_indices().chain([(script.len(), '\n')]) {
+    for (offset, letter) in script.char_indices().chain([(script.len(), '\n')]) {
         let is_separator = "\"'=,;|&)".contains(letter) || CONTINUATIONS.contains(&letter);
         if !letter.is_whitespace() && !is_separator {
             continue;
         }
-        if let Some(text) = script.get(start..at).filter(|text| !text.is_empty()) {
-            words.push(Word { text, range: start..at });
+        if let Some(text) = script.get(word_start..offset).filter(|text| !text.is_empty()) {
+            words.push(Word { text, range: word_start..offset });
         }
-        start = at + letter.len_utf8();
-        let before = script.get(..at).unwrap_or_default();
+        word_start = offset + letter.len_utf8();
+        let text_before = script.get(..offset).unwrap_or_default();
         let ends_command = match letter {
             '\n' => {
-                at == script.len() || !before.trim_end_matches([' ', '\t', '\r']).ends_with(CONTINUATIONS)
+                offset == script.len()
+                    || !text_before.trim_end_matches([' ', '\t', '\r']).ends_with(CONTINUATIONS)
             }
-            ';' | '|' | '&' => quote.is_none(),
+            ';' | '|' | '&' => open_quote.is_none(),
             _ => false,
         };
 
-        // `quote` is the quotation mark that is open. Between quotation marks, `;`, `|` and `&` do not end a command.
+        // Between quotation marks, `;`, `|` and `&` do not end a command. So `open_quote` follows the marks.
         if ends_command {
             commands.push(std::mem::take(&mut words));
-            quote = None;
-        } else if quote == Some(letter) {
-            quote = None;
+            open_quote = None;
+        } else if open_quote == Some(letter) {
+            open_quote = None;
         } else if ['"', '\''].contains(&letter) {
-            quote = quote.or(Some(letter));
+            open_quote = open_quote.or(Some(letter));
         }
     }
     commands

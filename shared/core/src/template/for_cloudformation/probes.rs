@@ -24,7 +24,7 @@ const ITEM_SEPARATOR: &str = "|cdkd-item|";
 /// The prefix of the outputs that earlier versions of cdkd have used as probes.
 const OUTPUT_PREFIX: &str = "CdkdProbe";
 /// The `Metadata` entry in which those versions have saved the user's outputs that had to make room for probes.
-const SET_ASIDE: &str = "cdkd:set-aside";
+const SET_ASIDE_OUTPUTS: &str = "cdkd:set-aside";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -47,15 +47,15 @@ pub fn read(content: &str, logical_id: &str, attribute: &str) -> Option<Value> {
     let mut fields = content.split(FIELD_SEPARATOR).skip(1);
     loop {
         let probe: Probe = serde_json::from_str(fields.next()?).ok()?;
-        let text = fields.next()?;
+        let probed_value = fields.next()?;
         if probe.logical_id != logical_id || probe.attribute != attribute {
             continue;
         }
 
-        return Some(match text {
+        return Some(match probed_value {
             "" if probe.is_list => json!([]),
-            _ if probe.is_list => text.split(ITEM_SEPARATOR).collect(),
-            _ => json!(text),
+            _ if probe.is_list => probed_value.split(ITEM_SEPARATOR).collect(),
+            _ => json!(probed_value),
         });
     }
 }
@@ -80,10 +80,10 @@ pub fn is_probe(output: &str) -> bool {
 
 /// Returns a template with further probes. If the template has no secret yet, it gets one called `new_name`.
 pub fn with(template: &Value, probes: &[Probe], new_name: &str) -> Value {
-    let all = [&listed(template), probes].concat();
+    let all_probes = [&listed(template), probes].concat();
 
     let mut extended = without(template);
-    extended["Resources"][SECRET] = secret(&all, secret_name(template).unwrap_or(new_name));
+    extended["Resources"][SECRET] = secret(&all_probes, secret_name(template).unwrap_or(new_name));
     extended
 }
 
@@ -111,8 +111,11 @@ pub(super) fn without(template: &Value) -> Value {
     if let Some(outputs) = template.get_mut("Outputs").and_then(Value::as_object_mut) {
         outputs.retain(|name, _| !is_probe(name));
     }
-    for (name, text) in take_metadata(&mut template, SET_ASIDE).as_object().into_iter().flatten() {
-        template["Outputs"][name] = text.as_str().and_then(|text| text.parse().ok()).unwrap_or_default();
+    for (name, output_json) in
+        take_metadata(&mut template, SET_ASIDE_OUTPUTS).as_object().into_iter().flatten()
+    {
+        template["Outputs"][name] =
+            output_json.as_str().and_then(|output_json| output_json.parse().ok()).unwrap_or_default();
     }
     remove_if_empty(&mut template, "Outputs");
     template
@@ -125,7 +128,7 @@ mod tests {
     #[test]
     fn the_outputs_of_an_earlier_unfinished_adoption_are_rolled_back() {
         let template = json!({
-            "Metadata": { SET_ASIDE: { "Own": r#"{"Value":"x"}"# } },
+            "Metadata": { SET_ASIDE_OUTPUTS: { "Own": r#"{"Value":"x"}"# } },
             "Outputs": { "CdkdProbe0123": { "Value": { "Fn::GetAtt": ["C", "Key"] } } },
         });
         assert_eq!(with(&template, &[], "name")["Outputs"], json!({ "Own": { "Value": "x" } }));

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::json;
 
 /// What stands between the JSON pointer of a text and the text. The pointer tells texts apart that have the same question marks.
-const AFTER_POINTER: char = '\u{1f}';
+const POINTER_SEPARATOR: char = '\u{1f}';
 
 /// Returns the keys and the values of a template that have letters outside ASCII, each alone and with its pointer.
 pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
@@ -23,7 +23,7 @@ pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
     // Nothing is edited. The copy is only made because the walk needs a mutable value. `""` is the JSON pointer of the root.
     edit_strings(&mut template.clone(), "", &mut |pointer, text| {
         if !text.is_ascii() {
-            texts.extend([text.clone(), format!("{pointer}{AFTER_POINTER}{text}")]);
+            texts.extend([text.clone(), format!("{pointer}{POINTER_SEPARATOR}{text}")]);
         }
     });
     texts
@@ -31,34 +31,34 @@ pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
 
 /// Returns those of the results of [`outside_ascii`] that [`restore`] needs. The texts without a pointer come first.
 pub fn needed(texts: &BTreeSet<String>) -> Vec<String> {
-    let (with_pointer, mut needed): (Vec<String>, Vec<String>) =
-        texts.iter().cloned().partition(|text| text.contains(AFTER_POINTER));
+    let (entries_with_pointer, mut needed_entries): (Vec<String>, Vec<String>) =
+        texts.iter().cloned().partition(|text| text.contains(POINTER_SEPARATOR));
 
-    let originals = by_garbled(&needed);
-    let is_ambiguous = |with_pointer: &String| {
-        let text = with_pointer.rsplit(AFTER_POINTER).next().unwrap_or_default();
-        originals.get(&garbled(text)).is_some_and(|fitting| fitting.len() > 1)
+    let originals_by_garbled = by_garbled(&needed_entries);
+    let is_ambiguous = |entry_with_pointer: &String| {
+        let text = entry_with_pointer.rsplit(POINTER_SEPARATOR).next().unwrap_or_default();
+        originals_by_garbled.get(&garbled(text)).is_some_and(|fitting| fitting.len() > 1)
     };
-    let ambiguous: Vec<String> = with_pointer.into_iter().filter(is_ambiguous).collect();
-    needed.extend(ambiguous);
-    needed
+    let ambiguous: Vec<String> = entries_with_pointer.into_iter().filter(is_ambiguous).collect();
+    needed_entries.extend(ambiguous);
+    needed_entries
 }
 
 /// Replaces each garbled key and value of a template for which exactly one of the `texts` fits, either alone or with its pointer.
 pub fn restore(template: &mut Value, texts: &[String]) {
-    let originals = by_garbled(texts);
+    let originals_by_garbled = by_garbled(texts);
 
     // Returns the original of a garbled text, without its pointer, if there is exactly one.
     let unique_original = |returned: &str| {
-        let fitting = originals.get(returned).filter(|fitting| fitting.len() == 1)?;
-        fitting.first()?.rsplit(AFTER_POINTER).next()
+        let fitting = originals_by_garbled.get(returned).filter(|fitting| fitting.len() == 1)?;
+        fitting.first()?.rsplit(POINTER_SEPARATOR).next()
     };
 
     edit_strings(template, "", &mut |pointer, returned| {
         if !returned.contains('?') {
             return;
         }
-        let with_pointer = format!("{}{AFTER_POINTER}{returned}", garbled(pointer));
+        let with_pointer = format!("{}{POINTER_SEPARATOR}{returned}", garbled(pointer));
         if let Some(text) = unique_original(returned).or_else(|| unique_original(&with_pointer)) {
             text.clone_into(returned);
         }
@@ -76,9 +76,9 @@ fn edit_strings(value: &mut Value, pointer: &str, change: &mut dyn FnMut(&str, &
         }
         Value::Object(members) => {
             for (mut key, mut member) in std::mem::take(members) {
-                let below = json::member(pointer, &key);
-                change(&below, &mut key);
-                edit_strings(&mut member, &below, change);
+                let member_pointer = json::member(pointer, &key);
+                change(&member_pointer, &mut key);
+                edit_strings(&mut member, &member_pointer, change);
                 members.insert(key, member);
             }
         }

@@ -39,24 +39,28 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
                 FUNCTION.error(&format!("takes strings and numbers, not {}", kind(&node)), &at)
             })?;
     }
-    let [block, count, bits] = &arguments;
+    let [block_text, count_text, bits_text] = &arguments;
 
-    // Parses the argument with the name `argument` as a number within a range.
-    let number = |text: &str, argument: &str, least: u32, most: u32| {
+    // Parses the argument with the name `argument_name` as a number within a range.
+    let parse_in_range = |text: &str, argument_name: &str, least: u32, most: u32| {
         let number = text.trim().parse::<u32>().ok().filter(|number| (least..=most).contains(number));
         number.ok_or_else(|| {
-            FUNCTION.error(&format!("takes {least} to {most} as its `{argument}`, not `{text}`"), at)
+            FUNCTION.error(&format!("takes {least} to {most} as its `{argument_name}`, not `{text}`"), at)
         })
     };
-    let parsed = Block::parse(block);
+    let parsed = Block::parse(block_text);
     let block = parsed.ok_or_else(|| {
-        FUNCTION.error(&format!("takes a CIDR block such as `10.0.0.0/16`, not `{block}`"), at)
+        FUNCTION.error(&format!("takes a CIDR block such as `10.0.0.0/16`, not `{block_text}`"), at)
     })?;
-    let count = number(count, "count", 1, 256)?;
-    let bits = number(bits, "cidrBits", 1, block.width)?;
-    let blocks = block.divide(count, bits).ok_or_else(|| {
+    let count = parse_in_range(count_text, "count", 1, 256)?;
+    let host_bits = parse_in_range(bits_text, "cidrBits", 1, block.address_bits)?;
+    let blocks = block.divide(count, host_bits).ok_or_else(|| {
         FUNCTION.error(
-            &format!("cannot fit {count} blocks of /{} into a /{}", block.width - bits, block.prefix),
+            &format!(
+                "cannot fit {count} blocks of /{} into a /{}",
+                block.address_bits - host_bits,
+                block.prefix_length
+            ),
             at,
         )
     })?;
@@ -68,44 +72,44 @@ struct Block {
     /// The first address.
     first: u128,
     /// The length of the network prefix, such as 16 for `10.0.0.0/16`.
-    prefix: u32,
+    prefix_length: u32,
     /// The number of bits of an address: 32 for IPv4 and 128 for IPv6.
-    width: u32,
+    address_bits: u32,
 }
 
 impl Block {
     fn parse(text: &str) -> Option<Self> {
-        let (address, prefix) = text.trim().split_once('/')?;
-        let prefix = prefix.parse().ok()?;
-        let (address, width): (u128, u32) = match address.parse::<Ipv4Addr>() {
+        let (address, prefix_length) = text.trim().split_once('/')?;
+        let prefix_length = prefix_length.parse().ok()?;
+        let (address, address_bits): (u128, u32) = match address.parse::<Ipv4Addr>() {
             Ok(address) => (u32::from(address).into(), 32),
             Err(_) => (address.parse::<Ipv6Addr>().ok()?.into(), 128),
         };
-        let hosts = width.checked_sub(prefix)?;
+        let host_bits = address_bits.checked_sub(prefix_length)?;
         // The address may be any address of the block, so its host bits are set to zero.
-        let first = address.checked_shr(hosts).unwrap_or(0).checked_shl(hosts).unwrap_or(0);
-        Some(Self { first, prefix, width })
+        let first = address.checked_shr(host_bits).unwrap_or(0).checked_shl(host_bits).unwrap_or(0);
+        Some(Self { first, prefix_length, address_bits })
     }
 
     /// Returns the first `count` blocks with this number of host bits, or `None` if the block is too small
     /// for them.
-    fn divide(&self, count: u32, bits: u32) -> Option<Vec<String>> {
-        // `room` is the number of bits that are left for numbering the blocks.
-        let room = (self.width - self.prefix).checked_sub(bits)?;
+    fn divide(&self, count: u32, host_bits: u32) -> Option<Vec<String>> {
+        // The bits between the prefix of this block and the host bits number the new blocks.
+        let numbering_bits = (self.address_bits - self.prefix_length).checked_sub(host_bits)?;
         // A larger shift could overflow. It is not needed, because 8 bits are enough for the 256 blocks that
         // are allowed.
-        if room < 8 && count > 1 << room {
+        if numbering_bits < 8 && count > 1 << numbering_bits {
             return None;
         }
-        let block = |index: u32| {
-            let first = self.first + (u128::from(index) << bits);
-            let address = match self.width {
+        let block_at_index = |index: u32| {
+            let first = self.first + (u128::from(index) << host_bits);
+            let address = match self.address_bits {
                 32 => Ipv4Addr::from(u32::try_from(first).unwrap_or(u32::MAX)).to_string(),
                 _ => Ipv6Addr::from(first).to_string(),
             };
-            format!("{address}/{}", self.width - bits)
+            format!("{address}/{}", self.address_bits - host_bits)
         };
-        Some((0..count).map(block).collect())
+        Some((0..count).map(block_at_index).collect())
     }
 }
 

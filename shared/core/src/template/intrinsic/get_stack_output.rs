@@ -25,12 +25,12 @@ pub(in crate::template) static FUNCTION: Function = Function {
     analyze,
 };
 
-const ARGUMENTS: [&str; 4] = ["StackName", "OutputName", "Region", "RoleArn"];
-const REQUIRED: [&str; 2] = ["StackName", "OutputName"];
+const ARGUMENT_NAMES: [&str; 4] = ["StackName", "OutputName", "Region", "RoleArn"];
+const REQUIRED_ARGUMENT_NAMES: [&str; 2] = ["StackName", "OutputName"];
 
 /// Returns the context of an argument, which decides what the argument may refer to.
-fn context(argument: &str) -> Context {
-    if argument == "RoleArn" { Context::LiteralReadArgument } else { Context::ReadArgument }
+fn context_of_argument(argument_name: &str) -> Context {
+    if argument_name == "RoleArn" { Context::LiteralReadArgument } else { Context::ReadArgument }
 }
 
 fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
@@ -47,9 +47,9 @@ pub(in crate::template) fn output(
     at: &Path<'_>,
     errors: &mut Vec<Error>,
 ) -> Option<OutputRead> {
-    let earlier_errors = errors.len();
+    let earlier_error_count = errors.len();
     check_form(argument, at, errors);
-    if errors.len() > earlier_errors {
+    if errors.len() > earlier_error_count {
         return None;
     }
 
@@ -72,7 +72,7 @@ pub(in crate::template) fn output(
         let problem = format!("reads the {read}, but a stack cannot read its own output");
         errors.push(FUNCTION.error(&problem, at).hint("use the output's value directly"));
     }
-    (errors.len() == earlier_errors).then_some(read)
+    (errors.len() == earlier_error_count).then_some(read)
 }
 
 /// Evaluates one argument. The result is `None` if the argument is missing or `AWS::NoValue`, and after an
@@ -86,8 +86,15 @@ fn evaluate_argument(
 ) -> Option<String> {
     let expression = argument.get(name)?;
     let here = at.key(name);
-    match read_argument(&FUNCTION, &format!("its `{name}`"), expression, context(name), scope, &here) {
-        Ok(None) if REQUIRED.contains(&name) => {
+    match read_argument(
+        &FUNCTION,
+        &format!("its `{name}`"),
+        expression,
+        context_of_argument(name),
+        scope,
+        &here,
+    ) {
+        Ok(None) if REQUIRED_ARGUMENT_NAMES.contains(&name) => {
             errors.push(missing_argument(name, at));
             None
         }
@@ -117,19 +124,20 @@ fn evaluate_region(
     at: &Path<'_>,
     errors: &mut Vec<Error>,
 ) -> Option<Region> {
-    let earlier_errors = errors.len();
-    let given = evaluate_argument("Region", argument, scope, at, errors);
-    if errors.len() > earlier_errors {
+    let earlier_error_count = errors.len();
+    let given_region = evaluate_argument("Region", argument, scope, at, errors);
+    if errors.len() > earlier_error_count {
         return None;
     }
     let at = at.key("Region");
-    let region: Region = parse("Region", given.as_deref().unwrap_or(&scope.pseudo.region), &at, errors)?;
-    let theirs = region.partition().name;
-    let ours = scope.pseudo.partition.as_str();
-    if theirs == ours {
+    let region: Region =
+        parse("Region", given_region.as_deref().unwrap_or(&scope.pseudo.region), &at, errors)?;
+    let their_partition = region.partition().name;
+    let our_partition = scope.pseudo.partition.as_str();
+    if their_partition == our_partition {
         return Some(region);
     }
-    errors.push(other_partition(theirs, ours, &at));
+    errors.push(other_partition(their_partition, our_partition, &at));
     None
 }
 
@@ -151,11 +159,14 @@ fn missing_argument(name: &str, at: &Path<'_>) -> Error {
 fn check_form(argument: &Value, at: &Path<'_>, errors: &mut Vec<Error>) {
     let Value::Object(map) = argument else { return errors.push(FUNCTION.malformed(argument, at)) };
     errors.extend(
-        REQUIRED.into_iter().filter(|name| !map.contains_key(*name)).map(|name| missing_argument(name, at)),
+        REQUIRED_ARGUMENT_NAMES
+            .into_iter()
+            .filter(|name| !map.contains_key(*name))
+            .map(|name| missing_argument(name, at)),
     );
-    for key in map.keys().filter(|key| !ARGUMENTS.contains(&key.as_str())) {
+    for key in map.keys().filter(|key| !ARGUMENT_NAMES.contains(&key.as_str())) {
         let error = FUNCTION.error(&format!("does not take an argument `{key}`"), at);
-        errors.push(error.suggest(key, ARGUMENTS));
+        errors.push(error.suggest(key, ARGUMENT_NAMES));
     }
 }
 
@@ -164,9 +175,9 @@ fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) 
         return;
     }
     check_form(argument, at, &mut analyzer.errors);
-    for name in ARGUMENTS {
+    for name in ARGUMENT_NAMES {
         if let Some(expression) = argument.get(name) {
-            analyzer.visit_in_context(context(name), |analyzer| {
+            analyzer.visit_in_context(context_of_argument(name), |analyzer| {
                 analyzer.visit_expression(expression, &at.key(name));
             });
         }

@@ -112,11 +112,11 @@ pub(super) fn condition_call(expression: &Value) -> Option<(&'static Function, &
 impl Function {
     /// Returns the error for an argument that does not have the form that the function takes.
     fn malformed(&self, argument: &Value, at: &Path<'_>) -> Error {
-        let found = match argument {
+        let actual_form = match argument {
             Value::Array(items) => format!("a list of {}", items.len()),
             other => kind(other).to_owned(),
         };
-        self.error(&format!("takes {}, not {found}", self.takes), at)
+        self.error(&format!("takes {}, not {actual_form}", self.takes), at)
     }
 
     /// Returns an error whose message consists of the name of the function and `problem`, such as "needs a
@@ -171,7 +171,7 @@ pub(super) fn not_a_condition(expression: &Value, at: &Path<'_>) -> Error {
 
 /// The functions of CloudFormation that cannot be evaluated in resources, outputs and conditions. Those that
 /// `Rules` may use are evaluated there.
-const UNSUPPORTED: &[&str] = &[
+const UNSUPPORTED_FUNCTIONS: &[&str] = &[
     "Fn::Contains",
     "Fn::EachMemberEquals",
     "Fn::EachMemberIn",
@@ -195,7 +195,7 @@ pub(super) fn unsupported(name: &str, at: &Path<'_>) -> Error {
             .detail("fragment", name)
             .location(&at.location());
     }
-    let error = if UNSUPPORTED.contains(&name) {
+    let error = if UNSUPPORTED_FUNCTIONS.contains(&name) {
         Error::new(Code::UnsupportedIntrinsic, format!("`{name}` is not supported by this version of cdkd"))
             .hint(DEPLOY_WITH_CLOUDFORMATION)
     } else {
@@ -214,7 +214,7 @@ mod tests {
     fn names_are_unique_and_supported_functions_are_not_listed_as_unsupported() {
         for (index, function) in FUNCTIONS.iter().enumerate() {
             assert!(FUNCTIONS.iter().skip(index + 1).all(|other| other.name != function.name));
-            assert!(!UNSUPPORTED.contains(&function.name));
+            assert!(!UNSUPPORTED_FUNCTIONS.contains(&function.name));
         }
     }
 }

@@ -26,7 +26,10 @@ pub(super) static FUNCTION: Function = Function {
     analyze,
 };
 
-fn arguments<'v>(argument: &'v Value, at: &Path<'_>) -> Result<(&'v str, Option<&'v Map<String, Value>>)> {
+fn text_and_variables<'v>(
+    argument: &'v Value,
+    at: &Path<'_>,
+) -> Result<(&'v str, Option<&'v Map<String, Value>>)> {
     match argument {
         Value::String(text) => Ok((text, None)),
         other => match FUNCTION.arguments(other, at)? {
@@ -37,10 +40,10 @@ fn arguments<'v>(argument: &'v Value, at: &Path<'_>) -> Result<(&'v str, Option<
 }
 
 fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut TextBuilder) -> Result<()> {
-    let (text, variables) = arguments(argument, at)?;
+    let (text, variables) = text_and_variables(argument, at)?;
     for part in parts(text) {
         match part {
-            SubPart::Text(text) => builder.push_template_text(text),
+            SubPart::Text(literal) => builder.push_template_text(literal),
             SubPart::Escaped(name) => {
                 builder.push_template_text("${");
                 builder.push_template_text(name);
@@ -102,7 +105,7 @@ fn check_name(name: &str, at: &Path<'_>) -> Result<()> {
 }
 
 fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) {
-    let (text, variables) = match arguments(argument, at) {
+    let (text, variables) = match text_and_variables(argument, at) {
         Ok(arguments) => arguments,
         Err(error) => return analyzer.errors.push(error),
     };

@@ -40,14 +40,14 @@ impl Expansion {
         let [result, repeated, counterpart_result] =
             [result, repeated, counterpart_result].map(|template| self.comparable(template));
         let Some(path) = dependent_location(&result, &repeated, &counterpart_result) else { return Ok(()) };
-        let mut hidden: Vec<String> =
+        let mut possible_causes: Vec<String> =
             self.unknown_parameters.iter().map(|name| format!("`{name}`")).collect();
-        hidden.push("a dynamic reference or a non-ASCII character".to_owned());
+        possible_causes.push("a dynamic reference or a non-ASCII character".to_owned());
         let message = format!(
             "a macro computes `{}` from a value that cdkd cannot pass to macros, which is one of these: \
              {}",
             path.trim_start_matches('.'),
-            hidden.join(", ")
+            possible_causes.join(", ")
         );
         Err(Error::new(Code::UnsupportedIntrinsic, message)
             .location(&TemplateLocation::stack(self.stack.as_str()))
@@ -56,10 +56,10 @@ impl Expansion {
 
     /// Parses a template without the hashes of SAM, which change with the value of any parameter.
     pub(super) fn comparable(&self, template: &[u8]) -> Value {
-        static HASH: LazyLock<Option<Regex>> =
+        static SAM_HASH: LazyLock<Option<Regex>> =
             LazyLock::new(|| Regex::new("(Deployment|Version|deployment id: )[0-9a-f]{10,}").ok());
         let text = String::from_utf8_lossy(template);
-        match HASH.as_ref() {
+        match SAM_HASH.as_ref() {
             Some(hash) if self.macros.contains(SAM) => {
                 hash.replace_all(&text, "$1").parse().unwrap_or_default()
             }
@@ -77,26 +77,29 @@ pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value
         return None;
     }
     let deeper_path = match (result, other) {
-        (Value::Object(members), Value::Object(others)) => {
-            members.keys().chain(others.keys()).find_map(|name| {
+        (Value::Object(members), Value::Object(other_members)) => {
+            members.keys().chain(other_members.keys()).find_map(|name| {
                 // A member that only `other` has is taken for a random name if the names also differ between `result` and `repeated`.
-                let is_random = result.get(name).is_none()
-                    && repeated.as_object().is_some_and(|again| !again.keys().eq(members.keys()));
-                let rest = if is_random {
+                let is_random_name = result.get(name).is_none()
+                    && repeated
+                        .as_object()
+                        .is_some_and(|repeated_members| !repeated_members.keys().eq(members.keys()));
+                let path_below = if is_random_name {
                     None
                 } else {
                     dependent_location(&result[name], &repeated[name], &other[name])
                 };
-                Some(format!(".{name}{}", rest?))
+                Some(format!(".{name}{}", path_below?))
             })
         }
-        (Value::Array(items), Value::Array(others)) if items.len() == others.len() => (0..items.len())
-            .find_map(|index| {
+        (Value::Array(items), Value::Array(other_items)) if items.len() == other_items.len() => {
+            (0..items.len()).find_map(|index| {
                 Some(format!(
                     ".{index}{}",
-                    dependent_location(&items[index], &repeated[index], &others[index])?
+                    dependent_location(&items[index], &repeated[index], &other_items[index])?
                 ))
-            }),
+            })
+        }
         _ => None,
     };
 

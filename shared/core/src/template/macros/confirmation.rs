@@ -63,8 +63,8 @@ impl Expansion {
         };
         // As a text, the request is not taken for a part of the template. `readsParameters` tells `may_read` that a macro may use
         // parameters to which the template does not refer, so that their values are looked up too.
-        let kept = json!({ "readsParameters": has_own_macros, "request": json!(self).to_string() });
-        metadata.insert(KEPT.to_owned(), kept);
+        let kept_request = json!({ "readsParameters": has_own_macros, "request": json!(self).to_string() });
+        metadata.insert(KEPT.to_owned(), kept_request);
         Value::Object(template).to_string().into_bytes()
     }
 
@@ -72,8 +72,8 @@ impl Expansion {
     pub fn kept_in<'t>(tree: &'t StackTree<'_>) -> BTreeMap<&'t StackPath, Self> {
         let mut requests = BTreeMap::new();
         for (path, stack) in tree.stacks() {
-            if let Some(json) = stack.template.metadata[KEPT]["request"].as_str()
-                && let Ok(request) = serde_json::from_str(json)
+            if let Some(request_json) = stack.template.metadata[KEPT]["request"].as_str()
+                && let Ok(request) = serde_json::from_str(request_json)
             {
                 requests.insert(path, request);
             }
@@ -85,10 +85,10 @@ impl Expansion {
     pub fn any_is_outdated(tree: &StackTree<'_>) -> bool {
         for (path, expansion) in Self::kept_in(tree) {
             let bound = tree.parameters(path, ValueSources::nothing()).unwrap_or_default();
-            for (name, sent) in expansion.parameters_with_real_values() {
+            for (name, sent_value) in expansion.parameters_with_real_values() {
                 // The request has its values in the encoding of `hidden_text`, so the current value is encoded for the comparison.
                 if let Some(value) = bound.values.get(name).and_then(plain)
-                    && hidden_text(&value) != *sent
+                    && hidden_text(&value) != *sent_value
                 {
                     return true;
                 }
@@ -114,8 +114,10 @@ impl Expansion {
         // A value is passed only if it is known, is no secret, fits into a parameter, and differs from what the macros have got before.
         let mut values = BTreeMap::new();
         for (parameter, expression) in expressions {
-            let mut declared = scope.template.parameters.iter();
-            if declared.any(|(name, declaration)| declaration.no_echo && mentions(&expression, name)) {
+            let mut declared_parameters = scope.template.parameters.iter();
+            if declared_parameters
+                .any(|(name, declaration)| declaration.no_echo && mentions(&expression, name))
+            {
                 continue;
             }
             let Some(value) = plain(&partial::evaluate(&expression, scope)) else { continue };
@@ -141,8 +143,9 @@ impl Expansion {
     /// Returns each parameter of the request that has a placeholder, with the expression that yields its real value. These are the
     /// template's own parameters with secret or unknown values, and the parameters that stand for whole expressions (see `hidden.rs`).
     fn withheld_expressions(&self) -> impl Iterator<Item = (String, Value)> {
-        let declared = self.unknown_parameters.iter().map(|name| (name.clone(), json!({ "Ref": name })));
-        declared.chain(self.hidden.expressions())
+        let parameter_references =
+            self.unknown_parameters.iter().map(|name| (name.clone(), json!({ "Ref": name })));
+        parameter_references.chain(self.hidden.expressions())
     }
 }
 
@@ -171,14 +174,18 @@ impl Confirmation<'_> {
         let Some(location) = location else { return Ok(()) };
 
         // The message names only the user's parameters, and not those that cdkd has made up for expressions.
-        let hidden: Vec<String> = self.with_placeholders.hidden.parameters().collect();
-        let names: Vec<String> = self
+        let made_up_parameters: Vec<String> = self.with_placeholders.hidden.parameters().collect();
+        let user_parameters: Vec<String> = self
             .values
             .keys()
-            .filter(|name| !hidden.contains(name))
+            .filter(|name| !made_up_parameters.contains(name))
             .map(|name| format!("`{name}`"))
             .collect();
-        let cause = if names.is_empty() { "an expression".to_owned() } else { names.join(" or ") };
+        let cause = if user_parameters.is_empty() {
+            "an expression".to_owned()
+        } else {
+            user_parameters.join(" or ")
+        };
         let message = format!(
             "a macro decides `{}` by the value of {cause}, which was not known yet when cdkd ran the \
              macro",

@@ -13,7 +13,7 @@ use super::{CALL, Document};
 use crate::template::syntax::loops::LOOP_PREFIX;
 
 /// The functions that take a value apart, look it up or escape it.
-const NEED_REAL_VALUES: [&str; 5] =
+const FUNCTIONS_NEEDING_REAL_VALUES: [&str; 5] =
     ["Fn::Cidr", "Fn::FindInMap", "Fn::Length", "Fn::Select", "Fn::ToJsonString"];
 
 /// The expressions that have become parameters. The first is called `CdkdExpression0`.
@@ -37,22 +37,22 @@ fn parameter_name(number: usize) -> String {
 }
 
 impl HiddenExpressions {
-    /// Hides the expressions that need the real values of the `unknown` parameters.
-    pub fn hide(document: &mut Document, unknown: &[String]) -> Self {
+    /// Hides the expressions that need the real values of the `unknown_parameters`.
+    pub fn hide(document: &mut Document, unknown_parameters: &[String]) -> Self {
         let mut hidden = Self::default();
         for (_, section) in document.iter_mut().filter(|(name, _)| *name != "Parameters") {
-            hidden.hide_in(section, unknown, &[]);
+            hidden.hide_in(section, unknown_parameters, &[]);
         }
         hidden
     }
 
-    /// Hides the expressions in one value. `identifiers` are those of the `Fn::ForEach` loops around it. An expression that uses one must
-    /// stay in its loop, and one with an `Fn::Transform` must stay for its macro.
-    fn hide_in(&mut self, value: &mut Value, unknown: &[String], identifiers: &[String]) {
+    /// Hides the expressions in one value. `loop_identifiers` are those of the enclosing `Fn::ForEach` loops. An expression that uses one
+    /// must stay in its loop, and one with an `Fn::Transform` (`CALL`) must stay for its macro.
+    fn hide_in(&mut self, value: &mut Value, unknown_parameters: &[String], loop_identifiers: &[String]) {
         let mentions_any = |names: &[String]| names.iter().any(|name| mentions(value, name));
         if needs_real_values(value)
-            && mentions_any(unknown)
-            && !mentions_any(identifiers)
+            && mentions_any(unknown_parameters)
+            && !mentions_any(loop_identifiers)
             && !value.to_string().contains(CALL)
         {
             let number = self.add(value);
@@ -60,14 +60,17 @@ impl HiddenExpressions {
             return;
         }
         match value {
-            Value::Array(items) => items.iter_mut().for_each(|item| self.hide_in(item, unknown, identifiers)),
+            Value::Array(items) => {
+                items.iter_mut().for_each(|item| self.hide_in(item, unknown_parameters, loop_identifiers))
+            }
             Value::Object(members) => {
                 for (name, member) in members {
-                    let mut identifiers = identifiers.to_vec();
+                    let mut loop_identifiers = loop_identifiers.to_vec();
                     if name.starts_with(LOOP_PREFIX) {
-                        identifiers.extend(member[0].as_str().map(str::to_owned));
+                        // The first argument of a loop is its identifier.
+                        loop_identifiers.extend(member[0].as_str().map(str::to_owned));
                     }
-                    self.hide_in(member, unknown, &identifiers);
+                    self.hide_in(member, unknown_parameters, &loop_identifiers);
                 }
             }
             _ => {}
@@ -104,19 +107,19 @@ impl HiddenExpressions {
     }
 }
 
-/// Whether a value still has an expression that needs the real value of an `unknown` parameter.
-pub(super) fn has_unhidden(value: &Value, unknown: &[String]) -> bool {
+/// Whether a value still has an expression that needs the real value of one of the `unknown_parameters`.
+pub(super) fn has_unhidden(value: &Value, unknown_parameters: &[String]) -> bool {
     match value {
-        _ if needs_real_values(value) => unknown.iter().any(|name| mentions(value, name)),
-        Value::Array(items) => items.iter().any(|item| has_unhidden(item, unknown)),
-        Value::Object(members) => members.values().any(|member| has_unhidden(member, unknown)),
+        _ if needs_real_values(value) => unknown_parameters.iter().any(|name| mentions(value, name)),
+        Value::Array(items) => items.iter().any(|item| has_unhidden(item, unknown_parameters)),
+        Value::Object(members) => members.values().any(|member| has_unhidden(member, unknown_parameters)),
         _ => false,
     }
 }
 
 fn needs_real_values(expression: &Value) -> bool {
     // If `Fn::FindInMap` yields the list of an `Fn::Join`, the whole join is hidden, because the new parameter would be a string.
-    NEED_REAL_VALUES.iter().any(|function| expression.get(function).is_some())
+    FUNCTIONS_NEEDING_REAL_VALUES.iter().any(|function| expression.get(function).is_some())
         || expression["Fn::Join"][1].get("Fn::FindInMap").is_some()
 }
 
@@ -140,15 +143,15 @@ pub(super) fn substitute(value: &mut Value, parameter: &str, expression: &Value)
 
 /// Replaces `${parameter}` in the text of an `Fn::Sub`. An expression that is no string becomes a variable of that `Fn::Sub`.
 fn substitute_in_text(arguments: &mut Value, parameter: &str, expression: &Value) {
-    let placeholder = format!("${{{parameter}}}");
+    let variable_in_text = format!("${{{parameter}}}");
     let text = if arguments.is_array() { arguments.get_mut(0) } else { Some(&mut *arguments) };
     let Some(Value::String(text)) = text else { return };
-    if !text.contains(&placeholder) {
+    if !text.contains(&variable_in_text) {
         return;
     }
 
     if let Some(literal) = expression.as_str() {
-        *text = text.replace(&placeholder, literal);
+        *text = text.replace(&variable_in_text, literal);
         return;
     }
     let text = text.clone();

@@ -19,17 +19,17 @@ use crate::error::{Code, Error, Result};
 
 /// The beginning of a dynamic reference. It is hidden because CloudFormation would look for its target, which an earlier stack of the
 /// run may have yet to create.
-const REFERENCE: &str = "{{resolve:";
-const HIDDEN_REFERENCE: &str = "{{cdkd-Resolve:";
+const REFERENCE_START: &str = "{{resolve:";
+const HIDDEN_REFERENCE_START: &str = "{{cdkd-Resolve:";
 
 /// The first and the second spelling of the prefixes of a hidden letter and of a hidden dynamic reference.
-const SPELLINGS: [(&str, &str); 2] = [("cdkdLetter", "zqLetter"), (HIDDEN_REFERENCE, "{{zq-Resolve:")];
+const SPELLINGS: [(&str, &str); 2] = [("cdkdLetter", "zqLetter"), (HIDDEN_REFERENCE_START, "{{zq-Resolve:")];
 
 /// Gives the hidden texts in a value their second spelling. Returns whether there are any.
 pub(super) fn respell_texts(value: &mut Value) -> bool {
     let before = value.clone();
-    for (first, second) in SPELLINGS {
-        edit_texts(value, &|text| text.replace(first, second));
+    for (first_spelling, second_spelling) in SPELLINGS {
+        edit_texts(value, &|text| text.replace(first_spelling, second_spelling));
     }
     *value != before
 }
@@ -37,10 +37,12 @@ pub(super) fn respell_texts(value: &mut Value) -> bool {
 /// Hides dynamic references, and letters outside ASCII, which CloudFormation would return as question marks
 /// (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>).
 pub(super) fn hide_texts(value: &mut Value) {
-    let hide = |letter: char| {
+    let hide_letter = |letter: char| {
         if letter.is_ascii() { letter.to_string() } else { format!("cdkdLetter{:06x}", u32::from(letter)) }
     };
-    edit_texts(value, &|text| text.replace(REFERENCE, HIDDEN_REFERENCE).chars().map(hide).collect());
+    edit_texts(value, &|text| {
+        text.replace(REFERENCE_START, HIDDEN_REFERENCE_START).chars().map(hide_letter).collect()
+    });
 }
 
 /// Reverses [`hide_texts`]. The placeholders have letters of both cases, so they show whether a macro has changed the case of a text.
@@ -48,16 +50,17 @@ pub(super) fn hide_texts(value: &mut Value) {
 /// # Errors
 /// Returns `UnsupportedIntrinsic` if a macro has changed the case of a dynamic reference.
 pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
-    static LETTER: LazyLock<Option<Regex>> =
+    static HIDDEN_LETTER: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new("(?i)(?:cdkd|zq)(letter)([0-9a-f]{6})").ok());
-    let Some(pattern) = &*LETTER else { return Ok(()) };
+    let Some(pattern) = &*HIDDEN_LETTER else { return Ok(()) };
 
-    let reveal_letter = |found: &Captures<'_>| {
-        let Some(letter) = u32::from_str_radix(&found[2], 16).ok().and_then(char::from_u32) else {
-            return found[0].to_owned();
+    // Group 1 is the word `letter`, in the case in which it has come back. Group 2 is the code point.
+    let reveal_letter = |captures: &Captures<'_>| {
+        let Some(letter) = u32::from_str_radix(&captures[2], 16).ok().and_then(char::from_u32) else {
+            return captures[0].to_owned();
         };
         // A change of case that a macro has made to the placeholder is made to the real letter too.
-        match &found[1] {
+        match &captures[1] {
             "LETTER" => letter.to_uppercase().collect(),
             "letter" => letter.to_lowercase().collect(),
             _ => String::from(letter),
@@ -65,12 +68,15 @@ pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
     };
 
     // A hidden dynamic reference may have either spelling, so the second becomes the first before that is revealed.
-    let [_, (first, second)] = SPELLINGS;
+    let [_, (first_spelling, second_spelling)] = SPELLINGS;
     edit_texts(value, &|text| {
-        pattern.replace_all(text, reveal_letter).replace(second, first).replace(first, REFERENCE)
+        pattern
+            .replace_all(text, reveal_letter)
+            .replace(second_spelling, first_spelling)
+            .replace(first_spelling, REFERENCE_START)
     });
 
-    if value.to_string().to_lowercase().contains(&HIDDEN_REFERENCE.to_lowercase()) {
+    if value.to_string().to_lowercase().contains(&HIDDEN_REFERENCE_START.to_lowercase()) {
         return Err(Error::new(
             Code::UnsupportedIntrinsic,
             "a macro has changed the text of a dynamic reference, so cdkd cannot resolve it",
@@ -155,7 +161,7 @@ impl Placeholders {
         self.replace_in(template);
         let text = template.to_string().to_lowercase();
         match self.0.iter().find(|placeholder| text.contains(&placeholder.text.to_lowercase())) {
-            Some(left) => Err(needed_by_macro(&left.parameter)),
+            Some(unreplaced) => Err(needed_by_macro(&unreplaced.parameter)),
             None => Ok(()),
         }
     }
@@ -205,8 +211,10 @@ impl Placeholders {
 
     /// Splits a text into its plain parts and references.
     fn pieces(&self, text: &str) -> Vec<Value> {
-        let mut single = self.0.iter().filter(|placeholder| !placeholder.is_list);
-        match single.find_map(|placeholder| Some((placeholder, text.split_once(&placeholder.text)?))) {
+        let mut scalar_placeholders = self.0.iter().filter(|placeholder| !placeholder.is_list);
+        match scalar_placeholders
+            .find_map(|placeholder| Some((placeholder, text.split_once(&placeholder.text)?)))
+        {
             Some((placeholder, (before, after))) => {
                 [self.pieces(before), vec![json!({ "Ref": placeholder.parameter })], self.pieces(after)]
                     .concat()

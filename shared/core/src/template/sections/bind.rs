@@ -74,47 +74,47 @@ impl BoundParameters {
     /// Returns [`Code::InvalidParameter`] for a parameter that refers to a `SecureString`. CloudFormation
     /// does not allow it either, and the secret would be visible wherever parameters are shown.
     pub fn fill(&mut self, template: &Template, lookups: &Lookups) -> Result<()> {
-        let root = TemplateLocation::stack(template.stack.as_str()).down("Parameters");
+        let section_location = TemplateLocation::stack(template.stack.as_str()).down("Parameters");
         let mut errors = Vec::new();
 
-        // `parameter` is the name in the template, and `name` is that of the SSM parameter.
-        for (parameter, name) in &self.fetched {
-            let Some(declared) = template.parameters.get(parameter) else { continue };
+        // `parameter` is the name in the template.
+        for (parameter, ssm_name) in &self.fetched {
+            let Some(declaration) = template.parameters.get(parameter) else { continue };
             if !template.uses_parameter(parameter) && !crate::template::macros::may_read(template, parameter)
             {
                 continue;
             }
-            let lookup = Lookup::Parameter(name.clone());
+            let lookup = Lookup::Parameter(ssm_name.clone());
 
             // If there is no result yet, `get` notes the lookup, so that the caller can make it and call this function again.
             let value = match lookups.get(lookup.clone()) {
                 None if lookups.is_missing(&lookup) => {
-                    Node::Unknown(Reason::Unwritten { name: name.clone() })
+                    Node::Unknown(Reason::Unwritten { name: ssm_name.clone() })
                 }
-                None => {
-                    Node::Unknown(Reason::Other(format!("known after the SSM parameter `{name}` is read")))
-                }
+                None => Node::Unknown(Reason::Other(format!(
+                    "known after the SSM parameter `{ssm_name}` is read"
+                ))),
                 Some(LookupResult::Secret) => {
                     errors.push(
                         Error::new(
                             Code::InvalidParameter,
                             format!(
-                                "parameter `{parameter}` names the SSM parameter `{name}`, which is a \
+                                "parameter `{parameter}` names the SSM parameter `{ssm_name}`, which is a \
                                  `SecureString`; template parameters cannot read that type"
                             ),
                         )
                         .hint(
                             "use the dynamic reference `{{resolve:ssm-secure:…}}` where the value is needed",
                         )
-                        .location(&root.down(parameter.as_str())),
+                        .location(&section_location.down(parameter.as_str())),
                     );
                     continue;
                 }
-                Some(LookupResult::List(items)) if declared.kind == ParameterType::FetchedList => {
+                Some(LookupResult::List(items)) if declaration.kind == ParameterType::FetchedList => {
                     Node::List(items.into_iter().map(Node::text).collect())
                 }
                 Some(LookupResult::List(items)) => Node::text(items.join(",")),
-                Some(LookupResult::Text(text)) if declared.kind == ParameterType::FetchedList => {
+                Some(LookupResult::Text(text)) if declaration.kind == ParameterType::FetchedList => {
                     Node::List(text.split(',').map(|item| Node::text(item.trim())).collect())
                 }
                 Some(LookupResult::Text(text)) => Node::text(text),
@@ -129,14 +129,16 @@ impl BoundParameters {
     pub fn stored(&self) -> Map<String, Value> {
         // The record keeps a dynamic reference to `ssm` and not the value that the SSM parameter has today.
         let keep_reference = |token: &str| Some(Piece::Plain(token.to_owned()));
-        let stored = |value: &Node| value.clone().replace_ssm_references(&keep_reference).stored().ok();
-        let values = self.values.iter().filter(|(name, _)| !self.fetched.contains_key(*name));
-        let values = values.filter_map(|(name, value)| Some((name.clone(), stored(value)?)));
+        let stored_form = |value: &Node| value.clone().replace_ssm_references(&keep_reference).stored().ok();
+        let direct_values = self.values.iter().filter(|(name, _)| !self.fetched.contains_key(*name));
+        let direct_values =
+            direct_values.filter_map(|(name, value)| Some((name.clone(), stored_form(value)?)));
         // For a parameter of an SSM type, the record keeps the name of the SSM parameter. A parameter that
         // nothing uses was never looked up.
-        let looked_up = |name: &String| self.values.get(name).is_some_and(|value| value.unknown().is_none());
-        let fetched = self.fetched.iter().filter(|(name, _)| looked_up(name));
-        values.chain(fetched.map(|(name, named)| (name.clone(), json!(named)))).collect()
+        let has_known_value =
+            |name: &String| self.values.get(name).is_some_and(|value| value.unknown().is_none());
+        let fetched = self.fetched.iter().filter(|(name, _)| has_known_value(name));
+        direct_values.chain(fetched.map(|(name, ssm_name)| (name.clone(), json!(ssm_name)))).collect()
     }
 }
 
@@ -148,11 +150,11 @@ impl BoundParameters {
 /// [`Code::MissingParameter`], [`Code::InvalidParameter`], and [`Code::PlaintextSecretError`] for a `NoEcho`
 /// parameter whose value or default is plain text (requirement S17). An empty string is allowed there.
 pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundParameters> {
-    let root = TemplateLocation::stack(template.stack.as_str()).down("Parameters");
-    let mut errors = undeclared_parameters(template, sources, &root);
+    let section_location = TemplateLocation::stack(template.stack.as_str()).down("Parameters");
+    let mut errors = undeclared_parameters(template, sources, &section_location);
     let mut bound = BoundParameters::default();
     for (name, parameter) in &template.parameters {
-        let at = root.down(name.as_str());
+        let at = section_location.down(name.as_str());
         if parameter.no_echo {
             bound.no_echo.push(name.clone());
         }
@@ -160,7 +162,7 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
             bound.unmatched.push(name.clone());
         }
         match choose_value(name, parameter, sources) {
-            Ok((source, node)) => {
+            Ok((origin, node)) => {
                 if let Some(plain) = node.as_plain()
                     && parameter.is_fetched()
                 {
@@ -168,7 +170,7 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
                 } else {
                     bound.values.insert(name.clone(), node);
                 }
-                bound.sources.insert(name.clone(), source);
+                bound.sources.insert(name.clone(), origin);
             }
             Err(error) if error.code() == Code::MissingParameter => {
                 errors.push(error.hint(how_to_give_value(&template.stack, name)).location(&at));
@@ -181,8 +183,8 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
 }
 
 fn how_to_give_value(stack: &str, parameter: &str) -> String {
-    let (root, _) = StackPath::split_stack_name(stack);
-    if root != stack {
+    let (top_level_stack, _) = StackPath::split_stack_name(stack);
+    if top_level_stack != stack {
         return "pass it a value from the parent stack, or give it a default".to_owned();
     }
     format!(
@@ -194,7 +196,7 @@ fn how_to_give_value(stack: &str, parameter: &str) -> String {
 fn undeclared_parameters(
     template: &Template,
     sources: &ParameterSources,
-    root: &TemplateLocation,
+    section_location: &TemplateLocation,
 ) -> Vec<Error> {
     let names: BTreeSet<&String> =
         sources.passed.keys().chain(sources.run.keys()).chain(sources.manifest.keys()).collect();
@@ -206,7 +208,7 @@ fn undeclared_parameters(
             let hint = format!(
                 "remove the value; if it is meant for another stack, name that stack: `Stack:{name}=…`"
             );
-            let error = Error::new(Code::UnknownParameter, message).location(root).hint(hint);
+            let error = Error::new(Code::UnknownParameter, message).location(section_location).hint(hint);
             error.suggest(name, template.parameters.keys().map(String::as_str))
         })
         .collect()
@@ -238,7 +240,8 @@ pub(crate) fn choose_value(
         (ParameterOrigin::Previous, sources.previous.get(name)),
         (ParameterOrigin::Default, default.as_ref()),
     ];
-    let Some((source, written)) = candidates.into_iter().find_map(|(origin, value)| Some((origin, value?)))
+    let Some((chosen_origin, written)) =
+        candidates.into_iter().find_map(|(origin, value)| Some((origin, value?)))
     else {
         return Err(Error::new(
             Code::MissingParameter,
@@ -249,38 +252,39 @@ pub(crate) fn choose_value(
     let node = parse_value(name, parameter, written)?;
     refuse_plaintext(name, parameter, &node, SecretRule::OnlyReferences, "value")?;
     check_constraints(name, parameter, &node)?;
-    Ok((source, node))
+    Ok((chosen_origin, node))
 }
 
 /// Parses a value as a person or a template has written it, with its dynamic references.
 fn parse_value(name: &str, parameter: &Parameter, written: &Value) -> Result<Node> {
-    let refuse = || {
+    let wrong_type_error = || {
         let expected = if parameter.kind.is_list() { "a string or a list of strings" } else { "a string" };
         Error::new(
             Code::InvalidParameter,
             format!("parameter `{name}` must be {expected}, not {}", kind(written)),
         )
     };
-    let text = |value: &Value| {
-        let text = scalar(value).ok_or_else(refuse)?;
-        Ok(Node::Text(pieces(&text, parameter.no_echo)))
+    let parse_scalar = |value: &Value| {
+        let text = scalar(value).ok_or_else(wrong_type_error)?;
+        Ok(Node::Text(split_into_pieces(&text, parameter.no_echo)))
     };
     match written {
         Value::Array(items) if parameter.kind.is_list() => {
-            Ok(Node::List(items.iter().map(text).collect::<Result<_>>()?))
+            Ok(Node::List(items.iter().map(parse_scalar).collect::<Result<_>>()?))
         }
         other if parameter.kind.is_list() => {
-            let whole = scalar(other).ok_or_else(refuse)?;
-            let items = whole.split(',').map(|item| Node::Text(pieces(item.trim(), parameter.no_echo)));
+            let whole = scalar(other).ok_or_else(wrong_type_error)?;
+            let items =
+                whole.split(',').map(|item| Node::Text(split_into_pieces(item.trim(), parameter.no_echo)));
             Ok(Node::List(items.collect()))
         }
-        other => text(other),
+        other => parse_scalar(other),
     }
 }
 
 /// Splits a string into its pieces. `NoEcho` declares the value to be a secret, so a dynamic reference to
 /// `ssm` is a secret there whatever type the SSM parameter has.
-fn pieces(text: &str, no_echo: bool) -> Text {
+fn split_into_pieces(text: &str, no_echo: bool) -> Text {
     if no_echo {
         dynamic_reference::pieces_with(text, |token| Some(Piece::Secret(token.secret())))
     } else {
@@ -290,13 +294,14 @@ fn pieces(text: &str, no_echo: bool) -> Text {
 
 /// Converts a value that a parent passes to the type of the parameter.
 fn convert_passed_value(name: &str, parameter: &Parameter, node: &Node) -> Result<Node> {
-    let refuse = || {
+    let wrong_type_error = || {
         let message = format!("parameter `{name}` must be a string or a list of strings");
         Error::new(Code::InvalidParameter, message)
     };
     Ok(match node {
         Node::List(items) if parameter.kind.is_list() => {
-            let texts = items.iter().map(|item| item.scalar_text().map(Node::Text).ok_or_else(refuse));
+            let texts =
+                items.iter().map(|item| item.scalar_text().map(Node::Text).ok_or_else(wrong_type_error));
             Node::List(texts.collect::<Result<_>>()?)
         }
         // CloudFormation joins a list if the parameter does not have a list type.
@@ -306,13 +311,13 @@ fn convert_passed_value(name: &str, parameter: &Parameter, node: &Node) -> Resul
                 if index > 0 {
                     joined.push(Piece::Plain(",".into()));
                 }
-                joined.append(item.scalar_text().ok_or_else(refuse)?);
+                joined.append(item.scalar_text().ok_or_else(wrong_type_error)?);
             }
             Node::Text(joined)
         }
         Node::Unknown(reason) if parameter.kind.is_list() => Node::Unknown(reason.clone()),
         single => {
-            let text = single.scalar_text().ok_or_else(refuse)?;
+            let text = single.scalar_text().ok_or_else(wrong_type_error)?;
             if !parameter.kind.is_list() {
                 Node::Text(text)
             } else if let Some(reason) = text.unknown() {
@@ -333,7 +338,7 @@ pub fn is_plaintext_secret(declaration: &serde_json::Value, value: &str) -> bool
     let is_plain = |piece: &Piece| matches!(piece, Piece::Plain(text) if text.trim() != ",");
 
     // A comma between two dynamic references only separates the items of a list.
-    is_no_echo && !is_fetched && pieces(value, true).pieces().iter().any(is_plain)
+    is_no_echo && !is_fetched && split_into_pieces(value, true).pieces().iter().any(is_plain)
 }
 
 /// What the value of a `NoEcho` parameter has to consist of.
@@ -350,11 +355,11 @@ impl SecretRule {
     fn allows(self, node: &Node) -> bool {
         match node {
             Node::Text(text) => {
-                let is_secret = |piece: &Piece| !matches!(piece, Piece::Plain(_));
+                let is_secret_or_unknown = |piece: &Piece| !matches!(piece, Piece::Plain(_));
                 let pieces = text.pieces();
                 match self {
-                    Self::OnlyReferences => pieces.iter().all(is_secret),
-                    Self::AnyReference => pieces.is_empty() || pieces.iter().any(is_secret),
+                    Self::OnlyReferences => pieces.iter().all(is_secret_or_unknown),
+                    Self::AnyReference => pieces.is_empty() || pieces.iter().any(is_secret_or_unknown),
                 }
             }
             Node::List(items) => items.iter().all(|item| self.allows(item)),
@@ -364,13 +369,13 @@ impl SecretRule {
     }
 }
 
-/// Refuses a plain text value for a `NoEcho` parameter. `label` is the word for the value in the message.
+/// Refuses a plain text value for a `NoEcho` parameter. The message calls the value `word_for_value`: "value" or "default".
 fn refuse_plaintext(
     name: &str,
     parameter: &Parameter,
     node: &Node,
     rule: SecretRule,
-    label: &str,
+    word_for_value: &str,
 ) -> Result<()> {
     // The value of a parameter of an SSM type is the name of an SSM parameter, which is not a secret.
     if !parameter.no_echo || parameter.is_fetched() || rule.allows(node) {
@@ -378,7 +383,7 @@ fn refuse_plaintext(
     }
     Err(Error::new(
         Code::PlaintextSecretError,
-        format!("parameter `{name}` is `NoEcho`, but its {label} is given in plain text"),
+        format!("parameter `{name}` is `NoEcho`, but its {word_for_value} is given in plain text"),
     )
     .hint(
         "rotate this secret, because it was exposed; keep the new one in Secrets Manager and pass its dynamic \

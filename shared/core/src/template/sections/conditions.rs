@@ -25,21 +25,21 @@ pub fn conditions(
         return Err(Error::new(Code::InternalError, message));
     }
 
-    let undecided = IndexMap::new();
-    let root = TemplateLocation::stack(template.stack.as_str()).down("Conditions");
-    let root = Path::Root(&root);
-    let mut analyzer = Analyzer::new(template, &undecided, Context::Condition);
+    let no_conditions_yet = IndexMap::new();
+    let section_location = TemplateLocation::stack(template.stack.as_str()).down("Conditions");
+    let section_path = Path::Root(&section_location);
+    let mut analyzer = Analyzer::new(template, &no_conditions_yet, Context::Condition);
     for (name, expression) in &template.conditions {
-        analyzer.visit_condition(expression, &root.key(name));
+        analyzer.visit_condition(expression, &section_path.key(name));
     }
     Error::all(analyzer.errors)?;
 
     let lookups = Lookups::default();
-    let scope = Scope::before_deploy(template, bound, &undecided, pseudo, &lookups);
-    let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), waiting: Vec::new() };
+    let scope = Scope::before_deploy(template, bound, &no_conditions_yet, pseudo, &lookups);
+    let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), in_progress: Vec::new() };
     let mut decided = IndexMap::with_capacity(template.conditions.len());
     for name in template.conditions.keys() {
-        decided.insert(name.clone(), evaluator.evaluate_named(name, &root.key(name))?);
+        decided.insert(name.clone(), evaluator.evaluate_named(name, &section_path.key(name))?);
     }
     Ok(decided)
 }
@@ -50,17 +50,17 @@ pub(crate) fn known_conditions(
     bound: &BoundParameters,
     pseudo: &PseudoParameters,
 ) -> IndexMap<String, bool> {
-    let undecided = IndexMap::new();
+    let no_conditions_yet = IndexMap::new();
     let lookups = Lookups::default();
-    let scope = Scope::before_deploy(template, bound, &undecided, pseudo, &lookups);
-    let root = TemplateLocation::stack(template.stack.as_str());
-    let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), waiting: Vec::new() };
+    let scope = Scope::before_deploy(template, bound, &no_conditions_yet, pseudo, &lookups);
+    let stack_location = TemplateLocation::stack(template.stack.as_str());
+    let mut evaluator = ConditionEvaluator { scope, decided: IndexMap::new(), in_progress: Vec::new() };
 
     let mut decided = IndexMap::new();
     for name in template.conditions.keys() {
-        // A failed evaluation leaves its conditions in `waiting`, where they would look like a cycle.
-        evaluator.waiting.clear();
-        if let Ok(value) = evaluator.evaluate_named(name, &Path::Root(&root)) {
+        // A failed evaluation leaves its conditions in `in_progress`, where they would look like a cycle.
+        evaluator.in_progress.clear();
+        if let Ok(value) = evaluator.evaluate_named(name, &Path::Root(&stack_location)) {
             decided.insert(name.clone(), value);
         }
     }
@@ -73,7 +73,7 @@ pub(crate) struct ConditionEvaluator<'a> {
     decided: IndexMap<&'a str, bool>,
     /// The conditions whose evaluation has begun. Each waits for the next one, so a name that occurs twice is
     /// a cycle.
-    waiting: Vec<&'a str>,
+    in_progress: Vec<&'a str>,
 }
 
 impl<'a> ConditionEvaluator<'a> {
@@ -86,18 +86,19 @@ impl<'a> ConditionEvaluator<'a> {
         let Some((name, expression)) = template.conditions.get_key_value(name) else {
             return Err(unknown_condition(template, name, at));
         };
-        if let Some(start) = self.waiting.iter().position(|waiting| waiting == name) {
-            let cycle: Vec<&str> = self.waiting.iter().skip(start).copied().chain([name.as_str()]).collect();
+        if let Some(cycle_start) = self.in_progress.iter().position(|begun| begun == name) {
+            let cycle: Vec<&str> =
+                self.in_progress.iter().skip(cycle_start).copied().chain([name.as_str()]).collect();
             let message = format!("conditions depend on each other in a cycle: {}", cycle.join(" → "));
             return Err(Error::new(Code::CircularDependency, message)
                 .hint("remove one of the references to break the cycle")
                 .detail("circle", cycle)
                 .location(&at.location()));
         }
-        self.waiting.push(name);
-        let root = TemplateLocation::stack(template.stack.as_str()).down("Conditions");
-        let value = self.evaluate(expression, &Path::Root(&root).key(name))?;
-        self.waiting.pop();
+        self.in_progress.push(name);
+        let section_location = TemplateLocation::stack(template.stack.as_str()).down("Conditions");
+        let value = self.evaluate(expression, &Path::Root(&section_location).key(name))?;
+        self.in_progress.pop();
         self.decided.insert(name, value);
         Ok(value)
     }

@@ -38,12 +38,12 @@ pub struct OutputValue {
 pub fn outputs(scope: &Scope<'_>) -> Result<IndexMap<String, OutputValue>> {
     let mut values = IndexMap::new();
     let mut errors = Vec::new();
-    let root = TemplateLocation::stack(scope.template.stack.as_str()).down("Outputs");
+    let section_location = TemplateLocation::stack(scope.template.stack.as_str()).down("Outputs");
     for (name, output) in &scope.template.outputs {
         if !is_condition_met(output.condition.as_deref(), scope.conditions) {
             continue;
         }
-        match evaluate_output(name, output, scope, &root.down(name.as_str())) {
+        match evaluate_output(name, output, scope, &section_location.down(name.as_str())) {
             Ok(value) => {
                 values.insert(name.clone(), value);
             }
@@ -76,31 +76,31 @@ pub(crate) fn evaluate_output(
     scope: &Scope<'_>,
     location: &TemplateLocation,
 ) -> Result<OutputValue> {
-    let refuse = |message: String| Error::new(Code::InvalidTemplate, message).location(location);
-    let root = Path::Root(location);
-    let node = eval(&output.value, scope, &root.key("Value"))?;
+    let invalid_template = |message: String| Error::new(Code::InvalidTemplate, message).location(location);
+    let output_path = Path::Root(location);
+    let node = eval(&output.value, scope, &output_path.key("Value"))?;
     let value = node.scalar_text().ok_or_else(|| {
-        refuse(format!("the value of output `{name}` must be a string, not {}", kind(&node)))
+        invalid_template(format!("the value of output `{name}` must be a string, not {}", kind(&node)))
     })?;
     let mut masked_export_name = None;
     let export_name = match &output.export_name {
         None => None,
         Some(_) if value == Text::default() => {
-            return Err(refuse(format!(
+            return Err(invalid_template(format!(
                 "output `{name}` is empty, and an empty value may not be exported; give it a value, or \
                  remove its export"
             )));
         }
         Some(expression) => {
-            let text = evaluate_export_name(name, expression, scope, location)?;
-            if text.secrets().next().is_some() {
-                masked_export_name = Some(mask_secrets(&text));
+            let evaluated_name = evaluate_export_name(name, expression, scope, location)?;
+            if evaluated_name.secrets().next().is_some() {
+                masked_export_name = Some(mask_secrets(&evaluated_name));
             }
-            text.as_plain().map(str::to_owned)
+            evaluated_name.as_plain().map(str::to_owned)
         }
     };
     if export_name.as_deref() == Some("") {
-        return Err(refuse(format!("the export name of output `{name}` is empty")));
+        return Err(invalid_template(format!("the export name of output `{name}` is empty")));
     }
     Ok(OutputValue { value: Node::Text(value), export_name: export_name.map(Into::into), masked_export_name })
 }
@@ -116,16 +116,17 @@ pub(crate) fn evaluate_export_name(
     if let Value::String(literal) = expression {
         return Ok(Text::plain(literal.as_str()));
     }
-    let refuse = |message: String| Error::new(Code::InvalidTemplate, message).location(location);
+    let invalid_template = |message: String| Error::new(Code::InvalidTemplate, message).location(location);
     let node = eval(expression, scope, &Path::Root(location).key("Export").key("Name"))?;
     let text = node.scalar_text().ok_or_else(|| {
-        refuse(format!("the export name of output `{name}` must be a string, not {}", kind(&node)))
+        invalid_template(format!("the export name of output `{name}` must be a string, not {}", kind(&node)))
     })?;
     match text.unknown() {
         Some(reason @ (Reason::Parameter { .. } | Reason::Unwritten { .. })) => {
             let message =
                 format!("the export name of output `{name}` must be known before the deploy; it is {reason}");
-            Err(refuse(message).hint("build the name from the name of the stack, or leave the export out"))
+            Err(invalid_template(message)
+                .hint("build the name from the name of the stack, or leave the export out"))
         }
         _ => Ok(text),
     }

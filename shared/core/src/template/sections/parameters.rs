@@ -10,7 +10,7 @@ use crate::json;
 use crate::template::intrinsic;
 use crate::template::syntax::parse::{Reader, kind};
 
-const ATTRIBUTES: &[&str] = &[
+const PARAMETER_ATTRIBUTES: &[&str] = &[
     "Type",
     "Default",
     "NoEcho",
@@ -62,14 +62,16 @@ pub enum ParameterType {
 
 impl ParameterType {
     pub fn parse(name: &str) -> Option<Self> {
-        let inner = |prefix: &str| name.strip_prefix(prefix)?.strip_suffix('>');
+        let type_argument_after = |prefix: &str| name.strip_prefix(prefix)?.strip_suffix('>');
         Some(match name {
             "Number" => Self::Number,
             "CommaDelimitedList" => Self::List,
             "List<Number>" => Self::NumberList,
             _ if STRING_TYPES.contains(&name) => Self::String,
-            _ if inner("List<").is_some_and(|inner| STRING_TYPES.contains(&inner)) => Self::List,
-            _ => match Self::parse(inner("AWS::SSM::Parameter::Value<")?)? {
+            _ if type_argument_after("List<").is_some_and(|element| STRING_TYPES.contains(&element)) => {
+                Self::List
+            }
+            _ => match Self::parse(type_argument_after("AWS::SSM::Parameter::Value<")?)? {
                 Self::String => Self::Fetched,
                 Self::List => Self::FetchedList,
                 _ => return None,
@@ -141,7 +143,7 @@ impl Parameter {
             let at = &at.down(key.as_str());
             match key.as_str() {
                 "Type" => parameter.type_name = reader.string(value, at)?,
-                "Default" => parameter.default = scalar(&value, reader, at),
+                "Default" => parameter.default = read_scalar(&value, reader, at),
                 "NoEcho" => match value {
                     Value::Bool(flag) => parameter.no_echo = flag,
                     Value::String(text) if text.eq_ignore_ascii_case("true") => parameter.no_echo = true,
@@ -154,7 +156,7 @@ impl Parameter {
                 },
                 "AllowedValues" => match value {
                     Value::Array(items) => {
-                        let texts = items.iter().filter_map(|item| scalar(item, reader, at));
+                        let texts = items.iter().filter_map(|item| read_scalar(item, reader, at));
                         parameter.allowed_values = Some(texts.collect());
                     }
                     other => {
@@ -162,13 +164,15 @@ impl Parameter {
                     }
                 },
                 "AllowedPattern" => parameter.allowed_pattern = reader.string(value, at),
-                "MinLength" => parameter.min_length = number(&value, reader, at),
-                "MaxLength" => parameter.max_length = number(&value, reader, at),
-                "MinValue" => parameter.min_value = number(&value, reader, at),
-                "MaxValue" => parameter.max_value = number(&value, reader, at),
+                "MinLength" => parameter.min_length = read_number(&value, reader, at),
+                "MaxLength" => parameter.max_length = read_number(&value, reader, at),
+                "MinValue" => parameter.min_value = read_number(&value, reader, at),
+                "MaxValue" => parameter.max_value = read_number(&value, reader, at),
                 "ConstraintDescription" => parameter.constraint_description = reader.string(value, at),
                 "Description" => parameter.description = reader.string(value, at),
-                other => reader.add_unknown_key(other, "an attribute of a parameter", ATTRIBUTES, at),
+                other => {
+                    reader.add_unknown_key(other, "an attribute of a parameter", PARAMETER_ATTRIBUTES, at)
+                }
             }
         }
 
@@ -177,10 +181,15 @@ impl Parameter {
         } else if let Some(kind) = ParameterType::parse(&parameter.type_name) {
             parameter.kind = kind;
         } else {
-            let known = STRING_TYPES.iter().copied().chain(["Number", "List<Number>", "CommaDelimitedList"]);
-            let near = nearest(&parameter.type_name, known).map(|near| format!("; did you mean `{near}`?"));
-            let message =
-                format!("`{}` is not a parameter type{}", parameter.type_name, near.unwrap_or_default());
+            let known_types =
+                STRING_TYPES.iter().copied().chain(["Number", "List<Number>", "CommaDelimitedList"]);
+            let suggestion =
+                nearest(&parameter.type_name, known_types).map(|near| format!("; did you mean `{near}`?"));
+            let message = format!(
+                "`{}` is not a parameter type{}",
+                parameter.type_name,
+                suggestion.unwrap_or_default()
+            );
             reader.add_error(message, at);
         }
         Some(parameter)
@@ -236,7 +245,7 @@ impl Parameter {
 }
 
 /// Reads a default or an allowed value, and reports an error if it is not a string, a number or a boolean.
-fn scalar(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<String> {
+fn read_scalar(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<String> {
     let text = json::scalar(value);
     if let Some(call) = value.as_object().and_then(intrinsic::call) {
         reader.add_unsupported(&format!("`{}` in the declaration of a parameter", call.name), at);
@@ -247,7 +256,7 @@ fn scalar(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<S
 }
 
 /// Reads a number, which may be written as a string.
-fn number<T: std::str::FromStr>(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<T> {
+fn read_number<T: std::str::FromStr>(value: &Value, reader: &mut Reader, at: &TemplateLocation) -> Option<T> {
     let number = json::scalar(value).and_then(|text| text.parse().ok());
     if number.is_none() {
         reader.add_error(format!("`{}` must be a number", at.path.last().map_or("", String::as_str)), at);

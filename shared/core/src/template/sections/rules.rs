@@ -33,7 +33,7 @@ const ASSERTION_FUNCTIONS: &[&str] = &[
 const VALUE_FUNCTIONS: &[&str] = &["Fn::RefAll", "Fn::ValueOf", "Fn::ValueOfAll"];
 /// The AWS-specific parameter types that have attributes, with the attributes that each has in addition to
 /// `Tags.<key>`.
-const ATTRIBUTES: &[(&str, &[&str])] = &[
+const ATTRIBUTES_BY_TYPE: &[(&str, &[&str])] = &[
     ("AWS::EC2::SecurityGroup::Id", &[]),
     ("AWS::EC2::Subnet::Id", &["AvailabilityZone", "VpcId"]),
     ("AWS::EC2::VPC::Id", &["DefaultNetworkAcl", "DefaultSecurityGroup"]),
@@ -56,13 +56,19 @@ pub(crate) fn check(
     pseudo: &PseudoParameters,
     lookups: &Lookups,
 ) -> Vec<Error> {
-    let root = TemplateLocation::stack(template.stack.as_str()).down("Rules");
-    let root = Path::Root(&root);
+    let section_location = TemplateLocation::stack(template.stack.as_str()).down("Rules");
+    let section_path = Path::Root(&section_location);
     let mut errors = Vec::new();
     for (name, rule) in template.rules.as_object().into_iter().flatten() {
-        let mut checker =
-            RuleChecker { template, bound, pseudo, lookups, errors: Vec::new(), parameters: BTreeSet::new() };
-        let violations = checker.check_rule(name, rule, &root.key(name));
+        let mut checker = RuleChecker {
+            template,
+            bound,
+            pseudo,
+            lookups,
+            errors: Vec::new(),
+            used_parameters: BTreeSet::new(),
+        };
+        let violations = checker.check_rule(name, rule, &section_path.key(name));
         // The violations of a malformed rule would be misleading, so only its errors are reported.
         errors.extend(if checker.errors.is_empty() { violations } else { checker.errors });
     }
@@ -78,7 +84,7 @@ struct RuleChecker<'r> {
     /// The errors in the form of the rule.
     errors: Vec<Error>,
     /// The parameters that the current assertion has used, for the violation.
-    parameters: BTreeSet<String>,
+    used_parameters: BTreeSet<String>,
 }
 
 /// A value that an assertion compares.
@@ -102,14 +108,14 @@ impl RuleChecker<'_> {
             Some(condition) => self.evaluate(condition, &at.key("RuleCondition")),
             None => Some(true),
         };
-        let assertions = &at.key("Assertions");
-        let Some(Value::Array(all)) = fields.get("Assertions") else {
+        let assertions_path = &at.key("Assertions");
+        let Some(Value::Array(assertions)) = fields.get("Assertions") else {
             self.add_error(Code::InvalidTemplate, format!("rule `{name}` has no list of `Assertions`"), at);
             return Vec::new();
         };
         let mut violations = Vec::new();
-        for (index, assertion) in all.iter().enumerate() {
-            let at = &assertions.index(index);
+        for (index, assertion) in assertions.iter().enumerate() {
+            let at = &assertions_path.index(index);
             let Value::Object(fields) = assertion else {
                 let message =
                     format!("an assertion of rule `{name}` must be an object, not {}", kind(assertion));
@@ -117,7 +123,7 @@ impl RuleChecker<'_> {
                 continue;
             };
             self.check_keys(fields, ASSERTION_KEYS, "an assertion", at);
-            self.parameters.clear();
+            self.used_parameters.clear();
             let Some(assert) = fields.get("Assert") else {
                 let message = format!("an assertion of rule `{name}` has no `Assert`");
                 self.add_error(Code::InvalidTemplate, message, at);
@@ -135,7 +141,7 @@ impl RuleChecker<'_> {
     fn violation(&self, name: &str, description: Option<&Value>, at: &Path<'_>) -> Error {
         let description =
             description.and_then(Value::as_str).map(|text| format!(": {text}")).unwrap_or_default();
-        let names: Vec<String> = self.parameters.iter().map(|name| format!("`{name}`")).collect();
+        let names: Vec<String> = self.used_parameters.iter().map(|name| format!("`{name}`")).collect();
         let hint = if names.is_empty() {
             "correct the rule: it does not depend on any parameter".to_owned()
         } else {
@@ -147,7 +153,7 @@ impl RuleChecker<'_> {
         )
         .hint(hint)
         .detail("rule", name)
-        .detail("parameters", self.parameters.iter().cloned().collect::<Vec<_>>())
+        .detail("parameters", self.used_parameters.iter().cloned().collect::<Vec<_>>())
         .location(&at.location())
     }
 
@@ -250,7 +256,7 @@ impl RuleChecker<'_> {
                 for (index, item) in items.iter().enumerate() {
                     match self.operand(item, &at.index(index))? {
                         Operand::Text(text) => texts.push(text),
-                        Operand::List(all) => texts.extend(all),
+                        Operand::List(inner_texts) => texts.extend(inner_texts),
                     }
                 }
                 Some(Operand::List(texts))
@@ -338,7 +344,7 @@ impl RuleChecker<'_> {
         for (name, _) in declared.iter().filter(|(_, parameter)| parameter.element_type() == type_name) {
             match self.read_parameter(name, at)? {
                 Operand::Text(value) => values.push(value),
-                Operand::List(all) => values.extend(all),
+                Operand::List(elements) => values.extend(elements),
             }
         }
         self.look_up_attributes(&type_name, &values, attribute).map(Operand::List)
@@ -346,12 +352,12 @@ impl RuleChecker<'_> {
 
     /// Returns the type if it has the attribute, and reports an error otherwise.
     fn type_with_attribute(&mut self, type_name: &str, attribute: &str, at: &Path<'_>) -> Option<String> {
-        let known = ATTRIBUTES.iter().find(|(known, _)| *known == type_name);
-        let tag = attribute.strip_prefix(TAGS).is_some_and(|key| !key.is_empty());
-        if known.is_some_and(|(_, attributes)| tag || attributes.contains(&attribute)) {
+        let type_entry = ATTRIBUTES_BY_TYPE.iter().find(|(listed_type, _)| *listed_type == type_name);
+        let is_tag = attribute.strip_prefix(TAGS).is_some_and(|key| !key.is_empty());
+        if type_entry.is_some_and(|(_, attributes)| is_tag || attributes.contains(&attribute)) {
             return Some(type_name.to_owned());
         }
-        let hint = match known {
+        let hint = match type_entry {
             Some((_, attributes)) => {
                 format!(
                     "the type has the attributes {}",
@@ -360,7 +366,7 @@ impl RuleChecker<'_> {
             }
             None => format!(
                 "only these types have attributes: {}",
-                quoted_list(&ATTRIBUTES.iter().map(|(name, _)| *name).collect::<Vec<_>>())
+                quoted_list(&ATTRIBUTES_BY_TYPE.iter().map(|(name, _)| *name).collect::<Vec<_>>())
             ),
         };
         let message = format!("parameters of type `{type_name}` have no attribute `{attribute}`");
@@ -395,13 +401,8 @@ impl RuleChecker<'_> {
     }
 
     /// Reports an argument of the wrong form. It always returns `None`, which the caller passes on.
-    fn report_malformed(
-        &mut self,
-        expected_arguments: &str,
-        argument: &Value,
-        at: &Path<'_>,
-    ) -> Option<Operand> {
-        self.add_error(Code::InvalidIntrinsic, format!("{expected_arguments}, not {}", kind(argument)), at);
+    fn report_malformed(&mut self, usage: &str, argument: &Value, at: &Path<'_>) -> Option<Operand> {
+        self.add_error(Code::InvalidIntrinsic, format!("{usage}, not {}", kind(argument)), at);
         None
     }
 
@@ -409,7 +410,7 @@ impl RuleChecker<'_> {
     /// reports a name that the template does not declare.
     fn read_parameter(&mut self, name: &str, at: &Path<'_>) -> Option<Operand> {
         if let Some(value) = self.bound.values.get(name) {
-            self.parameters.insert(name.to_owned());
+            self.used_parameters.insert(name.to_owned());
             return known_operand(value);
         }
         if self.template.parameters.contains_key(name) {
@@ -448,27 +449,27 @@ fn known_operand(value: &Node) -> Option<Operand> {
 
 /// Combines results with `Fn::Not`, `Fn::And` or `Fn::Or`. One false result decides an `Fn::And`, and one
 /// true result decides an `Fn::Or`, even if others are unknown.
-fn combine(name: &str, results: &[Option<bool>]) -> Option<bool> {
-    let deciding = name == "Fn::Or";
-    match name {
+fn combine(function: &str, results: &[Option<bool>]) -> Option<bool> {
+    let deciding_result = function == "Fn::Or";
+    match function {
         "Fn::Not" => results.first().copied().flatten().map(|result| !result),
-        _ if results.contains(&Some(deciding)) => Some(deciding),
+        _ if results.contains(&Some(deciding_result)) => Some(deciding_result),
         _ if results.contains(&None) => None,
-        _ => Some(!deciding),
+        _ => Some(!deciding_result),
     }
 }
 
 /// Compares two operands. The result is `None` if the function does not take operands of this form.
-fn compare(name: &str, left: &Operand, right: &Operand) -> Option<bool> {
-    Some(match (name, left, right) {
+fn compare(function: &str, left: &Operand, right: &Operand) -> Option<bool> {
+    Some(match (function, left, right) {
         ("Fn::Equals", Operand::Text(left), Operand::Text(right)) => left == right,
         ("Fn::Equals", Operand::List(left), Operand::List(right)) => left == right,
-        ("Fn::Contains", Operand::List(all), Operand::Text(one)) => all.contains(one),
-        ("Fn::EachMemberEquals", Operand::List(all), Operand::Text(one)) => {
-            all.iter().all(|item| item == one)
+        ("Fn::Contains", Operand::List(members), Operand::Text(text)) => members.contains(text),
+        ("Fn::EachMemberEquals", Operand::List(members), Operand::Text(text)) => {
+            members.iter().all(|item| item == text)
         }
-        ("Fn::EachMemberIn", Operand::List(all), Operand::List(known)) => {
-            all.iter().all(|item| known.contains(item))
+        ("Fn::EachMemberIn", Operand::List(members), Operand::List(allowed)) => {
+            members.iter().all(|item| allowed.contains(item))
         }
         _ => return None,
     })

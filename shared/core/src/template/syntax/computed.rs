@@ -18,7 +18,7 @@ use crate::template::{BoundParameters, Lookups, PseudoParameters, Scope, Templat
 use crate::value::Node;
 
 /// The attributes of a resource that may be computed.
-const POLICIES: [&str; 2] = ["DeletionPolicy", "UpdateReplacePolicy"];
+const POLICY_ATTRIBUTES: [&str; 2] = ["DeletionPolicy", "UpdateReplacePolicy"];
 
 /// Recognizes a call whose argument computes the name of a resource or parameter: `{"Ref": {…}}` or
 /// `{"Fn::GetAtt": [{…}, attribute]}`. Returns the function and the expression of the name.
@@ -41,7 +41,7 @@ pub(super) fn computed_policies(
 ) -> impl Iterator<Item = (&str, &'static str, &Value)> {
     let resources = document.get("Resources").and_then(Value::as_object).into_iter().flatten();
     resources.flat_map(|(logical_id, resource)| {
-        POLICIES.into_iter().filter_map(move |policy| {
+        POLICY_ATTRIBUTES.into_iter().filter_map(move |policy| {
             let expression = resource.get(policy).filter(|value| value.is_object())?;
             Some((logical_id.as_str(), policy, expression))
         })
@@ -74,32 +74,33 @@ impl Template {
 
         // Names in conditions are computed first, because the conditions must be decided before the rest can
         // be computed.
-        let root = TemplateLocation::stack(self.stack.as_str());
+        let stack_location = TemplateLocation::stack(self.stack.as_str());
 
-        // `undecided` is the template in which the expressions are evaluated. Its names and policies are not computed yet.
-        let mut undecided = Self { unexpanded: None, ..self.parse_again(document)? };
+        // `uncomputed` is the template in which the expressions are evaluated. Its names and policies are not computed yet.
+        let mut uncomputed = Self { unexpanded: None, ..self.parse_again(document)? };
         let no_conditions = IndexMap::new();
         let lookups = Lookups::default();
-        let scope = Scope::before_deploy(&undecided, bound, &no_conditions, pseudo, &lookups);
+        let scope = Scope::before_deploy(&uncomputed, bound, &no_conditions, pseudo, &lookups);
         let mut in_conditions = Computation { scope, has_extensions, errors: Vec::new() };
         if let Some(Value::Object(entries)) = document.get_mut("Conditions") {
-            in_conditions.compute_names_in_map(entries, &root.down("Conditions"));
+            in_conditions.compute_names_in_map(entries, &stack_location.down("Conditions"));
         }
         Error::all(in_conditions.errors)?;
 
         for (name, expression) in document.get("Conditions").and_then(Value::as_object).into_iter().flatten()
         {
-            undecided.conditions.insert(name.clone(), expression.clone());
+            uncomputed.conditions.insert(name.clone(), expression.clone());
         }
 
         // Now the conditions can be decided. With them, the policies are computed, and then the names in properties and outputs.
-        let conditions = conditions(&undecided, bound, pseudo)?;
-        let scope = Scope::before_deploy(&undecided, bound, &conditions, pseudo, &lookups);
+        let conditions = conditions(&uncomputed, bound, pseudo)?;
+        let scope = Scope::before_deploy(&uncomputed, bound, &conditions, pseudo, &lookups);
         let mut computation = Computation { scope, has_extensions, errors: Vec::new() };
 
-        let resources = root.down("Resources");
+        let resources_location = stack_location.down("Resources");
         for (logical_id, policy, expression) in &mut policies {
-            let at = resources.clone().at(logical_id.as_str()).down(logical_id.as_str()).down(*policy);
+            let at =
+                resources_location.clone().at(logical_id.as_str()).down(logical_id.as_str()).down(*policy);
             computation.compute_names(expression, &at);
             if let Some(text) = computation.evaluate_string(policy, expression, &at) {
                 document["Resources"][&*logical_id][*policy] = Value::String(text);
@@ -118,7 +119,7 @@ impl Template {
         }
 
         if let Some(Value::Object(outputs)) = document.get_mut("Outputs") {
-            computation.compute_names_in_map(outputs, &root.down("Outputs"));
+            computation.compute_names_in_map(outputs, &stack_location.down("Outputs"));
         }
 
         Error::all(computation.errors)
@@ -179,7 +180,7 @@ impl Computation<'_> {
     /// a policy that is `AWS::NoValue`, and after an error.
     fn evaluate_string(&mut self, key: &str, expression: &Value, at: &TemplateLocation) -> Option<String> {
         match evaluate(expression, &self.scope, at) {
-            Ok(Node::NoValue) if POLICIES.contains(&key) => {}
+            Ok(Node::NoValue) if POLICY_ATTRIBUTES.contains(&key) => {}
             Ok(node) => match node.as_plain() {
                 Some(text) => return Some(text.to_owned()),
                 None => self.errors.push(

@@ -22,7 +22,7 @@ use crate::value::Node;
 /// The beginning of the key of a loop.
 pub(crate) const LOOP_PREFIX: &str = "Fn::ForEach::";
 /// The sections that may contain loops.
-const SECTIONS: [&str; 3] = ["Conditions", "Resources", "Outputs"];
+const SECTIONS_WITH_LOOPS: [&str; 3] = ["Conditions", "Resources", "Outputs"];
 /// The transform that a template must declare to use loops and computed names.
 pub(crate) const LANGUAGE_EXTENSIONS: &str = "AWS::LanguageExtensions";
 /// The number of entries that all loops of a template together may produce. CloudFormation allows fewer in a
@@ -39,7 +39,7 @@ pub(crate) fn has_loop(map: &Map<String, Value>) -> bool {
     map.keys().any(|key| key.starts_with(LOOP_PREFIX))
 }
 
-/// Whether the predicate is true for any map in the [`SECTIONS`], at any depth.
+/// Whether the predicate is true for any map in the [`SECTIONS_WITH_LOOPS`], at any depth.
 pub(crate) fn any_map(
     document: &Map<String, Value>,
     predicate: &dyn Fn(&Map<String, Value>) -> bool,
@@ -51,7 +51,10 @@ pub(crate) fn any_map(
             _ => false,
         }
     }
-    SECTIONS.iter().filter_map(|section| document.get(*section)).any(|section| any_below(section, predicate))
+    SECTIONS_WITH_LOOPS
+        .iter()
+        .filter_map(|section| document.get(*section))
+        .any(|section| any_below(section, predicate))
 }
 
 impl Template {
@@ -64,7 +67,7 @@ impl Template {
     /// known before the deploy. The expanded template may also have errors that [`Template::parse`] reports.
     pub fn expand(&self, bound: &BoundParameters, pseudo: &PseudoParameters) -> Result<Cow<'_, Self>> {
         let Some(document) = &self.unexpanded else { return Ok(Cow::Borrowed(self)) };
-        let root = TemplateLocation::stack(self.stack.as_str());
+        let stack_location = TemplateLocation::stack(self.stack.as_str());
         let has_extensions = self.transform.iter().any(|name| name == LANGUAGE_EXTENSIONS);
         if !has_extensions && any_map(document, &has_loop) {
             return Err(Error::new(
@@ -73,7 +76,7 @@ impl Template {
             )
             .hint(format!("add `\"Transform\": \"{LANGUAGE_EXTENSIONS}\"` to the template"))
             .detail("fragment", "Fn::ForEach")
-            .location(&root));
+            .location(&stack_location));
         }
         let mut document = document.as_ref().clone();
         self.expand_loops(&mut document, bound, pseudo)?;
@@ -91,12 +94,12 @@ impl Template {
         bound: &BoundParameters,
         pseudo: &PseudoParameters,
     ) -> Result<()> {
-        let root = TemplateLocation::stack(self.stack.as_str());
+        let stack_location = TemplateLocation::stack(self.stack.as_str());
         let mut expansion =
             Expansion { template: self, bound, pseudo, remaining_entries: MAX_ENTRIES, errors: Vec::new() };
-        for section in SECTIONS {
+        for section in SECTIONS_WITH_LOOPS {
             if let Some(Value::Object(entries)) = document.get_mut(section) {
-                expansion.expand_map(entries, &mut Vec::new(), &root.down(section));
+                expansion.expand_map(entries, &mut Vec::new(), &stack_location.down(section));
             }
         }
         Error::all(expansion.errors)
@@ -137,7 +140,7 @@ impl Expansion<'_> {
                     self.expand_map(map, variables, at);
                 }
             }
-            Value::String(text) => substitute(text, variables),
+            Value::String(text) => substitute_variables(text, variables),
             _ => {}
         }
     }
@@ -163,7 +166,7 @@ impl Expansion<'_> {
                 continue;
             }
             let mut name = key;
-            substitute(&mut name, variables);
+            substitute_variables(&mut name, variables);
             self.expand_value(&mut item, variables, &here);
             self.insert_entry(map, name, item, &here);
         }
@@ -209,10 +212,10 @@ impl Expansion<'_> {
             let message = format!("`{key}` takes an identifier, a collection and the entries to repeat");
             return self.add_error(message, at, syntax_hint);
         };
-        let name = key.strip_prefix(LOOP_PREFIX).unwrap_or_default();
+        let loop_name = key.strip_prefix(LOOP_PREFIX).unwrap_or_default();
         let is_alphanumeric =
             |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric());
-        if !is_alphanumeric(name) || !is_alphanumeric(&identifier) {
+        if !is_alphanumeric(loop_name) || !is_alphanumeric(&identifier) {
             let message =
                 format!("the name and the identifier of `{key}` must consist of letters and digits");
             return self.add_error(message, at, syntax_hint);
@@ -230,14 +233,14 @@ impl Expansion<'_> {
         // The collection may use the variables of outer loops. `1` and `2` are the positions of the collection and the fragment in the
         // loop.
         self.expand_value(&mut collection, variables, &at.down("1"));
-        let Some(items) = self.evaluate_collection(key, &collection, &at.down("1")) else { return };
-        for item in items {
+        let Some(elements) = self.evaluate_collection(key, &collection, &at.down("1")) else { return };
+        for element in elements {
             let Some(remaining) = self.remaining_entries.checked_sub(fragment.len().max(1)) else {
                 let message = format!("the loops of the template produce more than {MAX_ENTRIES} entries");
                 return self.add_error(message, at, "loop over fewer values");
             };
             self.remaining_entries = remaining;
-            variables.push((identifier.clone(), item));
+            variables.push((identifier.clone(), element));
             let mut entries = fragment.clone();
             self.expand_map(&mut entries, variables, &at.down("2"));
             variables.pop();
@@ -296,7 +299,7 @@ fn referenced_variable(map: &Map<String, Value>, variables: &LoopVariables) -> O
 
 /// Replaces `${Identifier}` by the value of the loop variable, and `&{Identifier}` by the letters and digits
 /// of that value.
-fn substitute(text: &mut String, variables: &LoopVariables) {
+fn substitute_variables(text: &mut String, variables: &LoopVariables) {
     for (identifier, value) in variables {
         let alphanumeric: String = value.chars().filter(char::is_ascii_alphanumeric).collect();
         for (sign, value) in [('$', value), ('&', &alphanumeric)] {

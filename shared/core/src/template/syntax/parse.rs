@@ -62,8 +62,8 @@ impl Template {
     /// path if a section does not have the documented form. Returns [`Code::UnsupportedIntrinsic`] for a
     /// macro in a place where only a name is allowed.
     pub fn parse(bytes: &[u8], stack: &str) -> Result<Template> {
-        let root = TemplateLocation::stack(stack);
-        let document = parse_document(bytes).map_err(|error| error.location(&root))?;
+        let stack_location = TemplateLocation::stack(stack);
+        let document = parse_document(bytes).map_err(|error| error.location(&stack_location))?;
 
         let mut reader = Reader { errors: Vec::new() };
 
@@ -73,7 +73,7 @@ impl Template {
         let mut template = Template { stack: stack.to_owned(), unexpanded, ..Template::default() };
 
         for (section, value) in document {
-            let at = root.down(section.as_str());
+            let at = stack_location.down(section.as_str());
             match section.as_str() {
                 "AWSTemplateFormatVersion" => {
                     if value != "2010-09-09" {
@@ -213,7 +213,7 @@ impl Reader {
         &mut self,
         value: Value,
         at: &TemplateLocation,
-        read: impl Fn(&mut Self, Value, &TemplateLocation) -> Option<T>,
+        read_entry: impl Fn(&mut Self, Value, &TemplateLocation) -> Option<T>,
     ) -> IndexMap<String, T> {
         let mut entries = IndexMap::new();
         for (name, value) in self.object(value, at).unwrap_or_default() {
@@ -228,7 +228,9 @@ impl Reader {
             }
             // CloudFormation takes punctuation in the names of conditions (cfn-lint issue 4007), also colons.
             let is_condition = at.path.first().is_some_and(|section| section == "Conditions");
-            let is_allowed = |c: char| c.is_ascii_alphanumeric() || is_condition && c.is_ascii_punctuation();
+            let is_allowed = |letter: char| {
+                letter.is_ascii_alphanumeric() || is_condition && letter.is_ascii_punctuation()
+            };
             if name.is_empty() || name.len() > 255 || !name.chars().all(is_allowed) {
                 let allowed =
                     if is_condition { "letters, digits and punctuation marks" } else { "letters and digits" };
@@ -236,7 +238,7 @@ impl Reader {
                 self.add_error(message, &at);
                 continue;
             }
-            if let Some(entry) = read(self, value, &at) {
+            if let Some(entry) = read_entry(self, value, &at) {
                 entries.insert(name, entry);
             }
         }
@@ -253,24 +255,24 @@ impl Reader {
         value: Value,
         at: &TemplateLocation,
     ) -> Option<IndexMap<String, Map<String, Value>>> {
-        fn scalar(value: &Value) -> bool {
+        fn is_scalar(value: &Value) -> bool {
             matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_))
         }
         let mut mapping = IndexMap::new();
-        for (top, values) in self.object(value, at)? {
-            let at = at.down(top.as_str());
-            if top.starts_with("Fn::") {
-                self.add_unsupported(&format!("`{top}` in a mapping"), &at);
+        for (top_level_key, values) in self.object(value, at)? {
+            let at = at.down(top_level_key.as_str());
+            if top_level_key.starts_with("Fn::") {
+                self.add_unsupported(&format!("`{top_level_key}` in a mapping"), &at);
                 continue;
             }
             let Some(values) = self.object(values, &at) else { continue };
-            for (second, value) in &values {
-                if !(scalar(value) || value.as_array().is_some_and(|items| items.iter().all(scalar))) {
+            for (second_level_key, value) in &values {
+                if !(is_scalar(value) || value.as_array().is_some_and(|items| items.iter().all(is_scalar))) {
                     let expected = "a string, a number, a boolean or a list of them";
-                    self.add_wrong_type(expected, value, &at.down(second));
+                    self.add_wrong_type(expected, value, &at.down(second_level_key));
                 }
             }
-            mapping.insert(top, values);
+            mapping.insert(top_level_key, values);
         }
         Some(mapping)
     }
@@ -281,7 +283,7 @@ impl Reader {
             Value::Array(items) => items
                 .into_iter()
                 .enumerate()
-                .flat_map(|(i, v)| self.read_transform(v, &at.down(i.to_string())))
+                .flat_map(|(index, item)| self.read_transform(item, &at.down(index.to_string())))
                 .collect(),
             Value::Object(mut map) => {
                 if let Some(Value::String(name)) = map.remove("Name") {
@@ -307,7 +309,9 @@ impl Reader {
                 "Type" => resource.type_name = self.string(value, at).unwrap_or_default().into(),
                 "Properties" => {
                     if let Some(name) = value.as_object().and_then(|map| {
-                        map.keys().find(|k| k.starts_with("Fn::") && !k.starts_with(LOOP_PREFIX))
+                        map.keys().find(|property| {
+                            property.starts_with("Fn::") && !property.starts_with(LOOP_PREFIX)
+                        })
                     }) {
                         self.add_unsupported(&format!("`{name}` around all properties of a resource"), at);
                     }
@@ -345,7 +349,7 @@ impl Reader {
             Value::Array(items) => items
                 .into_iter()
                 .enumerate()
-                .filter_map(|(i, v)| self.string(v, &at.down(i.to_string())))
+                .filter_map(|(index, item)| self.string(item, &at.down(index.to_string())))
                 .collect(),
             other => {
                 self.add_wrong_type("a logical id or a list of them", &other, at);
@@ -361,10 +365,10 @@ impl Reader {
         }
         let policy = value.as_str().and_then(DeletionPolicy::parse);
         if policy.is_none() {
-            let known = DeletionPolicy::ALL.map(|policy| format!("`{}`", policy.name())).join(", ");
+            let known_policies = DeletionPolicy::ALL.map(|policy| format!("`{}`", policy.name())).join(", ");
             let found = value.as_str().map_or_else(|| kind(value).to_owned(), |name| format!("`{name}`"));
             let name = at.path.last().map_or("a policy", String::as_str);
-            self.add_error(format!("`{name}` must be one of {known}, not {found}"), at);
+            self.add_error(format!("`{name}` must be one of {known_policies}, not {found}"), at);
         }
         policy
     }

@@ -27,48 +27,53 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
     })?;
 
     // The collections that have begun but not ended, the outermost first. Each complete value is added to the last one.
-    let mut open: Vec<Collection> = Vec::new();
+    let mut open_collections: Vec<Collection> = Vec::new();
     for event in Parser::new_from_str(&text) {
-        let (event, span) = event.map_err(|error| refused("a syntax error", error.marker().line()))?;
+        let (event, span) = event.map_err(|error| invalid_yaml("a syntax error", error.marker().line()))?;
 
         // An event that completes a value yields it. All other events continue the loop.
         let value = match event {
-            Event::Scalar { value, .. } if open.last().is_some_and(Collection::wants_key) => {
-                if let Some(mapping) = open.last_mut() {
+            Event::Scalar { value, .. } if open_collections.last().is_some_and(Collection::wants_key) => {
+                if let Some(mapping) = open_collections.last_mut() {
                     mapping.key = Some(value.to_string());
                 }
                 continue;
             }
             Event::SequenceStart { .. } | Event::MappingStart { .. }
-                if open.last().is_some_and(Collection::wants_key) =>
+                if open_collections.last().is_some_and(Collection::wants_key) =>
             {
-                return Err(refused("a key that is not a string", span.start.line()));
+                return Err(invalid_yaml("a key that is not a string", span.start.line()));
             }
-            Event::SequenceStart { .. } | Event::MappingStart { .. } if open.len() == MAX_DEPTH => {
+            Event::SequenceStart { .. } | Event::MappingStart { .. }
+                if open_collections.len() == MAX_DEPTH =>
+            {
                 return Err(Error::new(Code::InvalidTemplate, too_deep("the template")));
             }
             Event::SequenceStart { tag, .. } => {
-                open.push(Collection::new(json!([]), tag.as_deref()));
+                open_collections.push(Collection::new(json!([]), tag.as_deref()));
                 continue;
             }
             Event::MappingStart { tag, .. } => {
-                open.push(Collection::new(json!({}), tag.as_deref()));
+                open_collections.push(Collection::new(json!({}), tag.as_deref()));
                 continue;
             }
             Event::Scalar { value, style: ScalarStyle::Plain { .. }, tag: None, .. } => {
                 parse_plain_scalar(&value)
             }
-            Event::Scalar { value, tag, .. } => wrap_in_call(tag.as_deref().and_then(function), json!(value)),
-            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
-                open.pop().map(|ended| wrap_in_call(ended.function, ended.value)).unwrap_or_default()
+            Event::Scalar { value, tag, .. } => {
+                wrap_in_call(tag.as_deref().and_then(function_of_tag), json!(value))
             }
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => open_collections
+                .pop()
+                .map(|ended| wrap_in_call(ended.function, ended.value))
+                .unwrap_or_default(),
             Event::Alias { .. } => {
                 let alias = "an alias, which CloudFormation does not allow either,";
-                return Err(refused(alias, span.start.line()));
+                return Err(invalid_yaml(alias, span.start.line()));
             }
             _ => continue,
         };
-        match open.last_mut() {
+        match open_collections.last_mut() {
             Some(Collection { value: Value::Array(items), .. }) => items.push(value),
             Some(Collection { value: mapping, key, .. }) => mapping[key.take().unwrap_or_default()] = value,
             None => return Ok(value.to_string().into_bytes()),
@@ -88,7 +93,7 @@ struct Collection {
 
 impl Collection {
     fn new(value: Value, tag: Option<&Tag>) -> Self {
-        Self { value, key: None, function: tag.and_then(function) }
+        Self { value, key: None, function: tag.and_then(function_of_tag) }
     }
 
     fn wants_key(&self) -> bool {
@@ -96,13 +101,13 @@ impl Collection {
     }
 }
 
-fn refused(problem: &str, line: usize) -> Error {
+fn invalid_yaml(problem: &str, line: usize) -> Error {
     let message = format!("the template is not JSON, and as YAML it has {problem} in line {line}");
     Error::new(Code::InvalidTemplate, message).detail("line", line)
 }
 
 /// Returns the long name of the intrinsic function for which a tag such as `!Sub` stands.
-fn function(tag: &Tag) -> Option<String> {
+fn function_of_tag(tag: &Tag) -> Option<String> {
     if tag.is_yaml_core_schema() {
         return None;
     }
@@ -115,12 +120,12 @@ fn function(tag: &Tag) -> Option<String> {
 /// Returns a call of `function` with the `argument`, or the argument alone if there is no function.
 fn wrap_in_call(function: Option<String>, argument: Value) -> Value {
     let Some(function) = function else { return argument };
-    let parts = if function == "Fn::GetAtt" {
+    let resource_and_attribute = if function == "Fn::GetAtt" {
         argument.as_str().and_then(|text| text.split_once('.')).map(|parts| json!(parts))
     } else {
         None
     };
-    Value::Object(Map::from_iter([(function, parts.unwrap_or(argument))]))
+    Value::Object(Map::from_iter([(function, resource_and_attribute.unwrap_or(argument))]))
 }
 
 /// Reads a scalar without quotes. A number with a leading zero, such as the id of an account, stays a text.

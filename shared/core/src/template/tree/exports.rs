@@ -60,12 +60,12 @@ impl StackTree<'_> {
                 // the resources that import, or that the export refers to, are used.
                 let common_stack = innermost_common_stack(path, &export.path);
                 let exporters = match child_towards(&common_stack, &export.path) {
-                    Some(nested) => vec![nested],
+                    Some(nested_stack_resource) => vec![nested_stack_resource],
                     None => self.resources_behind_export(export)?,
                 };
                 for location in locations {
                     let importer = match (child_towards(&common_stack, path), &location.logical_id) {
-                        (Some(nested), _) => nested,
+                        (Some(nested_stack_resource), _) => nested_stack_resource,
                         (None, Some(logical_id)) => path.join(logical_id),
                         // The import is in an output, and outputs are evaluated after all resources.
                         (None, None) => continue,
@@ -78,7 +78,7 @@ impl StackTree<'_> {
         Ok(dependencies)
     }
 
-    /// Returns the ids of the resources to which an exported output refers.
+    /// Returns the addresses of the resources to which an exported output refers.
     fn resources_behind_export(&self, export: &Export) -> Result<Vec<ResourceAddress>> {
         let stack = self.stack(&export.path)?;
         let references = stack.template.output_references(&stack.conditions);
@@ -90,7 +90,7 @@ impl StackTree<'_> {
     fn import(&self, export: &Export, sources: ValueSources<'_>) -> Result<Node> {
         let Export { path, output } = export;
         let stack = self.stack(path)?;
-        let Some(found) = stack.template.outputs.get(output) else {
+        let Some(declaration) = stack.template.outputs.get(output) else {
             return Err(Error::new(Code::InternalError, format!("{} has no output `{output}`", stack.key)));
         };
         // A chain of imports that is longer than the number of exports has visited one of them twice.
@@ -103,7 +103,7 @@ impl StackTree<'_> {
                 .location(&location));
         }
         self.import_depth.set(self.import_depth.get() + 1);
-        let value = self.evaluate_output(path, output, &found.value, sources);
+        let value = self.evaluate_output(path, output, &declaration.value, sources);
         self.import_depth.set(self.import_depth.get() - 1);
         value
     }
@@ -123,8 +123,8 @@ fn innermost_common_stack(one: &StackPath, other: &StackPath) -> StackPath {
 
 /// Returns the nested stack directly in `outer` that is or contains `inner`, or `None` if the two are the same.
 fn child_towards(outer: &StackPath, inner: &StackPath) -> Option<ResourceAddress> {
-    let next = inner.segments().nth(outer.depth())?;
-    Some(outer.join(&next))
+    let child_id = inner.segments().nth(outer.depth())?;
+    Some(outer.join(&child_id))
 }
 
 /// The exports that one stack of the tree can import.

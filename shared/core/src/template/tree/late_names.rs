@@ -20,28 +20,32 @@ use crate::value::{Piece, Reason, Text};
 impl StackTree<'_> {
     /// Lets the stacks of the tree import each other's exports whose names depend on resources.
     pub(super) fn link_late_names(&mut self) {
-        let mut by_pattern: IndexMap<ExportName, Vec<Export>> = IndexMap::new();
+        let mut exports_by_pattern: IndexMap<ExportName, Vec<Export>> = IndexMap::new();
         for path in self.stacks.keys().filter(|path| !path.is_root()) {
             for (output, name) in self.computed_names(path, ValueSources::nothing()) {
                 if let Some(pattern) = to_pattern(&name) {
-                    by_pattern.entry(pattern).or_default().push(Export { path: path.clone(), output });
+                    exports_by_pattern
+                        .entry(pattern)
+                        .or_default()
+                        .push(Export { path: path.clone(), output });
                 }
             }
         }
 
         // Different parts of one unknown value get the same placeholder. So a pattern that occurs twice identifies neither export.
-        by_pattern.retain(|_, exports| exports.len() == 1);
-        if by_pattern.is_empty() {
+        exports_by_pattern.retain(|_, exports| exports.len() == 1);
+        if exports_by_pattern.is_empty() {
             return;
         }
 
         // The exports are registered under their patterns, and then the imports are rewritten to these patterns.
-        for (pattern, mut exports) in by_pattern {
+        for (pattern, mut exports) in exports_by_pattern {
             self.exports.insert(pattern, exports.remove(0));
         }
 
-        let nested: Vec<StackPath> = self.stacks.keys().filter(|path| !path.is_root()).cloned().collect();
-        for path in nested {
+        let nested_paths: Vec<StackPath> =
+            self.stacks.keys().filter(|path| !path.is_root()).cloned().collect();
+        for path in nested_paths {
             // The check of the tree reports what cannot be evaluated.
             if let Ok(template) = self.with_patterns(&path) {
                 self.stacks[&path].template = std::borrow::Cow::Owned(template);
@@ -57,19 +61,19 @@ impl StackTree<'_> {
 
     /// Returns the outputs whose export names are expressions, each with that name.
     fn computed_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<(String, Text)> {
-        let find = |scope: &Scope<'_>| {
+        let names_in_scope = |scope: &Scope<'_>| {
             let mut names = Vec::new();
-            for (id, output) in &scope.template.outputs {
+            for (output_name, output) in &scope.template.outputs {
                 if is_condition_met(output.condition.as_deref(), scope.conditions)
                     && let Some(expression) = &output.export_name
-                    && let Some(name) = computed_text(expression, scope)
+                    && let Some(export_name) = computed_text(expression, scope)
                 {
-                    names.push((id.clone(), name));
+                    names.push((output_name.clone(), export_name));
                 }
             }
             Ok(names)
         };
-        self.scope(path, sources, find).unwrap_or_default()
+        self.scope(path, sources, names_in_scope).unwrap_or_default()
     }
 
     /// Returns a copy of a stack's template in which each import of a late name is replaced by an import of its pattern.

@@ -146,7 +146,7 @@ fn p14_a_role_that_may_signal_the_stack_may_signal_those_of_its_resources() {
     let statements = &found["May"].properties["PolicyDocument"]["Statement"];
     assert_eq!(
         statements[0]["Resource"],
-        json!([{ "Ref": "AWS::StackId" }, { "Fn::Sub": SINGLE_RESOURCE_STACKS }])
+        json!([{ "Ref": "AWS::StackId" }, { "Fn::Sub": SINGLE_RESOURCE_STACKS_ARN }])
     );
     assert_eq!(statements[1]["Resource"], "*");
 }
