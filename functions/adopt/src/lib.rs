@@ -29,9 +29,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The time between two polls of the stacks.
-const INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The time that is kept free at the end of an invocation.
-const MARGIN: Duration = Duration::from_secs(10);
+const TIME_MARGIN: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
 struct Payload {
@@ -82,22 +82,23 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 
 /// Adds to an error how to roll back the adoption of the stacks that CloudFormation has not given up yet.
 async fn add_rollback_hint(error: Error, invocation: &Invocation, stacks: &[StackTreeIds]) -> Error {
-    let mut unfinished = Vec::new();
+    let mut unfinished_names = Vec::new();
     for stack in stacks {
         let Some(name) = stack.ids.first().map(|id| stack_name(id)) else { continue };
+        // A stack that cannot be checked counts as not given up.
         if invocation.cloudformation.has_resources(&stack.region, name).await.unwrap_or(true) {
-            unfinished.push(name);
+            unfinished_names.push(name);
         }
     }
 
-    let Some(stack) = stacks.first() else { return error };
-    if unfinished.is_empty() {
+    let Some(first_stack) = stacks.first() else { return error };
+    if unfinished_names.is_empty() {
         return error;
     }
 
     let retry_hint = error.hint_text().unwrap_or("start the adoption again").to_owned();
-    let rollback_hint = how_to_roll_back(unfinished.iter().copied(), stack.region.as_str());
-    error.hint(format!("{retry_hint}; {rollback_hint}")).detail(UNFINISHED_STACKS, unfinished)
+    let rollback_hint = how_to_roll_back(unfinished_names.iter().copied(), first_stack.region.as_str());
+    error.hint(format!("{retry_hint}; {rollback_hint}")).detail(UNFINISHED_STACKS, unfinished_names)
 }
 
 /// Fails with a list of everything that prevents the adoption.
@@ -105,6 +106,7 @@ async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -
     // The survey is what the run has found out about the stacks before it changes anything.
     let survey = invocation.runs.documents(&run).read::<Survey>().await?;
     let mut obstacles: Vec<Error> = survey.obstacles.iter().map(Cause::to_error).collect();
+    // `survey.texts` are the app's strings with non-ASCII characters, which CloudFormation does not return correctly.
     obstacles.extend(invocation.cloudformation.obstacles_to_retention(&run, stacks, &survey.texts).await?);
     list_obstacles(obstacles)?;
     Ok(Response { status: Status::Done, run })
@@ -114,35 +116,37 @@ async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -
 async fn retain_all(invocation: &Invocation, run: &Run, stacks: Vec<StackTreeIds>) -> Result<Response> {
     let survey = invocation.runs.documents(run).read_if_written::<Survey>().await?.unwrap_or_default();
     let mut retention = Retention::new(&invocation.cloudformation, run, &survey).await?;
-    let status = until_done(invocation, stacks, async |stack| retention.advance(stack).await).await?;
+    let status = advance_until_done(invocation, stacks, async |stack| retention.advance(stack).await).await?;
     Ok(Response { status, run: retention.save().await? })
 }
 
 /// Deletes all stacks in CloudFormation, which retains their resources.
 async fn delete_all(invocation: &Invocation, run: Run, stacks: Vec<StackTreeIds>) -> Result<Response> {
     // The stacks that this invocation has updated.
-    let mut updated = BTreeSet::new();
-    let status =
-        until_done(invocation, stacks, async |stack| delete(invocation, &run, stack, &mut updated).await)
-            .await?;
+    let mut updated_stacks = BTreeSet::new();
+    let status = advance_until_done(invocation, stacks, async |stack| {
+        delete_with_nested_stacks(invocation, &run, stack, &mut updated_stacks).await
+    })
+    .await?;
     Ok(Response { status, run })
 }
 
-/// Calls `step` for each unfinished stack in rounds, until all stacks are done or the invocation runs out of time.
-async fn until_done(
+/// Calls `advance_stack` for each unfinished stack in rounds, until all stacks are done or the invocation runs out of time.
+async fn advance_until_done(
     invocation: &Invocation,
     mut stacks: Vec<StackTreeIds>,
-    mut step: impl AsyncFnMut(&StackTreeIds) -> Result<StackProgress>,
+    mut advance_stack: impl AsyncFnMut(&StackTreeIds) -> Result<StackProgress>,
 ) -> Result<Status> {
-    let mut were_all_refused = false;
+    let mut all_refused_last_round = false;
     loop {
-        let count = stacks.len();
+        let stacks_in_round = stacks.len();
         let mut unfinished = Vec::new();
         let mut refusals = Vec::new();
         for stack in stacks {
-            match step(&stack).await? {
+            match advance_stack(&stack).await? {
                 StackProgress::Done => continue,
                 StackProgress::UnderWay => {}
+                // The stack cannot be deleted yet, because other stacks import from it.
                 StackProgress::Imported(refusal) => refusals.push(refusal),
             }
             unfinished.push(stack);
@@ -154,8 +158,8 @@ async fn until_done(
 
         // Stacks that import from each other are deleted over several rounds. If every stack is refused in two rounds
         // in a row, the importers must be stacks outside the adoption.
-        let are_all_refused = refusals.len() == count;
-        if are_all_refused && were_all_refused {
+        let all_refused_this_round = refusals.len() == stacks_in_round;
+        if all_refused_this_round && all_refused_last_round {
             let message = format!(
                 "cdkd has adopted the resources, but cannot delete their old CloudFormation stacks, because other stacks \
                  import from them: {}",
@@ -164,37 +168,45 @@ async fn until_done(
             return Err(Error::new(Code::CannotAdopt, message)
                 .hint("run the adoption again, and name the importing stacks too"));
         }
-        were_all_refused = are_all_refused;
-        if invocation.time_left(MARGIN) < INTERVAL {
+        all_refused_last_round = all_refused_this_round;
+        if invocation.time_left(TIME_MARGIN) < POLL_INTERVAL {
             return Ok(Status::More);
         }
-        system::sleep(INTERVAL).await;
+        system::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Deletes a CloudFormation stack and then its nested stacks. Deleting the parent retains the nested stacks, like all
 /// its other resources.
-async fn delete(
+async fn delete_with_nested_stacks(
     invocation: &Invocation,
     run: &Run,
     stack: &StackTreeIds,
-    updated: &mut BTreeSet<String>,
+    updated_stacks: &mut BTreeSet<String>,
 ) -> Result<StackProgress> {
-    let Some(root) = stack.ids.first() else { return Ok(StackProgress::Done) };
-    let key = RecordKey::new(stack_name(root).parse()?, stack.region.clone());
+    let Some(root_id) = stack.ids.first() else { return Ok(StackProgress::Done) };
+    let key = RecordKey::new(stack_name(root_id).parse()?, stack.region.clone());
+    // The records of the stack and its nested stacks as one record, without changes from the journal.
     let record = invocation.state.records().tree(&key, &[]).await?.merged();
     let mut refusals = Vec::new();
-    for (number, id) in stack.ids.iter().enumerate() {
+    for (position, stack_id) in stack.ids.iter().enumerate() {
         // The first id is the root stack. Only its outputs can stay in a proxy stack.
-        let kept_outputs = if number == 0 { stack.kept_outputs.as_slice() } else { &[] };
+        let kept_outputs = if position == 0 { stack.kept_outputs.as_slice() } else { &[] };
         match invocation
             .cloudformation
-            .delete_retaining_stack(run, &stack.region, id, record.as_ref(), kept_outputs, updated)
+            .delete_retaining_stack(
+                run,
+                &stack.region,
+                stack_id,
+                record.as_ref(),
+                kept_outputs,
+                updated_stacks,
+            )
             .await?
         {
             StackProgress::Done => {}
             // Nested stacks may import from each other.
-            StackProgress::Imported(refusal) if number > 0 => refusals.push(refusal),
+            StackProgress::Imported(refusal) if position > 0 => refusals.push(refusal),
             progress => return Ok(progress),
         }
     }

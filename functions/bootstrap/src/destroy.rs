@@ -24,11 +24,11 @@ use crate::Payload;
 use crate::info::regions_with_markers;
 
 /// The time that is kept free before the time limit, so that the function can still answer.
-const MARGIN: Duration = Duration::from_secs(10);
+const TIME_MARGIN: Duration = Duration::from_secs(10);
 /// How many records are read at once.
-const IN_FLIGHT: usize = 32;
-/// How many records a refusal names.
-const SHOWN: usize = 20;
+const MAX_CONCURRENT_READS: usize = 32;
+/// How many locks, records or CloudFormation stacks a refusal names.
+const MAX_NAMES_IN_REFUSAL: usize = 20;
 
 /// Deletes the storage, or in a dry run only lists what would be deleted.
 pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: &Region) -> Result<Value> {
@@ -46,17 +46,18 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
     };
 
     // A region may also have a bucket to which the handlers of custom resources send their responses.
-    let responses_name = if storage.is_some() { invocation.settings.responses_bucket(region) } else { None };
-    let responses =
-        match responses_name.as_deref().map(|name| Bucket::for_responses(invocation, name, region)) {
+    let responses_bucket_name =
+        if storage.is_some() { invocation.settings.responses_bucket(region) } else { None };
+    let responses_bucket =
+        match responses_bucket_name.as_deref().map(|name| Bucket::for_responses(invocation, name, region)) {
             Some(bucket) if bucket.is_own().await? => Some(bucket),
             _ => None,
         };
 
     // Describe what has to be deleted.
     if let Some(storage) = storage {
-        if responses.is_some() {
-            to_delete.extend(responses_name.iter().map(|name| format!("the bucket {name}")));
+        if responses_bucket.is_some() {
+            to_delete.extend(responses_bucket_name.iter().map(|name| format!("the bucket {name}")));
         }
 
         if created_by_cdkd.bucket {
@@ -68,7 +69,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         to_delete.push(format!("the marker that switches asset storage on for {region}"));
     }
 
-    let kept =
+    let kept_storage_sentence =
         storage.map(|storage| sentence_about_kept_storage(created_by_cdkd, storage)).unwrap_or_default();
     if payload.include_state_bucket {
         to_delete.push(format!("the state bucket {} with all versions", invocation.settings.state_bucket));
@@ -76,9 +77,9 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
     if payload.dry_run || to_delete.is_empty() {
         let message = match to_delete.as_slice() {
             [] => format!("Nothing to destroy: {region} has no asset storage of cdkd's own."),
-            all => format!(
-                "Nothing was changed. Without the dry run, this would delete {}.{kept}",
-                all.join(", ")
+            descriptions => format!(
+                "Nothing was changed. Without the dry run, this would delete {}.{kept_storage_sentence}",
+                descriptions.join(", ")
             ),
         };
         return Ok(
@@ -87,7 +88,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
     }
 
     // Emptying a large bucket may take several invocations.
-    let has_time = || !invocation.time_left(MARGIN).is_zero();
+    let has_time = || !invocation.time_left(TIME_MARGIN).is_zero();
     let unfinished_response = || {
         Ok(
             json!({ "message": "Not done yet: invoke the function again with the same payload.", "done": false, "would": to_delete }),
@@ -95,9 +96,10 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
     };
 
     if let Some(storage) = storage {
-        let assets = invocation.assets.bucket(&storage.bucket, region);
-        let assets = (created_by_cdkd.bucket && assets.exists().await?).then_some(assets);
-        for bucket in responses.into_iter().chain(assets) {
+        let asset_bucket = invocation.assets.bucket(&storage.bucket, region);
+        // The asset bucket is deleted only if cdkd has created it, and it still exists.
+        let asset_bucket = (created_by_cdkd.bucket && asset_bucket.exists().await?).then_some(asset_bucket);
+        for bucket in responses_bucket.into_iter().chain(asset_bucket) {
             // `empty` deletes the objects, and returns `false` if the time ran out first.
             if !bucket.empty(has_time).await? {
                 return unfinished_response();
@@ -108,6 +110,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         if created_by_cdkd.repository {
             Repository::new(&invocation.assets, &storage.repository, region).delete().await?;
         }
+        // Deletes all versions of the marker. `false` means that the current version is not kept either.
         invocation.aws.store.purge(&invocation.settings.state_bucket, &marker::key(region), false).await?;
     }
 
@@ -118,37 +121,37 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         state_bucket.delete().await?;
     }
     Ok(
-        json!({ "message": format!("Deleted: {}.{kept}", to_delete.join(", ")), "done": true, "deleted": to_delete }),
+        json!({ "message": format!("Deleted: {}.{kept_storage_sentence}", to_delete.join(", ")), "done": true, "deleted": to_delete }),
     )
 }
 
 /// Returns the keys of the records that mention the storage, or that cannot be parsed.
 async fn records_that_may_use(
     invocation: &Invocation,
-    object_keys: &[String],
+    record_keys: &[String],
     storage: &Storage,
 ) -> Result<Vec<String>> {
     let bucket = &invocation.settings.state_bucket;
     let reads =
-        object_keys.iter().map(|key| async move { (key, invocation.aws.store.get(bucket, key).await) });
-    let mut reads = stream::iter(reads).buffered(IN_FLIGHT);
+        record_keys.iter().map(|key| async move { (key, invocation.aws.store.get(bucket, key).await) });
+    let mut reads = stream::iter(reads).buffered(MAX_CONCURRENT_READS);
 
-    let mut users = Vec::new();
+    let mut keys_of_possible_users = Vec::new();
     while let Some((key, object)) = reads.next().await {
         let Some(object) = object? else { continue };
         let text = String::from_utf8_lossy(&object.body);
-        let is_record = serde_json::from_str::<Value>(&text).is_ok_and(|record| record.is_object());
-        if !is_record || text.contains(&storage.bucket) || text.contains(&storage.repository) {
-            users.push(key.clone());
+        let is_json_object = serde_json::from_str::<Value>(&text).is_ok_and(|record| record.is_object());
+        if !is_json_object || text.contains(&storage.bucket) || text.contains(&storage.repository) {
+            keys_of_possible_users.push(key.clone());
         }
     }
-    Ok(users)
+    Ok(keys_of_possible_users)
 }
 
 /// Returns a sentence that names the storage that is kept, or an empty text if there is none.
-fn sentence_about_kept_storage(made: MadeStorage, storage: &Storage) -> String {
-    let bucket = (!made.bucket).then(|| format!("the bucket {}", storage.bucket));
-    let repository = (!made.repository).then(|| format!("the repository {}", storage.repository));
+fn sentence_about_kept_storage(created_by_cdkd: MadeStorage, storage: &Storage) -> String {
+    let bucket = (!created_by_cdkd.bucket).then(|| format!("the bucket {}", storage.bucket));
+    let repository = (!created_by_cdkd.repository).then(|| format!("the repository {}", storage.repository));
     let kept: Vec<String> = bucket.into_iter().chain(repository).collect();
     match kept.as_slice() {
         [] => String::new(),
@@ -169,29 +172,29 @@ async fn refuse_if_used(
     deletes_state_bucket: bool,
 ) -> Result<()> {
     let bucket = &invocation.settings.state_bucket;
-    let refuse = |message: String, names: Vec<String>, hint: &str| {
+    let refuse = |message: String, blockers: Vec<String>, hint: &str| {
         Err(Error::new(Code::AssetStorageInUse, message)
             .hint(hint)
             .detail("region", region.as_str())
-            .detail("by", names))
+            .detail("by", blockers))
     };
 
     // Records under every prefix count, because two installations may share the bucket and the storage.
-    let listed = invocation.aws.store.list(bucket, "").await?;
-    let keys_ending_with = |name: &str| -> Vec<String> {
-        let keys = listed.iter().map(|object| object.key.as_str());
-        keys.filter(|key| key.ends_with(name)).map(str::to_owned).collect()
+    let all_objects = invocation.aws.store.list(bucket, "").await?;
+    let keys_ending_with = |suffix: &str| -> Vec<String> {
+        let keys = all_objects.iter().map(|object| object.key.as_str());
+        keys.filter(|key| key.ends_with(suffix)).map(str::to_owned).collect()
     };
 
-    let locks = keys_ending_with("/lock.json");
-    if !locks.is_empty() {
-        let shown = locks.iter().take(SHOWN).cloned().collect::<Vec<_>>();
+    let lock_keys = keys_ending_with("/lock.json");
+    if !lock_keys.is_empty() {
+        let shown_names = lock_keys.iter().take(MAX_NAMES_IN_REFUSAL).cloned().collect::<Vec<_>>();
         return refuse(
             format!(
                 "the storage cannot be deleted while stacks are locked by a deploy or destroy: {}",
-                shown.join(", ")
+                shown_names.join(", ")
             ),
-            shown,
+            shown_names,
             &format!(
                 "wait until the stacks are unlocked, and run this command again; {} shows who has locked \
                 them",
@@ -200,68 +203,69 @@ async fn refuse_if_used(
         );
     }
 
-    let records = keys_ending_with("/state.json");
-    if deletes_state_bucket && !records.is_empty() {
-        let shown = records.iter().take(SHOWN).cloned().collect::<Vec<_>>();
+    let record_keys = keys_ending_with("/state.json");
+    if deletes_state_bucket && !record_keys.is_empty() {
+        let shown_names = record_keys.iter().take(MAX_NAMES_IN_REFUSAL).cloned().collect::<Vec<_>>();
         return refuse(
             format!(
                 "the state bucket cannot be deleted, because it still holds the state of {}: {}",
-                several(records.len(), "stack"),
-                shown.join(", ")
+                several(record_keys.len(), "stack"),
+                shown_names.join(", ")
             ),
-            shown,
+            shown_names,
             &format!("destroy these stacks first; {} lists them", NextCommand::status()),
         );
     }
 
     if deletes_state_bucket {
-        let others = regions_with_markers(invocation).await?.into_iter().filter(|other| other != region);
-        let others: Vec<String> = others.map(|other| other.to_string()).collect();
-        if let Some(first) = others.first() {
+        let other_regions =
+            regions_with_markers(invocation).await?.into_iter().filter(|other| other != region);
+        let other_regions: Vec<String> = other_regions.map(|other| other.to_string()).collect();
+        if let Some(first_region) = other_regions.first() {
             let hint = format!(
                 "destroy the storage of each region first, beginning with {}",
-                NextCommand::destroy_bootstrap(first)
+                NextCommand::destroy_bootstrap(first_region)
             );
             return refuse(
                 format!(
                     "the state bucket cannot be deleted while other regions still have asset storage: {}",
-                    others.join(", ")
+                    other_regions.join(", ")
                 ),
-                others,
+                other_regions,
                 &hint,
             );
         }
     }
 
     let Some(storage) = storage else { return Ok(()) };
-    let users = records_that_may_use(invocation, &records, storage).await?;
-    if users.is_empty() {
-        let stacks = invocation.cloudformation.users_of(region, storage).await?;
-        let shown: Vec<String> = stacks.into_keys().take(SHOWN).collect();
-        if shown.is_empty() {
+    let records_using_storage = records_that_may_use(invocation, &record_keys, storage).await?;
+    if records_using_storage.is_empty() {
+        let cloudformation_stacks = invocation.cloudformation.users_of(region, storage).await?;
+        let shown_names: Vec<String> = cloudformation_stacks.into_keys().take(MAX_NAMES_IN_REFUSAL).collect();
+        if shown_names.is_empty() {
             return Ok(());
         }
 
         let message = format!(
             "nothing was deleted, because CloudFormation stacks still refer to the asset storage of {region}: {}",
-            shown.join(", ")
+            shown_names.join(", ")
         );
         return refuse(
             message,
-            shown,
+            shown_names,
             "deploy these stacks with `cdk deploy`, which moves their assets to the storage of `cdk bootstrap`; then \
              run this command again",
         );
     }
 
-    let shown = users.iter().take(SHOWN).cloned().collect::<Vec<_>>();
+    let shown_names = records_using_storage.iter().take(MAX_NAMES_IN_REFUSAL).cloned().collect::<Vec<_>>();
     refuse(
         format!(
             "nothing was deleted, because {} may still use the asset storage of {region}: {}",
-            several(users.len(), "stack"),
-            shown.join(", ")
+            several(records_using_storage.len(), "stack"),
+            shown_names.join(", ")
         ),
-        shown,
+        shown_names,
         "deploy these stacks with `--use-cdk-bootstrap-assets` (`useCdkBootstrapAssets` in the input of the execution), which moves \
          their assets to the storage of `cdk bootstrap`; or destroy the stacks",
     )

@@ -17,16 +17,16 @@ use futures::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
 
 /// How many records are read at the same time.
-const IN_FLIGHT: usize = 64;
+const MAX_CONCURRENT_READS: usize = 64;
 /// The maximum number of unreadable records that a response lists.
-const SHOWN: usize = 20;
+const MAX_UNREADABLE_LISTED: usize = 20;
 
 /// Describes the state bucket, counts its records by format version, and describes the asset storage of each
 /// region.
 pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
     let settings = &invocation.settings;
-    let state = Bucket::for_state(invocation).await?;
-    let Some(described) = state.describe().await? else {
+    let state_bucket = Bucket::for_state(invocation).await?;
+    let Some(bucket_settings) = state_bucket.describe().await? else {
         return Err(Error::new(
             Code::BucketUnavailable,
             format!("the state bucket `{}` does not exist", settings.state_bucket),
@@ -35,14 +35,14 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
         .detail("bucket", settings.state_bucket.as_str()));
     };
 
-    let records = invocation.catalog.list().await?.records;
-    let reads = records.iter().map(|(key, _)| async move {
+    let listed_records = invocation.catalog.list().await?.records;
+    let reads = listed_records.iter().map(|(key, _)| async move {
         let object = invocation.aws.store.get(&settings.state_bucket, &key.state(&settings.prefix)).await;
         (key, object)
     });
-    let mut reads = stream::iter(reads).buffer_unordered(IN_FLIGHT);
+    let mut reads = stream::iter(reads).buffer_unordered(MAX_CONCURRENT_READS);
 
-    let mut versions: BTreeMap<String, u64> = BTreeMap::new();
+    let mut count_by_version: BTreeMap<String, u64> = BTreeMap::new();
     let mut unreadable: Vec<String> = Vec::new();
     while let Some((key, object)) = reads.next().await {
         let Some(object) = object? else { continue };
@@ -50,34 +50,35 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
             // A record of version 1 does not say its version.
             Ok(Value::Object(record)) => {
                 let version = record.get("version").and_then(Value::as_u64).unwrap_or(1);
-                *versions.entry(version.to_string()).or_default() += 1;
+                *count_by_version.entry(version.to_string()).or_default() += 1;
             }
             _ => unreadable.push(key.to_string()),
         }
     }
     unreadable.sort();
-    unreadable.truncate(SHOWN);
-    let regions = regions(invocation).await?;
+    unreadable.truncate(MAX_UNREADABLE_LISTED);
+    let regions = describe_regions(invocation).await?;
     let info = StorageInfo {
-        message: message(&regions),
+        message: asset_storage_summary(&regions),
         version: cdkd_version::VERSION.to_owned(),
         commit: Some(cdkd_version::COMMIT.to_owned()),
         state_bucket: settings.state_bucket.clone(),
         prefix: settings.prefix.clone(),
-        region: described["region"].as_str().unwrap_or_default().to_owned(),
+        region: bucket_settings["region"].as_str().unwrap_or_default().to_owned(),
         created: false,
-        settings: described,
-        stacks: records.iter().filter(|(key, _)| key.stack.parent().is_none()).count(),
-        records: records.len(),
-        versions,
+        settings: bucket_settings,
+        // Nested stacks have records of their own, but do not count as stacks here.
+        stacks: listed_records.iter().filter(|(key, _)| key.stack.parent().is_none()).count(),
+        records: listed_records.len(),
+        versions: count_by_version,
         unreadable,
         assets: regions,
     };
     Ok(json!(info))
 }
 
-fn message(regions: &[RegionInfo]) -> String {
-    let names: Vec<&str> = regions.iter().map(|storage| storage.region.as_str()).collect();
+fn asset_storage_summary(regions: &[RegionInfo]) -> String {
+    let names: Vec<&str> = regions.iter().map(|region_info| region_info.region.as_str()).collect();
     match names.as_slice() {
         [] => {
             "Asset storage is off in all regions, so assets go to the storage of `cdk bootstrap`.".to_owned()
@@ -92,12 +93,13 @@ pub(crate) async fn regions_with_markers(invocation: &Invocation) -> Result<Vec<
     Ok(listed.iter().filter_map(|object| marker::region_of(&object.key)).collect())
 }
 
+/// Describes each region that has a marker. An error in one region becomes part of that region's description.
 /// Describes each region that has a marker.
-async fn regions(invocation: &Invocation) -> Result<Vec<RegionInfo>> {
+async fn describe_regions(invocation: &Invocation) -> Result<Vec<RegionInfo>> {
     let mut regions = Vec::new();
     for region in regions_with_markers(invocation).await? {
-        match describe(invocation, &region).await {
-            Ok(described) => regions.extend(described),
+        match describe_region(invocation, &region).await {
+            Ok(region_info) => regions.extend(region_info),
             Err(error) => regions.push(RegionInfo {
                 region: region.to_string(),
                 error: Some(Cause::from(&error)),
@@ -109,7 +111,7 @@ async fn regions(invocation: &Invocation) -> Result<Vec<RegionInfo>> {
 }
 
 /// Describes the asset storage of a region. Returns `None` if its marker is gone.
-async fn describe(invocation: &Invocation, region: &Region) -> Result<Option<RegionInfo>> {
+async fn describe_region(invocation: &Invocation, region: &Region) -> Result<Option<RegionInfo>> {
     let Some(Marker { storage, created_at, .. }) = invocation.assets.read_marker(region).await? else {
         return Ok(None);
     };

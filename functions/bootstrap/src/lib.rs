@@ -91,14 +91,14 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 /// Creates the state bucket and, unless the payload switches it off, the asset storage.
 async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> Result<Value> {
     let account = &invocation.settings.account;
-    let bucket = payload.asset_bucket.as_deref();
-    let repository = payload.container_repo.as_deref();
-    // Invalid names are refused before any AWS call. Names that contradict the marker are refused before anything is
-    // created.
-    choose_storage(None, bucket, repository, account, region)?;
-    let is_about_assets =
+    let requested_bucket = payload.asset_bucket.as_deref();
+    let requested_repository = payload.container_repo.as_deref();
+    // This call only checks the names, without a marker (`None`), so that invalid ones are refused before any AWS call.
+    // The second call below refuses names that contradict the marker, before anything is created.
+    choose_storage(None, requested_bucket, requested_repository, account, region)?;
+    let has_asset_options =
         payload.asset_bucket.is_some() || payload.container_repo.is_some() || payload.blob_mounting;
-    if payload.assets == Some(false) && is_about_assets {
+    if payload.assets == Some(false) && has_asset_options {
         return Err(Error::new(
             Code::InvalidInput,
             "the payload switches asset storage off with `assets: false`, but also has a name or a setting for that storage",
@@ -106,40 +106,42 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
         .hint("remove `assetBucket`, `containerRepo` and `blobMounting` from the payload; or remove `assets` to create the storage"));
     }
 
-    let state = Bucket::for_state(invocation).await?;
-    let has_state = state.exists().await?;
-    let marker = if has_state { invocation.assets.read_marker(region).await? } else { None };
-    let storage = choose_storage(marker.as_ref(), bucket, repository, account, region)?;
+    let state_bucket = Bucket::for_state(invocation).await?;
+    let has_state_bucket = state_bucket.exists().await?;
+    let marker = if has_state_bucket { invocation.assets.read_marker(region).await? } else { None };
+    let storage = choose_storage(marker.as_ref(), requested_bucket, requested_repository, account, region)?;
     if payload.assets != Some(false) {
         check_not_reserved(&storage, &invocation.settings.reserved_buckets())?;
     }
 
     if payload.dry_run {
-        return preview_create(payload, invocation, region, &storage, has_state, marker.is_some()).await;
+        return preview_create(payload, invocation, region, &storage, has_state_bucket, marker.is_some())
+            .await;
     }
-    let ensured = state.ensure(payload.force).await?;
-    let settings = state.describe().await?.unwrap_or_default();
+    let state_bucket_outcome = state_bucket.ensure(payload.force).await?;
+    let bucket_settings = state_bucket.describe().await?.unwrap_or_default();
     let mut response = json!({
         "message": "",
         "stateBucket": invocation.settings.state_bucket,
-        "region": settings["region"],
-        "created": ensured.created,
-        "configured": ensured.configured,
-        "settings": settings,
+        "region": bucket_settings["region"],
+        "created": state_bucket_outcome.created,
+        "configured": state_bucket_outcome.configured,
+        "settings": bucket_settings,
     });
 
     if payload.assets == Some(false) {
         if payload.use_cdk_bootstrap_assets && marker.is_none() {
+            // Records that the region keeps the storage of `cdk bootstrap`.
             invocation.assets.opt_out(region).await?;
         }
-        let mode = if marker.is_some() { "stays on" } else { "is off" };
+        let storage_status = if marker.is_some() { "stays on" } else { "is off" };
         response["message"] = json!(format!(
-            "Asset storage {mode} for {region}: only the state bucket was set up, as requested."
+            "Asset storage {storage_status} for {region}: only the state bucket was set up, as requested."
         ));
         return Ok(response);
     }
     response["assets"] = create_asset_storage(payload, invocation, region, &storage, marker).await?;
-    response["message"] = json!(asset_mode_is_on(region, &storage));
+    response["message"] = json!(asset_storage_is_on_message(region, &storage));
     Ok(response)
 }
 
@@ -152,7 +154,7 @@ async fn create_asset_storage(
     marker: Option<Marker>,
 ) -> Result<Value> {
     let bucket = invocation.assets.bucket(&storage.bucket, region);
-    let ensured = bucket.ensure(payload.force).await?;
+    let asset_bucket_outcome = bucket.ensure(payload.force).await?;
     let repository = Repository::new(&invocation.assets, &storage.repository, region);
     let has_created_repository = repository.ensure(payload.force).await?;
     if payload.blob_mounting {
@@ -164,12 +166,12 @@ async fn create_asset_storage(
             // Another account may own a bucket of this name, which must not block the region. Custom resource handlers
             // then send their responses to the runs bucket.
             Err(error) if error.code() == Code::BucketUnavailable => {}
-            ensured => drop(ensured?),
+            result => drop(result?),
         }
     }
 
-    let is_new = marker.is_none();
-    if is_new {
+    let is_new_marker = marker.is_none();
+    if is_new_marker {
         invocation
             .assets
             .write_marker(region, &Marker::new(storage.clone(), cdkd_aws::settings::timestamp()))
@@ -179,8 +181,8 @@ async fn create_asset_storage(
         "region": region.as_str(),
         "assetBucket": storage.bucket,
         "containerRepo": storage.repository,
-        "created": { "assetBucket": ensured.created, "containerRepo": has_created_repository, "marker": is_new },
-        "configured": ensured.configured,
+        "created": { "assetBucket": asset_bucket_outcome.created, "containerRepo": has_created_repository, "marker": is_new_marker },
+        "configured": asset_bucket_outcome.configured,
     }))
 }
 
@@ -190,43 +192,43 @@ async fn preview_create(
     invocation: &Invocation,
     region: &Region,
     storage: &Storage,
-    has_state: bool,
+    has_state_bucket: bool,
     has_marker: bool,
 ) -> Result<Value> {
-    let mut would = Vec::new();
-    if !has_state {
-        would.push(format!("create the state bucket {}", invocation.settings.state_bucket));
+    let mut planned_actions = Vec::new();
+    if !has_state_bucket {
+        planned_actions.push(format!("create the state bucket {}", invocation.settings.state_bucket));
     }
     if payload.assets != Some(false) {
         if !invocation.assets.bucket(&storage.bucket, region).exists().await? {
-            would.push(format!("create the asset bucket {}", storage.bucket));
+            planned_actions.push(format!("create the asset bucket {}", storage.bucket));
         }
 
         if !Repository::new(&invocation.assets, &storage.repository, region).exists().await? {
-            would.push(format!("create the repository {}", storage.repository));
+            planned_actions.push(format!("create the repository {}", storage.repository));
         }
         if let Some(name) = invocation.settings.responses_bucket(region)
             && Bucket::for_responses(invocation, &name, region).exists().await.is_ok_and(|exists| !exists)
         {
-            would.push(format!("create the bucket {name} for responses of custom resources"));
+            planned_actions.push(format!("create the bucket {name} for responses of custom resources"));
         }
 
         if payload.blob_mounting {
-            would.push(format!("enable blob mounting for the registry of {region}"));
+            planned_actions.push(format!("enable blob mounting for the registry of {region}"));
         }
         if !has_marker {
-            would.push(format!("switch asset storage on for {region}"));
+            planned_actions.push(format!("switch asset storage on for {region}"));
         }
     }
 
-    let message = match would.as_slice() {
+    let message = match planned_actions.as_slice() {
         [] => "Nothing would be created: everything already exists.".to_owned(),
-        all => format!("Nothing was changed. Without the dry run, this would {}.", all.join(", ")),
+        actions => format!("Nothing was changed. Without the dry run, this would {}.", actions.join(", ")),
     };
-    Ok(json!({ "message": message, "dryRun": true, "would": would }))
+    Ok(json!({ "message": message, "dryRun": true, "would": planned_actions }))
 }
 
-fn asset_mode_is_on(region: &Region, storage: &Storage) -> String {
+fn asset_storage_is_on_message(region: &Region, storage: &Storage) -> String {
     format!(
         "Asset storage is on for {region}: the next deploy of each stack publishes its assets to {} and {}, and updates the resources \
          that use these assets once, to the new location. Nothing else has to be done.",

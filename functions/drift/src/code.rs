@@ -14,14 +14,15 @@ use crate::reading::{PublishedVersion, StackReading};
 impl StackReading<'_> {
     /// If the resource is a Lambda function, compares its code and adds the result to `findings`.
     pub async fn compare_code(&self, resource: &Resource, state: &ResourceState, findings: &mut Findings) {
-        let Some(source) = CodeSource::from_state(state) else { return };
+        let Some(deployed_source) = CodeSource::from_state(state) else { return };
         let comparison =
-            self.compare_with_source(resource, source, self.observations.code_hash(resource)).await;
+            self.compare_with_source(resource, deployed_source, self.observations.code_hash(resource)).await;
 
         findings.is_code_compared =
             matches!(comparison, Ok(CodeComparison::Same(_) | CodeComparison::Differs));
         match comparison {
             Ok(CodeComparison::Same(hash)) => findings.code_hash = hash,
+            // `deployed` lists the properties that the template sets, but that have another value in AWS.
             Ok(CodeComparison::Differs) => findings.differences.deployed.push(difference()),
             Ok(CodeComparison::Unknown(reason)) => findings.skip(resource, CODE, reason),
             Err(error) => findings.skip_after(resource, CODE, &error),
@@ -32,9 +33,10 @@ impl StackReading<'_> {
     /// the function has, including a patch made by hand. Returns `None` if there is nothing to compare.
     pub async fn compare_code_of_version(&self, published: &PublishedVersion<'_>) -> Option<Findings> {
         let version = published.version;
-        let source = CodeSource::from_state(published.function_state)?;
+        let deployed_source = CodeSource::from_state(published.function_state)?;
 
-        // The report says already why the code of the function cannot be compared.
+        // Nothing is compared if the function's own code was not, for which the report already has the reason. Nor is a
+        // version that may be pinned to earlier code (`follows_code` is false).
         let function_findings = published.function_findings?;
         if !function_findings.is_code_compared
             || !follows_code(&version.address, self.record.view(&version.address)?)
@@ -44,14 +46,15 @@ impl StackReading<'_> {
 
         let deployed_hash =
             function_findings.code_hash.as_ref().or_else(|| self.observations.code_hash(published.function));
-        let mut findings = Findings::default();
-        match self.compare_with_source(version, source, deployed_hash).await {
+        let mut version_findings = Findings::default();
+        match self.compare_with_source(version, deployed_source, deployed_hash).await {
             Ok(CodeComparison::Same(_)) => {}
-            Ok(CodeComparison::Differs) => findings.has_frozen_patch = true,
-            Ok(CodeComparison::Unknown(reason)) => findings.skip(version, CODE, reason),
-            Err(error) => findings.skip_after(version, CODE, &error),
+            // The version was published while its function had code that was patched by hand.
+            Ok(CodeComparison::Differs) => version_findings.has_frozen_patch = true,
+            Ok(CodeComparison::Unknown(reason)) => version_findings.skip(version, CODE, reason),
+            Err(error) => version_findings.skip_after(version, CODE, &error),
         }
-        Some(findings)
+        Some(version_findings)
     }
 
     /// Returns the client that reads the code of Lambda functions.
@@ -59,30 +62,32 @@ impl StackReading<'_> {
         FunctionCode { aws: &self.checker.invocation.aws, region: &self.checker.key.region }
     }
 
-    /// Compares the live code with the `source` that was deployed. If the live hash equals `deployed_hash`, nothing is
+    /// Compares the live code with `deployed_source`. If the live hash equals `deployed_hash`, nothing is
     /// downloaded.
     async fn compare_with_source(
         &self,
         resource: &Resource,
-        source: CodeSource<'_>,
+        deployed_source: CodeSource<'_>,
         deployed_hash: Option<&CodeHash>,
     ) -> Result<CodeComparison> {
-        let functions = self.functions();
-        let live = LiveCode::from_response(&functions.describe(&resource.identifier).await?);
-        if live.hash.is_some() && live.hash.as_ref() == deployed_hash {
-            return Ok(CodeComparison::Same(live.hash));
+        let code_client = self.functions();
+        let live_code = LiveCode::from_response(&code_client.describe(&resource.identifier).await?);
+        if live_code.hash.is_some() && live_code.hash.as_ref() == deployed_hash {
+            return Ok(CodeComparison::Same(live_code.hash));
         }
 
-        Ok(match source {
-            CodeSource::Image(uri) => live.compare_image(uri),
-            CodeSource::Inline(_) if !live.may_be_inline() => CodeComparison::Differs,
-            CodeSource::Inline(text) => match &live.location {
-                Some(location) => live.compare_inline(text, &functions.download(location).await?),
+        Ok(match deployed_source {
+            CodeSource::Image(uri) => live_code.compare_image(uri),
+            CodeSource::Inline(_) if !live_code.may_be_inline() => CodeComparison::Differs,
+            CodeSource::Inline(inline_code) => match &live_code.location {
+                Some(location) => {
+                    live_code.compare_inline(inline_code, &code_client.download(location).await?)
+                }
                 None => CodeComparison::Unknown("Lambda does not return the code"),
             },
             CodeSource::Asset { bucket, key } => {
-                match functions.hash_asset(bucket, key, self.downloads_until).await {
-                    Ok(AssetHash::Known(hash)) => live.compare_hash(hash),
+                match code_client.hash_asset(bucket, key, self.downloads_until).await {
+                    Ok(AssetHash::Known(asset_hash)) => live_code.compare_hash(asset_hash),
                     Ok(AssetHash::OutOfTime) => CodeComparison::Unknown(
                         "there was no time to download its asset; the next drift check continues with it",
                     ),

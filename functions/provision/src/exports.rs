@@ -37,21 +37,24 @@ pub(crate) struct Exports<'a> {
 impl Exports<'_> {
     /// Withdraws the held exports, unless an earlier invocation has done so. Deletes may have begun since then, and a
     /// second, refused handshake would publish the exports again.
-    pub async fn withdraw_held(&self, stack: &StackRef, held: &[ExportName]) -> Result<()> {
+    pub async fn withdraw_held(&self, stack: &StackRef, held_exports: &[ExportName]) -> Result<()> {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);
-        if held.is_empty() || documents.read_own_for_stack::<HeldExportsWithdrawn>(key).await?.is_some() {
+        if held_exports.is_empty()
+            || documents.read_own_for_stack::<HeldExportsWithdrawn>(key).await?.is_some()
+        {
             return Ok(());
         }
-        self.withdraw(held, clean_up::withdrawal_of_held(key, held), Vec::new()).await?;
+        self.withdraw(held_exports, clean_up::withdrawal_of_held(key, held_exports), Vec::new()).await?;
+        // This document tells later invocations that the held exports have been withdrawn.
         documents.write_of(stack, &HeldExportsWithdrawn { execution: run.execution.clone() }).await.map(drop)
     }
 
     /// Withdraws the exports that name the resource which `step` replaces. Fails while a stack outside the run uses
-    /// that resource. `neighbours` are the other stacks of the run. `retract` then removes the exports from the proxy stack.
-    pub async fn withdraw_replaced(&self, step: &Step, neighbours: &[RecordKey]) -> Result<()> {
+    /// that resource. `retract` then removes the exports from the proxy stack.
+    pub async fn withdraw_replaced(&self, step: &Step, other_stacks_of_run: &[RecordKey]) -> Result<()> {
         let key = &self.session.key;
-        let stacks_of_run = neighbours.iter().chain([key]).cloned().collect();
+        let stacks_of_run = other_stacks_of_run.iter().chain([key]).cloned().collect();
         let intent = clean_up::withdrawal_of_replaced(key, step, &self.record.borrow());
         self.withdraw(&step.exports, intent, stacks_of_run).await?;
         Box::pin(self.retract(&step.exports)).await
@@ -64,46 +67,50 @@ impl Exports<'_> {
         intent: StackIntent,
         stacks_of_run: Vec<RecordKey>,
     ) -> Result<()> {
-        let mut records = self.records.lock().await;
-        let withdrawal = Withdrawal {
+        let mut record_store = self.records.lock().await;
+        let effect_handler = WithdrawalEffects {
             record: self.record,
             names,
-            records: Mutex::new(&mut records),
-            others: CatalogEffects::new(&self.session.invocation),
+            record_store: Mutex::new(&mut record_store),
+            other_effects: CatalogEffects::new(&self.session.invocation),
         };
-        drive(&withdrawal, Handshake::new(vec![intent], stacks_of_run, DroppedExports::new())).await.map(drop)
+        drive(&effect_handler, Handshake::new(vec![intent], stacks_of_run, DroppedExports::new()))
+            .await
+            .map(drop)
     }
 }
 
 /// Does the reads and writes that the core's handshake asks for. It handles this stack's records itself, and passes the
-/// rest to `others`.
-struct Withdrawal<'a> {
+/// rest to `other_effects`.
+struct WithdrawalEffects<'a> {
     record: &'a RefCell<Record>,
+    /// The exports that are being withdrawn.
     names: &'a [ExportName],
-    records: Mutex<&'a mut StackRecordStore>,
-    others: CatalogEffects<'a>,
+    record_store: Mutex<&'a mut StackRecordStore>,
+    other_effects: CatalogEffects<'a>,
 }
 
-impl EffectHandler for Withdrawal<'_> {
+impl EffectHandler for WithdrawalEffects<'_> {
     fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
         Box::pin(async move {
             // Only `Save` and `Index` concern this stack's own records.
             let Effect::Save { draft, .. } = effect else {
-                let Effect::Index(_) = effect else { return self.others.carry_out(effect).await };
-                self.records.lock().await.index().await;
+                let Effect::Index(_) = effect else { return self.other_effects.carry_out(effect).await };
+                self.record_store.lock().await.index().await;
                 return Ok(Reply::Done);
             };
 
-            let mut records = self.records.lock().await;
-            records.record = self.record.borrow().clone();
+            let mut record_store = self.record_store.lock().await;
+            record_store.record = self.record.borrow().clone();
 
-            // `Intent` marks the exports as going away. `Found` undoes that after a refusal.
+            // `Intent` marks the exports as going away. `Found`, the record as the run found it, undoes that after a refusal.
+            // Despite their names, both functions also serve the exports of a replaced resource.
             match draft {
-                Draft::Intent => withdraw_held(&mut records, self.names),
-                Draft::Found => republish_held(&mut records, self.names),
+                Draft::Intent => withdraw_held(&mut record_store, self.names),
+                Draft::Found => republish_held(&mut record_store, self.names),
             }
-            *self.record.borrow_mut() = records.record.clone();
-            let changed = records.save().await?;
+            *self.record.borrow_mut() = record_store.record.clone();
+            let changed = record_store.save().await?;
             Ok(Reply::Saved { changed, withdrawing: draft == Draft::Intent })
         })
     }

@@ -98,23 +98,25 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             Job::RollBack(early::Rollback::new(&stack, error.as_ref().map(CaughtError::explain), is_needed))
         }
         Action::Restore => Job::FinishRollback(RollbackExtent::Restore),
+        // `is_needed` means that the resources must stay, because a later stack may still use them.
         Action::Undo if is_needed => Job::FinishRollback(RollbackExtent::WithoutDeletes),
         Action::Undo => Job::FinishRollback(RollbackExtent::Whole),
         Action::PublishProxy => Job::PublishProxy,
         Action::CleanUp => Job::CleanUp,
     };
-    let (worked, mut stack) = Box::pin(in_session(&invocation, &run, &stack, &job)).await?;
+    let (work_outcome, mut stack) = Box::pin(in_session(&invocation, &run, &stack, &job)).await?;
 
     let documents = invocation.runs.documents(&run);
-    // An alarm has stopped the apply. The document notes that the rollback is finished later, together with the other stacks.
-    if matches!((&job, &worked), (Job::Apply, Worked::Restored(_))) {
+    // `Restored` after an apply means that an alarm has stopped it. The document notes that the rollback is finished later,
+    // together with the other stacks.
+    if matches!((&job, &work_outcome), (Job::Apply, Worked::Restored(_))) {
         stack = documents.write_of(&stack, &Interrupted { execution: run.execution.clone() }).await?;
     }
 
-    let mut response = Response::from_work(worked, stack);
+    let mut response = Response::from_work(work_outcome, stack);
     let is_rolled_back = |error: &Error| UnfinishedState::from_error(error) == UnfinishedState::RolledBack;
-    // In a run that watches alarms, a rolled-back stack stays locked, so that moves can still be rolled back.
-    // Its commit reports the error.
+    // In a run that watches alarms (it has `watched_since`), a rolled-back stack stays locked, so that moves can still be
+    // rolled back. So the status becomes `Done`, and the stack's commit reports the error.
     if let Some(error) = response.error.as_ref().map(CaughtError::explain).filter(is_rolled_back)
         && documents
             .read_if_written::<Prepared>()

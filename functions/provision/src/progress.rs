@@ -17,66 +17,68 @@ use tokio::sync::OnceCell;
 
 /// The minimum time between two writes. A shorter invocation writes nothing, unless its stack has to wait for others
 /// next.
-const INTERVAL: Duration = Duration::from_secs(2);
+const WRITE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Writes the progress of one invocation. [`Self::follow`] wraps the work, and [`Self::end`] the final save.
 pub(crate) struct Reporter<'r> {
     session: &'r Session,
     log: &'r StepLog,
     /// Whether this invocation has written the document at least once.
-    is_written: Cell<bool>,
+    has_written: Cell<bool>,
     /// The previous invocation's document, if its steps are to stay listed. It is read at the first write.
-    earlier: OnceCell<Option<Progress>>,
+    previous_progress: OnceCell<Option<Progress>>,
 }
 
 impl<'r> Reporter<'r> {
-    /// With `continues`, the previous invocation's steps stay listed, because it ended so recently that users may not
+    /// With `keeps_previous_steps`, the previous invocation's steps stay listed, because it ended so recently that users may not
     /// have seen them.
-    pub fn new(session: &'r Session, log: &'r StepLog, continues: bool) -> Self {
-        let earlier = if continues { OnceCell::new() } else { OnceCell::from(None) };
-        Self { session, log, is_written: Cell::new(false), earlier }
+    pub fn new(session: &'r Session, log: &'r StepLog, keeps_previous_steps: bool) -> Self {
+        // A cell that already has `None` keeps `write` from reading the previous document.
+        let previous_progress = if keeps_previous_steps { OnceCell::new() } else { OnceCell::from(None) };
+        Self { session, log, has_written: Cell::new(false), previous_progress }
     }
 
     /// Runs `work`, and meanwhile writes its progress. The work never waits for a write.
     pub async fn follow<T>(&self, work: impl Future<Output = T>) -> T {
         match future::select(pin!(work), pin!(self.keep_writing())).await {
-            Either::Left((done, _)) => done,
+            Either::Left((work_result, _)) => work_result,
             Either::Right((never, _)) => match never {},
         }
     }
 
     /// Writes the progress whenever it has changed, until the future is dropped.
     async fn keep_writing(&self) -> Infallible {
-        let mut last = self.current_progress();
+        let mut last_seen = self.current_progress();
         loop {
-            system::sleep(INTERVAL).await;
+            system::sleep(WRITE_INTERVAL).await;
             let current = self.current_progress();
             // Unchanged progress is still written once if a step is running, because that step may have begun before
             // the first poll.
-            let is_up_to_date = current == last && (self.is_written.get() || current.running.is_empty());
+            let is_up_to_date =
+                current == last_seen && (self.has_written.get() || current.running.is_empty());
             if !is_up_to_date {
                 self.write(current.clone()).await;
-                last = current;
+                last_seen = current;
             }
         }
     }
 
-    /// Runs `save`, and meanwhile writes the final progress. The write is awaited only if the stack `waits_next` for
-    /// other stacks, because nothing else reports its steps for a while.
-    pub async fn end<T>(&self, waits_next: bool, save: impl Future<Output = T>) -> T {
-        if !waits_next && !self.is_written.get() {
+    /// Runs `save`, and meanwhile writes the final progress. The write is awaited only if the stack
+    /// `waits_for_other_stacks` next, because then nothing else reports its steps for a while.
+    pub async fn end<T>(&self, waits_for_other_stacks: bool, save: impl Future<Output = T>) -> T {
+        if !waits_for_other_stacks && !self.has_written.get() {
             return save.await;
         }
         // The save takes the finished steps out of the log.
-        let last = self.current_progress();
-        match future::select(pin!(save), pin!(self.write(last))).await {
-            Either::Left((saved, write)) => {
-                if waits_next {
-                    write.await;
+        let final_progress = self.current_progress();
+        match future::select(pin!(save), pin!(self.write(final_progress))).await {
+            Either::Left((save_result, unfinished_write)) => {
+                if waits_for_other_stacks {
+                    unfinished_write.await;
                 }
-                saved
+                save_result
             }
-            Either::Right(((), save)) => save.await,
+            Either::Right(((), unfinished_save)) => unfinished_save.await,
         }
     }
 
@@ -87,11 +89,12 @@ impl<'r> Reporter<'r> {
     async fn write(&self, mut progress: Progress) {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);
-        self.is_written.set(true);
-        let earlier =
-            self.earlier.get_or_init(|| async { documents.read_own_for_stack(key).await.ok().flatten() });
-        if let Some(earlier) = earlier.await {
-            progress.keep_steps_of(earlier);
+        self.has_written.set(true);
+        let reading_previous = self
+            .previous_progress
+            .get_or_init(|| async { documents.read_own_for_stack(key).await.ok().flatten() });
+        if let Some(previous_progress) = reading_previous.await {
+            progress.keep_steps_of(previous_progress);
         }
 
         if let Err(error) = documents.write_of(&StackRef::from(key), &progress).await {

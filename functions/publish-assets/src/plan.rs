@@ -18,7 +18,8 @@ use crate::{Address, Publishing};
 pub(crate) struct Job<'a> {
     pub file: &'a File,
     pub body: Body<'a>,
-    /// The expected size, checksum or source of the object. An existing object that matches is not written again.
+    /// The expected size, checksum or source of the object. An existing object that matches is not written again. The
+    /// *source* identifies what the object was made from: a fingerprint of its files, or the execution that writes it.
     pub wanted: AssetToPublish,
     pub content_type: String,
     /// Its largest possible size in bytes.
@@ -47,16 +48,17 @@ impl Publishing<'_> {
     }
 }
 
+/// Returns the bucket and key of a file asset, under which its failure is recorded.
 pub(crate) fn address(file: &File) -> Address {
     Address { storage: file.bucket.clone(), name: file.key.clone() }
 }
 
-/// Plans a file. If it is an archive, `files_of` lists the files of its folder.
+/// Plans one file asset. If it is to be a zip, `list_folder_files` lists the files of its folder.
 pub(crate) fn job<'a>(
     source: &'a OpenAssembly,
     file: &'a File,
     execution: &str,
-    files_of: impl FnOnce(&'a FileTree<SourceFile>, &str) -> Result<Vec<(String, &'a SourceFile)>>,
+    list_folder_files: impl FnOnce(&'a FileTree<SourceFile>, &str) -> Result<Vec<(String, &'a SourceFile)>>,
 ) -> Result<Job<'a>> {
     let invalid_asset = |problem: &str| {
         Error::new(
@@ -88,14 +90,17 @@ pub(crate) fn job<'a>(
             (Body::File(source_file), source_file.size())
         }
         (FileTreeEntry::Folder(folder), Packaging::Zip) => {
-            let files = files_of(&source.tree, &folder)?;
-            let items: Vec<_> =
-                files.into_iter().map(|(name, file)| item(name, file)).collect::<Result<_>>()?;
+            let folder_files = list_folder_files(&source.tree, &folder)?;
+            let items: Vec<_> = folder_files
+                .into_iter()
+                .map(|(name, source_file)| zip_item(name, source_file))
+                .collect::<Result<_>>()?;
 
             // The size of an archive is known only if its files need not be compressed. Otherwise their `ETag`s identify it.
             wanted.size = archive::size(&items)?;
             if wanted.size.is_none() {
                 wanted.source =
+                    // `most` is the largest size that the archive can have.
                     Some(archive::fingerprint(&items, |source_file| source_file.object.etag.as_str()));
             }
             let max_size = archive::most(&items)?;
@@ -128,7 +133,7 @@ pub(crate) fn job<'a>(
 
 /// Describes one file of the zip to publish. A file from an uploaded zip is copied without compressing it again: if the
 /// zip tool left it uncompressed, it would not get smaller.
-fn item(name: String, source_file: &SourceFile) -> Result<Item<&SourceFile>> {
+fn zip_item(name: String, source_file: &SourceFile) -> Result<Item<&SourceFile>> {
     let (mode, content) = match &source_file.entry {
         Some(entry) => {
             check_method(entry)?;

@@ -16,27 +16,28 @@ use crate::plan::{Job, address};
 const LOOKUPS_AT_ONCE: usize = 32;
 /// From this number of objects in a bucket, a listing is cheaper than single requests.
 const MIN_OBJECTS_FOR_LISTING: usize = 8;
-/// A listing may read one more page for each this many wanted objects.
+/// A listing may read one page, and one more for every so many wanted objects.
 const OBJECTS_PER_EXTRA_PAGE: usize = 100;
 
 impl Publishing<'_> {
-    /// Returns the objects that have to be written, in the order of the list.
+    /// Returns the jobs whose objects have to be written, in their original order. Jobs that have failed are left out.
     pub(crate) async fn missing<'j>(&self, jobs: Vec<Job<'j>>) -> Vec<Job<'j>> {
-        let mut buckets: BTreeMap<&str, Vec<&Job<'j>>> = BTreeMap::new();
+        let mut jobs_by_bucket: BTreeMap<&str, Vec<&Job<'j>>> = BTreeMap::new();
         for job in &jobs {
-            buckets.entry(&job.file.bucket).or_default().push(job);
+            jobs_by_bucket.entry(&job.file.bucket).or_default().push(job);
         }
         let mut listings = BTreeMap::new();
-        for (bucket, jobs) in buckets {
+        for (bucket, bucket_jobs) in jobs_by_bucket {
             // If nothing was published there before, there is nothing to find.
-            let is_known = self.index.published_to(bucket).is_some_and(|published| !published.is_empty());
-            if is_known && jobs.len() >= MIN_OBJECTS_FOR_LISTING {
-                match self.listing(bucket, &jobs).await {
+            let has_published_objects =
+                self.index.published_to(bucket).is_some_and(|published| !published.is_empty());
+            if has_published_objects && bucket_jobs.len() >= MIN_OBJECTS_FOR_LISTING {
+                match self.list_around_keys(bucket, &bucket_jobs).await {
                     Ok(listing) => drop(listings.insert(bucket.to_owned(), listing)),
-                    // Requests for single objects may be allowed, or tell what is wrong.
+                    // The requests for single objects below may still be allowed, or else tell what is wrong.
                     Err(Refusal::Denied { .. } | Refusal::NoStorage) => {}
                     Err(Refusal::Other(error)) => {
-                        for job in &jobs {
+                        for job in &bucket_jobs {
                             self.note_failure(address(job.file), error.clone());
                         }
                     }
@@ -48,9 +49,13 @@ impl Publishing<'_> {
             let listing = listings.get(&job.file.bucket);
             async move { (!self.is_published(&job, listing).await).then_some(job) }
         });
-        let missing = concurrently(LOOKUPS_AT_ONCE, lookups).await;
+        let unpublished_jobs = concurrently(LOOKUPS_AT_ONCE, lookups).await;
         let failed = self.failed.borrow();
-        missing.into_iter().flatten().filter(|job| !failed.contains_key(&address(job.file))).collect()
+        unpublished_jobs
+            .into_iter()
+            .flatten()
+            .filter(|job| !failed.contains_key(&address(job.file)))
+            .collect()
     }
 
     /// Whether the job's object exists as cdkd published it. If S3 refuses the lookup, that is recorded as a
@@ -58,7 +63,9 @@ impl Publishing<'_> {
     async fn is_published(&self, job: &Job<'_>, listing: Option<&Listing>) -> bool {
         let bucket = &job.file.bucket;
         let key = &job.file.key;
-        let Some(published) = self.index.published_to(bucket).filter(|published| published.knows(key)) else {
+        let Some(bucket_index) =
+            self.index.published_to(bucket).filter(|bucket_index| bucket_index.knows(key))
+        else {
             return false;
         };
 
@@ -75,32 +82,34 @@ impl Publishing<'_> {
                 }
             },
         };
-        etag.is_some_and(|etag| published.has(key, &etag, &job.wanted))
+        etag.is_some_and(|etag| bucket_index.has(key, &etag, &job.wanted))
     }
 
     /// Lists the parts of a bucket that contain the jobs' keys, within a limited number of pages.
-    async fn listing(&self, bucket: &str, jobs: &[&Job<'_>]) -> Result<Listing, Refusal> {
-        let mut keys: Vec<&str> = jobs.iter().map(|job| job.file.key.as_str()).collect();
-        keys.sort_unstable();
-        let mut listing = Listing { from: key_before(keys.first().copied()), ..Listing::default() };
-        let mut after = listing.from.clone();
+    async fn list_around_keys(&self, bucket: &str, jobs: &[&Job<'_>]) -> Result<Listing, Refusal> {
+        let mut wanted_keys: Vec<&str> = jobs.iter().map(|job| job.file.key.as_str()).collect();
+        wanted_keys.sort_unstable();
+        let mut listing =
+            Listing { starts_after: key_before(wanted_keys.first().copied()), ..Listing::default() };
+        let mut page_starts_after = listing.starts_after.clone();
         for _ in 0..=jobs.len() / OBJECTS_PER_EXTRA_PAGE {
-            let (page, more) = self.invocation.aws.store.list_page(bucket, &after).await?;
-            let last = page.last().map(|object| object.key.clone());
+            let (page, has_more_pages) =
+                self.invocation.aws.store.list_page(bucket, &page_starts_after).await?;
+            let last_key_of_page = page.last().map(|object| object.key.clone());
             listing.etags.extend(page.into_iter().map(|object| (object.key, object.etag)));
-            let last = if more { last } else { None };
-            let Some(last) = last else {
-                listing.ended = true;
+            let continuation_key = if has_more_pages { last_key_of_page } else { None };
+            let Some(continuation_key) = continuation_key else {
+                listing.reaches_bucket_end = true;
                 break;
             };
-            listing.to.clone_from(&last);
+            listing.last_key.clone_from(&continuation_key);
 
             // The keys before the next wanted one can be skipped.
-            let next = keys.iter().copied().find(|key| *key > last.as_str());
-            if next.is_none() {
+            let next_wanted_key = wanted_keys.iter().copied().find(|key| *key > continuation_key.as_str());
+            if next_wanted_key.is_none() {
                 break;
             }
-            after = last.max(key_before(next));
+            page_starts_after = continuation_key.max(key_before(next_wanted_key));
         }
         Ok(listing)
     }
@@ -110,18 +119,18 @@ impl Publishing<'_> {
 #[derive(Default)]
 struct Listing {
     /// The listing begins after this key.
-    from: String,
+    starts_after: String,
     /// The last key of the listing.
-    to: String,
+    last_key: String,
     /// Whether it goes on to the end of the bucket.
-    ended: bool,
+    reaches_bucket_end: bool,
     etags: BTreeMap<String, String>,
 }
 
 impl Listing {
     /// Whether the listing is conclusive for a wanted key, so that a missing entry means a missing object.
     fn covers(&self, key: &str) -> bool {
-        self.from.as_str() < key && (self.ended || key <= self.to.as_str())
+        self.starts_after.as_str() < key && (self.reaches_bucket_end || key <= self.last_key.as_str())
     }
 }
 

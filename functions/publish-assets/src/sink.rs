@@ -25,10 +25,10 @@ pub(crate) struct Sink<'a> {
     content_type: &'a str,
     buffer: Vec<u8>,
     /// The multipart upload, once the first part is full.
-    parts: Option<Parts>,
-    in_flight: JoinSet<Result<UploadPart, Refusal>>,
+    multipart_upload: Option<Parts>,
+    running_uploads: JoinSet<Result<UploadPart, Refusal>>,
     uploaded_parts: Vec<UploadPart>,
-    part_count: i32,
+    last_part_number: i32,
 }
 
 impl<'a> Sink<'a> {
@@ -39,10 +39,10 @@ impl<'a> Sink<'a> {
             key,
             content_type,
             buffer: Vec::new(),
-            parts: None,
-            in_flight: JoinSet::new(),
+            multipart_upload: None,
+            running_uploads: JoinSet::new(),
             uploaded_parts: Vec::new(),
-            part_count: 0,
+            last_part_number: 0,
         }
     }
 
@@ -60,61 +60,62 @@ impl<'a> Sink<'a> {
 
     /// Completes the object, and returns its `ETag`.
     pub async fn finish(mut self) -> Result<String, Refusal> {
-        if self.parts.is_none() {
+        if self.multipart_upload.is_none() {
             return self.store.write(self.bucket, self.key, self.content_type, self.buffer).await;
         }
-        let completed = self.complete().await;
-        if completed.is_err() {
+        let etag_or_refusal = self.complete_multipart_upload().await;
+        if etag_or_refusal.is_err() {
             self.give_up().await;
         }
-        completed
+        etag_or_refusal
     }
 
     /// Stops the upload and removes its parts.
     pub async fn give_up(mut self) {
         // A part that arrives after the end of the upload would stay.
-        self.in_flight.shutdown().await;
-        if let Some(parts) = &self.parts {
-            parts.give_up().await;
+        self.running_uploads.shutdown().await;
+        if let Some(multipart_upload) = &self.multipart_upload {
+            multipart_upload.give_up().await;
         }
     }
 
-    async fn complete(&mut self) -> Result<String, Refusal> {
+    async fn complete_multipart_upload(&mut self) -> Result<String, Refusal> {
         if !self.buffer.is_empty() {
             self.upload_buffer().await?;
         }
-        while !self.in_flight.is_empty() {
+        while !self.running_uploads.is_empty() {
             self.wait_for_part().await?;
         }
 
         let uploaded_parts = std::mem::take(&mut self.uploaded_parts);
-        match &self.parts {
-            Some(parts) => parts.complete(uploaded_parts).await,
+        match &self.multipart_upload {
+            Some(multipart_upload) => multipart_upload.complete(uploaded_parts).await,
+            // Not reached, because `finish` calls this only if there is a multipart upload.
             None => Ok(String::new()),
         }
     }
 
     /// Starts to upload the buffer as the next part.
     async fn upload_buffer(&mut self) -> Result<(), Refusal> {
-        if self.in_flight.len() >= PARTS_IN_FLIGHT {
+        if self.running_uploads.len() >= PARTS_IN_FLIGHT {
             self.wait_for_part().await?;
         }
-        if self.parts.is_none() {
-            self.parts =
+        if self.multipart_upload.is_none() {
+            self.multipart_upload =
                 Some(self.store.begin_multipart_upload(self.bucket, self.key, self.content_type).await?);
         }
 
-        let full = std::mem::replace(&mut self.buffer, Vec::with_capacity(PART));
-        if let Some(parts) = &self.parts {
-            self.part_count += 1;
-            self.in_flight.spawn(parts.upload_part(self.part_count, full));
+        let part_bytes = std::mem::replace(&mut self.buffer, Vec::with_capacity(PART));
+        if let Some(multipart_upload) = &self.multipart_upload {
+            self.last_part_number += 1;
+            self.running_uploads.spawn(multipart_upload.upload_part(self.last_part_number, part_bytes));
         }
         Ok(())
     }
 
     /// Waits until one of the running part uploads has finished.
     async fn wait_for_part(&mut self) -> Result<(), Refusal> {
-        match self.in_flight.join_next().await {
+        match self.running_uploads.join_next().await {
             Some(Ok(part)) => self.uploaded_parts.push(part?),
             Some(Err(error)) => {
                 let message = format!(

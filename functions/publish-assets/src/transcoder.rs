@@ -18,13 +18,13 @@ use std::io::Write as _;
 pub(crate) struct Transcoder {
     mode: Mode,
     /// How many bytes of the source are still to come.
-    left: u64,
+    source_bytes_left: u64,
     /// The checksum of the file.
     crc: Crc,
     /// How many bytes of the file's content have been seen.
-    size: u64,
-    /// How many bytes have been written.
-    compressed: u64,
+    content_size: u64,
+    /// How many bytes have been put into `out`. For a file in an archive, this is its compressed size.
+    output_size: u64,
     /// The bytes that are ready to be written. The caller must clear them after each `push`, or they are counted again.
     pub out: Vec<u8>,
     /// The entry of the file in the published archive. The caller sets it after it has written the entry's header.
@@ -56,15 +56,24 @@ impl Transcoder {
             }
             _ => Mode::Copy,
         };
-        let left = source.entry.as_ref().map_or(source.len, |entry| entry.compressed_size);
-        Self { mode, left, crc: Crc::new(), size: 0, compressed: 0, out: Vec::new(), entry: None }
+        let source_bytes_left = source.entry.as_ref().map_or(source.len, |entry| entry.compressed_size);
+        Self {
+            mode,
+            source_bytes_left,
+            crc: Crc::new(),
+            content_size: 0,
+            output_size: 0,
+            out: Vec::new(),
+            entry: None,
+        }
     }
 
     /// Returns the start of `bytes` that still belongs to this file. A read may extend into the next file of the zip.
     pub fn take_own_bytes<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
-        let own = usize::try_from(self.left).map_or(bytes, |left| bytes.get(..left).unwrap_or(bytes));
-        self.left -= own.len() as u64;
-        own
+        let own_bytes = usize::try_from(self.source_bytes_left)
+            .map_or(bytes, |limit| bytes.get(..limit).unwrap_or(bytes));
+        self.source_bytes_left -= own_bytes.len() as u64;
+        own_bytes
     }
 
     /// Converts the next bytes of the file, and adds the result to `out`.
@@ -75,27 +84,27 @@ impl Transcoder {
                 // If compressed bytes are copied into an archive, this is not the checksum of the file, and
                 // it is not used.
                 self.crc.update(bytes);
-                self.size += bytes.len() as u64;
+                self.content_size += bytes.len() as u64;
             }
             Mode::Inflate(decoder) => {
                 decoder.write_all(bytes).map_err(|_| broken(source, "cannot be decompressed"))?;
                 self.out.append(decoder.get_mut());
                 self.crc.update(&self.out);
-                self.size += self.out.len() as u64;
-                if self.size > source.size() {
+                self.content_size += self.out.len() as u64;
+                if self.content_size > source.size() {
                     return Err(broken(source, "is larger than its zip entry states"));
                 }
             }
             Mode::Deflate(encoder) => {
                 self.crc.update(bytes);
-                self.size += bytes.len() as u64;
+                self.content_size += bytes.len() as u64;
                 // Writing to memory does not fail.
                 encoder.write_all(bytes).map_err(|_| broken(source, "cannot be compressed"))?;
                 self.out.append(encoder.get_mut());
             }
         }
 
-        self.compressed += self.out.len() as u64;
+        self.output_size += self.out.len() as u64;
         Ok(())
     }
 
@@ -103,9 +112,9 @@ impl Transcoder {
     /// CRC-32.
     pub fn finish(mut self, source: &SourceFile) -> Result<(Vec<u8>, Option<Ended>)> {
         // Compressed bytes that go from one zip into another keep their checksum, and cannot be checked.
-        let raw_copy = self.entry.is_some() && matches!(self.mode, Mode::Copy);
+        let is_zip_to_zip_copy = self.entry.is_some() && matches!(self.mode, Mode::Copy);
 
-        let rest = match self.mode {
+        let last_bytes = match self.mode {
             Mode::Copy => Vec::new(),
             Mode::Inflate(decoder) => {
                 decoder.finish().map_err(|_| broken(source, "cannot be decompressed"))?
@@ -113,29 +122,29 @@ impl Transcoder {
             Mode::Deflate(encoder) => encoder.finish().map_err(|_| broken(source, "cannot be compressed"))?,
         };
 
-        self.compressed += rest.len() as u64;
+        self.output_size += last_bytes.len() as u64;
 
         // The file leaves a zip, so the last bytes are content that has not been counted yet.
         if source.entry.is_some() && self.entry.is_none() {
-            self.crc.update(&rest);
-            self.size += rest.len() as u64;
+            self.crc.update(&last_bytes);
+            self.content_size += last_bytes.len() as u64;
         }
 
         let crc32 = self.crc.sum();
-        let fits = raw_copy || self.size == source.size();
-        if self.left > 0 || !fits {
+        let has_expected_size = is_zip_to_zip_copy || self.content_size == source.size();
+        if self.source_bytes_left > 0 || !has_expected_size {
             return Err(broken(source, "is cut off"));
         }
 
-        if let Some(entry) = source.entry.as_ref()
-            && !raw_copy
-            && entry.crc != crc32
+        if let Some(source_entry) = source.entry.as_ref()
+            && !is_zip_to_zip_copy
+            && source_entry.crc != crc32
         {
             return Err(broken(source, "does not match its checksum"));
         }
 
-        let compressed = self.compressed;
-        Ok((rest, self.entry.map(|entry| Ended { entry, compressed, crc32 })))
+        let compressed = self.output_size;
+        Ok((last_bytes, self.entry.map(|entry| Ended { entry, compressed, crc32 })))
     }
 }
 

@@ -28,18 +28,19 @@ pub(crate) async fn leave_out_empty(
     invocation: &Invocation,
     selection: &mut Selection,
 ) -> Result<Vec<SelectedStack>> {
-    let mut emptied = Vec::new();
+    let mut emptied_stacks = Vec::new();
     for stack in &selection.stacks {
+        // `skipped` returns a notice exactly if the stack has no resources.
         let Some(notice) = stack.skipped() else { continue };
         if invocation.state.records().read(&stack.key()).await?.is_some() {
             selection.app.remove(&stack.key());
-            emptied.push(stack.clone());
+            emptied_stacks.push(stack.clone());
         } else {
             selection.notices.push(notice);
         }
     }
     selection.leave_out(|stack| stack.skipped().is_some())?;
-    Ok(emptied)
+    Ok(emptied_stacks)
 }
 
 /// Checks all stacks before anything is written. Returns the paths of the assets that they publish.
@@ -60,6 +61,7 @@ pub(crate) async fn check(
 
     let changes_registry = selection.stacks.iter().any(SelectedStack::changes_registry);
     let checks = selection.stacks.iter().map(|stack| check_stack(invocation, stack, input, changes_registry));
+    // The stacks are checked one after another, and the errors of all of them are combined.
     let assets = Error::collect(concurrently(1, checks).await)?;
     Ok(assets.iter().flat_map(Assets::paths).map(str::to_owned).collect())
 }
@@ -77,11 +79,14 @@ async fn check_stack(
 
     // Collecting the assets validates their manifests. They are not redirected yet, so the declared destinations
     // apply.
-    let declared = AssetRedirections::new(&stack.asset_manifests, &Keys::default(), target, None);
-    let address = |bucket: &str, key: &str, region: Option<&str>| declared.address(bucket, key, region);
-    let files = collect(stack.name.as_str(), &stack.asset_manifests, &stack.template_paths(), address)?;
-    let images = collect_images(&stack.key(), &stack.asset_manifests, &declared)?;
-    let sources = stack.sources(&input.parameters);
+    let declared_destinations =
+        AssetRedirections::new(&stack.asset_manifests, &Keys::default(), target, None);
+    let destination_of =
+        |bucket: &str, key: &str, region: Option<&str>| declared_destinations.address(bucket, key, region);
+    let files =
+        collect(stack.name.as_str(), &stack.asset_manifests, &stack.template_paths(), destination_of)?;
+    let images = collect_images(&stack.key(), &stack.asset_manifests, &declared_destinations)?;
+    let parameter_sources = stack.sources(&input.parameters);
     let template = Template::parse(&stack.template, stack.name.as_str());
     if input.options.publish_only {
         // Publishing needs no parameters, but a plaintext secret is still refused, because it has been exposed
@@ -89,7 +94,7 @@ async fn check_stack(
         if let Some(template) = template.ok()
             && stack.skipped().is_none()
         {
-            template::bind(&template, &sources)
+            template::bind(&template, &parameter_sources)
                 .map(drop)
                 .or_else(|error| ignore_only(Code::MissingParameter, error))?;
         }
@@ -99,61 +104,63 @@ async fn check_stack(
         // A stack with dependencies may look up parameters that those stacks have not created yet.
         let lookups =
             if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
-        let check = || check_template(stack, &template, &sources, &lookups);
-        let mut unlisted = invocation.lookups.evaluate(&stack.region, &lookups, check).await?;
+        let check_with_lookups = || check_template(stack, &template, &parameter_sources, &lookups);
+        // `evaluate` repeats the check until all values that it needs have been looked up in AWS.
+        let mut unknown_types =
+            invocation.lookups.evaluate(&stack.region, &lookups, check_with_lookups).await?;
         if changes_registry {
             // The run itself may register any type outside the `AWS::` namespace.
-            unlisted.retain(|type_name, _| type_name.starts_with("AWS::"));
+            unknown_types.retain(|type_name, _| type_name.starts_with("AWS::"));
         }
-        check_registry(invocation, &stack.region, unlisted).await?;
+        check_registry(invocation, &stack.region, unknown_types).await?;
     }
     Ok(Assets { files, images })
 }
 
 /// Refuses resource types that neither cdkd nor the account's CloudFormation registry knows.
-async fn check_registry(invocation: &Invocation, region: &Region, types: UnlistedTypes) -> Result<()> {
-    let ask = |(type_name, location): (ResourceType, TemplateLocation)| async move {
+async fn check_registry(invocation: &Invocation, region: &Region, unknown_types: UnknownTypes) -> Result<()> {
+    let check_registered = |(type_name, location): (ResourceType, TemplateLocation)| async move {
         let registered = invocation.cloudformation.registered_type(region, &type_name).await;
         match registered.map_err(|refused| refused.error)? {
             Some(_) => Ok(()),
             None => Err(provider::unknown_type(&type_name).location(&location)),
         }
     };
-    Error::collect(concurrently(IN_FLIGHT, types.into_iter().map(ask)).await).map(drop)
+    Error::collect(concurrently(IN_FLIGHT, unknown_types.into_iter().map(check_registered)).await).map(drop)
 }
 
 /// The resource types that cdkd does not know, each with the location of a resource that uses it.
-type UnlistedTypes = BTreeMap<ResourceType, TemplateLocation>;
+type UnknownTypes = BTreeMap<ResourceType, TemplateLocation>;
 
 /// Checks what can be checked without the record, and returns the resource types that cdkd does not know. A secret in plain text
 /// is refused before it is written anywhere (requirement S17).
 fn check_template(
     stack: &SelectedStack,
     template: &Template,
-    sources: &ParameterSources,
+    parameter_sources: &ParameterSources,
     lookups: &Lookups,
-) -> Result<UnlistedTypes> {
-    let nested = stack.nested_templates()?;
-    let mut parameters = match template::bind(template, sources) {
+) -> Result<UnknownTypes> {
+    let nested_templates = stack.nested_templates()?;
+    let mut parameters = match template::bind(template, parameter_sources) {
         Ok(parameters) => parameters,
         // The record may have the missing value.
         Err(error) => {
             ignore_only(Code::MissingParameter, error)?;
 
             // Without all parameters, no condition can be evaluated. So only resources without a condition are checked.
-            let conditions = std::iter::empty().collect();
-            return stack_plan::check_types(&stack.key(), template, &conditions);
+            let no_conditions = std::iter::empty().collect();
+            return stack_plan::check_types(&stack.key(), template, &no_conditions);
         }
     };
     parameters.fill(template, lookups)?;
-    let pseudo = stack.pseudo();
-    let template = &*template.expand(&parameters, &pseudo)?;
-    let conditions = template::conditions(template, &parameters, &pseudo)?;
+    let pseudo_parameters = stack.pseudo();
+    let template = &*template.expand(&parameters, &pseudo_parameters)?;
+    let conditions = template::conditions(template, &parameters, &pseudo_parameters)?;
     let root = RootStack {
         key: &stack.key(),
         template,
-        nested: &nested,
-        pseudo: &pseudo,
+        nested: &nested_templates,
+        pseudo: &pseudo_parameters,
         parameters: &parameters,
         conditions: &conditions,
         tags: &Map::new(),
@@ -161,10 +168,10 @@ fn check_template(
         lookups,
     };
 
-    // Build the tree of nested stacks. Each gets a stack id that is derived from that of the root.
+    // Build the tree of nested stacks, with imports left unknown. Each gets the stack id of the root, with another name in it.
     let tree = StackTree::unread(root, |path| {
-        let nested = format!("/{}-{}/", stack.name, flatten(path));
-        pseudo.stack_id.replace(&format!("/{}/", stack.name), &nested)
+        let nested_name_segment = format!("/{}-{}/", stack.name, flatten(path));
+        pseudo_parameters.stack_id.replace(&format!("/{}/", stack.name), &nested_name_segment)
     })?;
     match tree.check(ValueSources::nothing()) {
         // The record may have another value than the default. The plan checks the rules again with that one.
@@ -174,16 +181,16 @@ fn check_template(
         checked => checked?,
     }
 
-    let types = tree
+    let unknown_types_per_stack = tree
         .stacks()
         .map(|(_, stack)| stack_plan::check_types(&stack.key, &stack.template, &stack.conditions));
-    Ok(Error::collect(types)?.into_iter().flatten().collect())
+    Ok(Error::collect(unknown_types_per_stack)?.into_iter().flatten().collect())
 }
 
 /// Succeeds if the error, and every error combined in it, has this code. Otherwise returns the error.
 fn ignore_only(code: Code, error: Error) -> Result<()> {
-    let all = error.details().get("errors").and_then(Value::as_array);
-    let has_only_code =
-        error.code() == code && all.is_none_or(|all| all.iter().all(|one| one["code"] == code.name()));
+    let combined_errors = error.details().get("errors").and_then(Value::as_array);
+    let has_only_code = error.code() == code
+        && combined_errors.is_none_or(|errors| errors.iter().all(|combined| combined["code"] == code.name()));
     if has_only_code { Ok(()) } else { Err(error) }
 }

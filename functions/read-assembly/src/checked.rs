@@ -69,29 +69,29 @@ pub(crate) async fn select(
         exporters: Exporters::All,
     };
 
-    let exports = View::before_task(invocation, run, &input.options);
-    let selection = origin.templates.select(request, &exports).await?;
+    let deployed_exports = View::before_task(invocation, run, &input.options);
+    let selection = origin.templates.select(request, &deployed_exports).await?;
     check_size(selection.stacks.len(), MOST_STACKS)?;
     Ok(selection)
 }
 
-/// Checks the selected stacks. `approved` is the saved plan that the run deploys. The caller passes the `SourceStacks` to the
+/// Checks the selected stacks. `saved_plan` is the plan that the run deploys, if any. The caller passes the `SourceStacks` to the
 /// module `deployed`, which adds the deployed stacks that have to join the run.
 pub(crate) async fn read<'i>(
     invocation: &'i Invocation,
     run: &Run,
     input: &'i DeployInput,
-    approved: Option<&SavedPlan>,
+    saved_plan: Option<&SavedPlan>,
     Origin { templates, members, adoption, rollback, .. }: Origin<'i>,
     mut selection: Selection,
 ) -> Result<(SourceStacks<'i>, Findings<'i>)> {
     let account = &invocation.settings.account;
     let will_deploy = !input.options.publish_only;
-    let deploys_app = will_deploy && matches!(input.source, AssemblySource::Upload(_));
+    let deploys_uploaded_app = will_deploy && matches!(input.source, AssemblySource::Upload(_));
     let constructs = Constructs::new(&run.execution, &selection);
 
     // Deploying a saved plan must use the same macro expansions as the dry run that made the plan.
-    let expanded_by = approved.and_then(|plan| plan.expanded_by.as_ref()).unwrap_or(&run.execution).clone();
+    let expanded_by = saved_plan.and_then(|plan| plan.expanded_by.as_ref()).unwrap_or(&run.execution).clone();
     let macros = Box::pin(macros::expand(invocation, run, &expanded_by, &mut selection, input)).await?;
 
     // Check the input and the templates.
@@ -104,22 +104,24 @@ pub(crate) async fn read<'i>(
         outcome_of_checks.map_err(|error| adoption.with_obstacles(constructs.locate(error)))?;
 
     // Nobody else may own the stacks or their resources. A rollback has checked that in `rollback::read_stacks`.
-    let records = if deploys_app { owners::records(invocation, &selection).await? } else { Vec::new() };
+    let records =
+        if deploys_uploaded_app { owners::records(invocation, &selection).await? } else { Vec::new() };
     let task = deploy_task(invocation, &records, input, &adoption).await?;
     if rollback.is_none() {
         owners::check_owners(invocation, &selection, input).await?;
     }
-    let notices = notices_of_non_expiring(input, &selection, &records, &invocation.settings.rules);
+    let notices = notices_of_non_expiring_stacks(input, &selection, &records, &invocation.settings.rules);
     selection.notices.extend(notices);
 
-    // A deploy reports a missing asset only if it has to publish it, and a dry run cannot know that.
+    // A deploy reports a missing asset only if it has to publish it. A dry run cannot know that, so it warns of each.
     let (upload, warnings_of_missing_assets) = templates.upload(invocation, run, &assets_to_publish).await?;
     if run.dry_run {
         selection.warnings.extend(warnings_of_missing_assets);
     }
 
-    let rollback = rollback.map(|rollback| rollback.stacks);
-    let stacks = SourceStacks { input, account, selection, members, records, emptied, rollback };
+    let rollback_stacks = rollback.map(|rollback| rollback.stacks);
+    let stacks =
+        SourceStacks { input, account, selection, members, records, emptied, rollback: rollback_stacks };
     Ok((stacks, Findings { templates, upload, task, constructs, adoption, macros, expanded_by }))
 }
 
@@ -132,17 +134,17 @@ async fn deploy_task(
     adoption: &Adoption,
 ) -> Result<DeployTask> {
     let refusals = owners::stacks_of_cloudformation(invocation, records).await?;
-    let causes = refusals.iter().chain(&adoption.obstacles).map(Cause::from).collect();
-    // A plan may be the first thing that somebody tries, so a dry run notes these and goes on.
+    let refusal_causes = refusals.iter().chain(&adoption.obstacles).map(Cause::from).collect();
+    // A plan may be the first thing that somebody tries, so a dry run only notes the refusals in the task, and goes on.
     if !input.options.dry_run {
         Error::all(refusals)?;
     }
 
     // Unless the input names rollback alarms, each stack keeps the alarms of its last deploy.
-    let triggers = |(_, record): &(_, Option<Record>)| {
+    let triggers_of_stack = |(_, record): &(_, Option<Record>)| {
         input.rollback_triggers.clone().or_else(|| record.as_ref()?.deploy()?.rollback_triggers)
     };
-    let triggers = RollbackTriggers::together(records.iter().filter_map(triggers));
+    let triggers = RollbackTriggers::together(records.iter().filter_map(triggers_of_stack));
 
     Ok(DeployTask {
         // An adoption is never rolled back automatically: a rollback deletes what the run has created, and an adoption
@@ -159,14 +161,14 @@ async fn deploy_task(
         },
         claims: input.claims.clone(),
         pending_outputs: input.pending_outputs.clone(),
-        refusals: causes,
+        refusals: refusal_causes,
         ..DeployTask::default()
     })
 }
 
 /// If the input sets an expiry date (after which stacks are destroyed automatically), returns a notice for each stack
 /// that will not or may not expire.
-fn notices_of_non_expiring(
+fn notices_of_non_expiring_stacks(
     input: &DeployInput,
     selection: &Selection,
     records: &Records,
@@ -175,14 +177,14 @@ fn notices_of_non_expiring(
     if !matches!(input.expiry(), Some(Expiry::After(_))) {
         return Vec::new();
     }
-    let is_permanent = |record: &Record| !record.is_new() && record.expiry().is_none();
+    let exists_without_expiry = |record: &Record| !record.is_new() && record.expiry().is_none();
     let is_dependency = |key: &RecordKey| {
         selection.stacks.iter().any(|stack| stack.included_as_dependency && stack.key() == *key)
     };
 
     let mut notices = Vec::new();
     for (key, record) in records {
-        if record.as_ref().is_some_and(is_permanent) {
+        if record.as_ref().is_some_and(exists_without_expiry) {
             notices.push(format!(
                 "{key} does not expire: it already exists, and only the deploy that creates a stack can \
                  give it an expiry date. Destroy the stack yourself when you no longer need it"

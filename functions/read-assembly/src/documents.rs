@@ -40,14 +40,15 @@ pub(crate) async fn write(
     let allowed_roles = &invocation.settings.stack_roles;
     let rules = &invocation.settings.rules;
 
-    // Each stack gets its configuration.
+    // A stack may have a warning about its role, which depends on the roles that the installation allows.
     if !input.options.publish_only {
         for stack in &stacks.selection.stacks {
             stacks.selection.warnings.extend(stack.role_warning(allowed_roles));
         }
     }
 
-    let settings = StackSettings {
+    // Each stack gets its configuration.
+    let stack_settings = StackSettings {
         stacks: &stacks,
         input,
         allowed_roles,
@@ -55,33 +56,35 @@ pub(crate) async fn write(
         now: settings::now(),
     };
 
-    let (configs, templates_to_write) = settings.configs(run);
+    let (stack_configs, templates_to_write) = stack_settings.configs(run);
+    // `keep_owners` asks not to take a stack from the app that owns it. The records alone show whether the deploy would.
     if input.keep_owners && !run.dry_run && approved.is_none() {
-        judge_owners(&configs, &stacks.records)?;
+        judge_owners(&stack_configs, &stacks.records)?;
     }
-    task.stacks = configs;
+    task.stacks = stack_configs;
 
     let selection = &stacks.selection;
-    let keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
+    let stack_keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
 
     // The administrator's rules travel with the run, if they cover any of its stacks.
-    if rules.apply_to(&keys) {
+    if rules.apply_to(&stack_keys) {
         task.guards.rules = rules.clone();
     }
 
     // A dry run saves its plan, so that it can be deployed later by id. For an adoption or a redeploy, it does so only
     // if a rule of the installation requires a saved plan.
     let saves_plan = !matches!(input.source, AssemblySource::CloudFormation | AssemblySource::Records)
-        || keys.iter().any(|key| rules.needs_saved_plan(key));
+        || stack_keys.iter().any(|key| rules.needs_saved_plan(key));
     if let Some(approved) = approved {
         approved.check_upload(&upload.version)?;
         task.guards.approved = Some(ApprovedPlan::Deploy(approved.stacks));
     } else if run.dry_run && saves_plan {
-        let mut plan = SavedPlan::new(input_json, upload.version.clone())?;
+        let mut plan_to_save = SavedPlan::new(input_json, upload.version.clone())?;
+        // Another run could get other templates from the macros, so the plan names the execution whose expansions to use.
         if macros.may_differ() {
-            plan.expanded_by = Some(expanded_by);
+            plan_to_save.expanded_by = Some(expanded_by);
         }
-        task.to_save = Some(plan);
+        task.to_save = Some(plan_to_save);
     }
 
     let config = RunConfig {
@@ -92,31 +95,32 @@ pub(crate) async fn write(
         warnings: [&input.warnings[..], &selection.warnings[..], &adoption.warnings[..]].concat(),
     };
 
-    let document = AssemblyDocument {
+    let assembly_document = AssemblyDocument {
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: templates.stays_with_cdk_bootstrap(input, selection).await?,
         upload,
         assets: selection.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.into())).collect(),
         config,
     };
-    let run = Box::pin(store(invocation, run, &document, &constructs, templates_to_write)).await?;
+    let run = Box::pin(store_documents(invocation, run, &assembly_document, &constructs, templates_to_write))
+        .await?;
 
     Ok(Response {
         run,
-        publish_only: document.publish_only,
+        publish_only: assembly_document.publish_only,
         cloudformation_stacks: adoption.cloudformation_stacks,
-        notices: first_items(&document.config.notices),
-        warnings: first_items(&document.config.warnings),
-        levels: document.config.levels,
+        notices: first_items(&assembly_document.config.notices),
+        warnings: first_items(&assembly_document.config.warnings),
+        levels: assembly_document.config.levels,
         tool_stacks: Vec::new(),
     })
 }
 
 /// Stores the documents in the runs bucket. Returns the run with their digests.
-async fn store(
+async fn store_documents(
     invocation: &Invocation,
     run: &Run,
-    document: &AssemblyDocument,
+    assembly_document: &AssemblyDocument,
     constructs: &Constructs,
     templates: Vec<(String, Vec<u8>)>,
 ) -> Result<Run> {
@@ -124,19 +128,19 @@ async fn store(
     let write_constructs = async {
         if constructs.stacks.is_empty() { Ok(run.clone()) } else { documents.write(constructs).await }
     };
-    let (mut run, with_constructs, ()) = futures::try_join!(
-        documents.write(document),
+    let (mut run, run_with_constructs, ()) = futures::try_join!(
+        documents.write(assembly_document),
         write_constructs,
         documents.write_templates(templates)
     )?;
 
     // Each write has added only its own digest to the run.
-    run.documents.extend(with_constructs.documents);
+    run.documents.extend(run_with_constructs.documents);
     Ok(run)
 }
 
 /// Groups the stacks into levels. A stack depends only on stacks of earlier levels.
 fn levels(selection: &Selection) -> Vec<Vec<StackOfLevel>> {
-    let stack = |stack: &&SelectedStack| StackOfLevel::new(&stack.key(), &stack.dependencies);
-    selection.levels().iter().map(|level| level.iter().map(stack).collect()).collect()
+    let to_stack_of_level = |stack: &&SelectedStack| StackOfLevel::new(&stack.key(), &stack.dependencies);
+    selection.levels().iter().map(|level| level.iter().map(to_stack_of_level).collect()).collect()
 }

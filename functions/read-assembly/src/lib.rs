@@ -51,14 +51,17 @@ struct Payload {
 
 /// See `statemachine/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    with_wave_queue(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
+    // For a large run, `with_wave_queue` completes the payload, and takes the lists that belong in the queue out of the response.
+    with_wave_queue(payload, invocation, |payload, invocation| Box::pin(read_assembly(payload, invocation)))
+        .await
 }
 
-async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
+async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "read-assembly")?;
 
     // An execution of `cdkd-plan` is a dry run, whatever its input says.
     let run_of_plan_machine = Run::from_execution(&payload.execution).filter(|run| run.dry_run);
+    // `approved` is the saved plan that the run deploys, if the input names one.
     let (mut input_json, approved) =
         saved_plan::complete(&invocation, payload.input, run_of_plan_machine.is_some()).await?;
     let mut input = DeployInput::parse(&input_json)?;
@@ -68,15 +71,15 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     });
 
     // A run that has queued selects its stacks again, unless its first selection is final.
-    let earlier = match payload.waited {
-        Some(waited) => Some(EarlierSelection::read(&invocation, waited).await?),
+    let earlier_selection = match payload.waited {
+        Some(queued_run) => Some(EarlierSelection::read(&invocation, queued_run).await?),
         None => None,
     };
 
-    if let Some(earlier) = &earlier
-        && earlier.is_final(&invocation, &input).await?
+    if let Some(earlier_selection) = &earlier_selection
+        && earlier_selection.is_final(&invocation, &input).await?
     {
-        return respond(&Response::without_stacks(earlier.run.clone(), Vec::new(), Vec::new()));
+        return respond(&Response::without_stacks(earlier_selection.run.clone(), Vec::new(), Vec::new()));
     }
 
     let rolls_back_last_deploy =
@@ -91,8 +94,8 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     if let Some(rollback) = &origin.rollback {
         if rolls_back_last_deploy {
             input_json["stacks"] = rollback.names.clone().into();
-            if let Some(earlier) = earlier {
-                earlier.check_last_deploy(&rollback.point)?;
+            if let Some(earlier_selection) = earlier_selection {
+                earlier_selection.check_last_deploy(&rollback.point)?;
             }
         }
         input_json["rollbackTo"] = rollback.point.name().into();
@@ -102,9 +105,10 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     Box::pin(moves::resolve_paths(&invocation, &mut input.moves, &selection)).await?;
 
     // Check the selected stacks, add the deployed stacks that have to join them, and write the documents of the run.
-    let (source, findings) =
+    let (source_stacks, findings) =
         Box::pin(checked::read(&invocation, &run, &input, approved.as_ref(), origin, selection)).await?;
-    let stacks = Box::pin(deployed::read_and_select(&invocation, source)).await?;
+    let stacks = Box::pin(deployed::read_and_select(&invocation, source_stacks)).await?;
+    // A renamed stack inherits parameter values from its old name. This fails if its macros have run without them.
     findings.macros.check_inherited(&stacks.selection, &stacks.inherited)?;
 
     let request = RunRequest { run: &run, input_json: &input_json, input: &input, approved };

@@ -27,6 +27,7 @@ pub(crate) struct Origin<'o> {
     pub rollback: Option<Rollback>,
 }
 
+/// What the source of a run has turned out to contain.
 pub(crate) enum Found<'f> {
     Templates(Box<Origin<'f>>),
     /// The run deploys no template, and the step ends with this response.
@@ -45,17 +46,20 @@ pub(crate) async fn read<'i>(
     run: &Run,
     input: &mut DeployInput,
 ) -> Result<Found<'i>> {
-    let region = input.region.clone().unwrap_or_else(|| invocation.settings.region.clone());
+    let default_region = input.region.clone().unwrap_or_else(|| invocation.settings.region.clone());
 
     let origin = match input.source.clone() {
         AssemblySource::Upload(location) => {
             let assembly = StoredAssembly::open(invocation, &location).await?;
-            Origin::new(Templates::Uploaded(Box::new(assembly)), region)
+            Origin::new(Templates::Uploaded(Box::new(assembly)), default_region)
         }
-        AssemblySource::CloudFormation => return read_adopted_stacks(invocation, run, input, region).await,
+        AssemblySource::CloudFormation => {
+            return read_adopted_stacks(invocation, run, input, default_region).await;
+        }
         AssemblySource::Records => {
-            let (stacks, members) = redeploy::read_stacks(invocation, input, &region).await?;
-            Origin { members, ..Origin::new(Templates::Deployed(stacks), region) }
+            let (deployed_templates, members) =
+                redeploy::read_stacks(invocation, input, &default_region).await?;
+            Origin { members, ..Origin::new(Templates::Deployed(deployed_templates), default_region) }
         }
         AssemblySource::History(rollback_to) => {
             // After an alarm, a deploy rolls itself back, and starts a run that only reports how that has ended.
@@ -64,9 +68,13 @@ pub(crate) async fn read<'i>(
                 return Ok(Found::NoTemplates(Box::new(response)));
             }
 
-            let (stacks, members, rollback) =
+            let (deployed_templates, members, rollback) =
                 Box::pin(rollback::read_stacks(invocation, input, &rollback_to)).await?;
-            Origin { members, rollback: Some(rollback), ..Origin::new(Templates::Deployed(stacks), region) }
+            Origin {
+                members,
+                rollback: Some(rollback),
+                ..Origin::new(Templates::Deployed(deployed_templates), default_region)
+            }
         }
     };
     Ok(Found::Templates(Box::new(origin)))
@@ -81,20 +89,21 @@ async fn read_adopted_stacks(
     region: Region,
 ) -> Result<Found<'static>> {
     check_size(input.stacks.len(), MOST_ADOPTED)?;
-    let without_stacks = |notices| Response::without_stacks(run.clone(), notices, input.warnings.clone());
+    let response_with_notices =
+        |notices| Response::without_stacks(run.clone(), notices, input.warnings.clone());
 
     // Stacks of the separate `cdkd` command line tool already have state records, which only have to be converted.
     let tool_stacks = tool::to_convert(invocation, &input.stacks, &region).await?;
     if !tool_stacks.is_empty() {
-        let response = without_stacks(tool_stacks.iter().map(tool::notice).collect());
+        let response = response_with_notices(tool_stacks.iter().map(tool::notice).collect());
         return Ok(Found::NoTemplates(Box::new(Response { tool_stacks, ..response })));
     }
 
-    // An earlier run may have written the state records of all stacks. Then they only have to be removed from
-    // CloudFormation.
-    let (stacks, adoption) = adoption::read_stacks(invocation, run, input, &region).await?;
+    // An earlier run may have written the state records of all stacks. Then none is left to adopt (`adoption.stacks`), and they
+    // only have to be removed from CloudFormation (`adoption.cloudformation_stacks`).
+    let (deployed_templates, adoption) = adoption::read_stacks(invocation, run, input, &region).await?;
     if adoption.stacks.is_empty() && !adoption.cloudformation_stacks.is_empty() {
-        let response = without_stacks(vec![
+        let response = response_with_notices(vec![
             "cdkd already manages these stacks, but an earlier adoption was interrupted. This run finishes it, and only removes \
              them from CloudFormation"
                 .to_owned(),
@@ -105,5 +114,8 @@ async fn read_adopted_stacks(
 
     // Drop the stacks that an earlier run has already adopted, because no templates were read for them.
     input.retain_stacks(|name| adoption.stacks.keys().any(|key| key.stack.as_str() == name));
-    Ok(Found::Templates(Box::new(Origin { adoption, ..Origin::new(Templates::Deployed(stacks), region) })))
+    Ok(Found::Templates(Box::new(Origin {
+        adoption,
+        ..Origin::new(Templates::Deployed(deployed_templates), region)
+    })))
 }

@@ -34,8 +34,9 @@ pub(crate) async fn stacks_of_cloudformation(
 ) -> Result<Vec<Error>> {
     // Only stacks that cdkd has never deployed are checked. CloudFormation may still have an adopted stack, because an
     // adoption deletes it there last.
-    let new = records.iter().filter(|(_, record)| !record.as_ref().is_some_and(Record::was_deployed));
-    let checks = new.map(|(key, _)| async move {
+    let never_deployed =
+        records.iter().filter(|(_, record)| !record.as_ref().is_some_and(Record::was_deployed));
+    let checks = never_deployed.map(|(key, _)| async move {
         match invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await {
             Ok(has_resources) => Ok(has_resources.then_some(key)),
             Err(error) if error.kind() == Kind::Retryable => Err(error),
@@ -43,23 +44,24 @@ pub(crate) async fn stacks_of_cloudformation(
             Err(_) => Ok(None),
         }
     });
-    let in_cloudformation: Vec<&RecordKey> =
+    let keys_in_cloudformation: Vec<&RecordKey> =
         try_concurrently(IN_FLIGHT, checks).await?.into_iter().flatten().collect();
 
     let mut errors = Vec::new();
-    for key in &in_cloudformation {
-        // The next deploy would be refused for the other stacks, so the command names all that one adoption can take.
-        let adopt =
-            NextCommand::adopt(in_cloudformation.iter().copied().filter(|other| other.region == key.region));
+    for key in &keys_in_cloudformation {
+        // The next deploy would be refused for the other stacks, so the command names all of this region: one adoption can take them.
+        let adopt_command = NextCommand::adopt(
+            keys_in_cloudformation.iter().copied().filter(|other| other.region == key.region),
+        );
         let is_being_adopted = invocation.cloudformation.is_being_adopted(key).await.unwrap_or(false);
         let hint = if is_being_adopted {
             format!(
-                "finish its adoption with {adopt}; {}",
+                "finish its adoption with {adopt_command}; {}",
                 how_to_roll_back([key.stack.as_str()], key.region.as_str())
             )
         } else {
             format!(
-                "adopt the stack first: {adopt}. Or leave it in CloudFormation, and deploy only the \
+                "adopt the stack first: {adopt_command}. Or leave it in CloudFormation, and deploy only the \
                  other stacks: name them, and add `--exclusively`"
             )
         };
@@ -76,26 +78,26 @@ pub(crate) async fn stacks_of_cloudformation(
     Ok(errors)
 }
 
-/// Refuses existing resources that belong to another stack, of cdkd or of CloudFormation.
+/// Refuses the existing resources that the input asks to import, if they belong to another stack, of cdkd or of CloudFormation.
 pub(crate) async fn check_owners(
     invocation: &Invocation,
     selection: &Selection,
     input: &DeployInput,
 ) -> Result<()> {
-    let mut wanted = Vec::new();
+    let mut resources_to_import = Vec::new();
     for stack in &selection.stacks {
-        let existing = input.existing.resources_for(stack.names());
-        if existing.is_empty() {
+        let physical_ids = input.existing.resources_for(stack.names());
+        if physical_ids.is_empty() {
             continue;
         }
 
         let template: Value = serde_json::from_slice(&stack.template).unwrap_or_default();
-        wanted.extend(existing.into_iter().map(|(logical_id, physical_id)| Wanted {
+        resources_to_import.extend(physical_ids.into_iter().map(|(logical_id, physical_id)| Wanted {
             key: stack.key(),
             type_name: template["Resources"][logical_id.as_str()]["Type"].as_str().unwrap_or_default().into(),
             address: logical_id,
             physical_id,
         }));
     }
-    check_unowned(invocation, &wanted).await
+    check_unowned(invocation, &resources_to_import).await
 }

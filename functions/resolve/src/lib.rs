@@ -39,8 +39,8 @@ use crate::actions::{adoption, check, dry_run, early, prepare, turn};
 use crate::read::Reader;
 use crate::write::Writer;
 
-/// How many stacks are worked on at once. Each reads and writes a few documents.
-const AT_ONCE: usize = 40;
+/// How many items, such as stacks, `each` works on at once. A stack reads and writes a few documents.
+const MAX_CONCURRENT_ITEMS: usize = 40;
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -89,8 +89,9 @@ struct DryRunResponse {
 
 /// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    // For a large run, `with_wave_queue` completes the payload, and takes the lists that belong in the queue out of the response.
     let response = with_wave_queue(payload, invocation.clone(), |payload, invocation| {
-        Box::pin(step(payload, invocation))
+        Box::pin(dispatch_payload(payload, invocation))
     })
     .await;
 
@@ -106,12 +107,12 @@ async fn explain_outdated(reader: &Reader, error: Error) -> Error {
     let Some(stack) = changed_stack(&error) else { return error };
 
     match reader.last_run(&stack).await {
-        Some((last, stored)) => with_last_run(error, &stack, last, stored),
+        Some((entry_key, history_entry)) => with_last_run(error, &stack, entry_key, history_entry),
         None => error,
     }
 }
 
-async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
+async fn dispatch_payload(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "resolve").map_err(|error| {
         error.hint(
             "start the state machine `cdkd-deploy`, which invokes this function. The payload needs `run`, and `stack` or `stacks`; \
@@ -155,7 +156,7 @@ async fn plan_all_stacks(
     }
 }
 
-/// Plans a stack in its turn, or with the action `early` before that.
+/// Plans a stack in its *turn*, which comes when its producers are done, or with the action `early` before that.
 async fn plan_one_stack(
     reader: &Reader,
     writer: &Writer,
@@ -187,5 +188,5 @@ async fn plan_dry_run(reader: &Reader, writer: &Writer, run: &Run, stacks: &[Sta
 
 /// Does the same work for each item, several at a time. Returns the results in the order of the items.
 async fn each<'i, T, F: Future>(items: &'i [T], work: impl FnMut(&'i T) -> F) -> Vec<F::Output> {
-    concurrently(AT_ONCE, items.iter().map(work)).await
+    concurrently(MAX_CONCURRENT_ITEMS, items.iter().map(work)).await
 }

@@ -1,6 +1,6 @@
 //! The default provider: it creates, updates and deletes resources through the AWS Cloud Control API. `send` starts an
 //! operation, and `follow` and `poll` check on it by its request token. Secrets are resolved just before a request, and
-//! masked in the response.
+//! masked in the response. `self.0` is the context that the providers share.
 
 use cdkd_core::Result;
 use cdkd_core::direct_calls::Operation;
@@ -18,36 +18,38 @@ impl CloudControlProvider<'_> {
     /// Sends `intent`, the operation as the journal describes it. The inner error is a refusal by AWS.
     async fn send_once(&self, call: Sent<'_>, intent: &Intent) -> Result<ProviderResult<Progress>> {
         let Intent { operation, type_name, client_token, .. } = intent;
-        let cloud = &self.0.cloud;
+        let cloud_control = &self.0.cloud;
         let identifier = intent.target();
         let body = self.0.secrets.body_with_plaintexts(intent)?;
 
         let request = async {
             match operation {
-                Operation::Create => cloud.create(type_name, &body, client_token).await,
-                Operation::Update => cloud.update(type_name, identifier, &body, client_token).await,
-                Operation::Delete => cloud.delete(type_name, identifier, client_token).await,
+                Operation::Create => cloud_control.create(type_name, &body, client_token).await,
+                Operation::Update => cloud_control.update(type_name, identifier, &body, client_token).await,
+                Operation::Delete => cloud_control.delete(type_name, identifier, client_token).await,
             }
         };
         Ok(self.0.request(rate(ProviderKind::CloudControl, type_name), Some(call), Box::pin(request)).await)
     }
 
-    /// Returns the update without the `remove` operations whose properties are already gone, or `None` if there are
-    /// none. A JSON patch can remove only what exists, and an earlier failed attempt may have removed the property.
+    /// Returns the update without the `remove` operations whose properties are already gone, or `None` if the patch has no
+    /// such operation. A JSON patch can remove only what exists, and an earlier failed attempt may have removed the property.
     async fn without_done_removals(&self, call: Sent<'_>) -> Option<Intent> {
-        let removed_property =
-            |operation: &Value| schema::patched(operation).filter(|_| operation["op"] == "remove");
-        let patch = call
-            .intent
-            .body
-            .as_array()
-            .filter(|patch| patch.iter().any(|operation| removed_property(operation).is_some()))?;
-        let live = self.0.read(Address::from_call(call, None)).await.ok()??;
+        let removed_property = |patch_operation: &Value| {
+            schema::patched(patch_operation).filter(|_| patch_operation["op"] == "remove")
+        };
+        let patch = call.intent.body.as_array().filter(|patch| {
+            patch.iter().any(|patch_operation| removed_property(patch_operation).is_some())
+        })?;
+        // A resource that is gone or cannot be read also gives `None`.
+        let live_properties = self.0.read(Address::from_call(call, None)).await.ok()??;
 
-        let mut remaining = patch.clone();
-        remaining.retain(|operation| removed_property(operation).is_none_or(|name| live.get(name).is_some()));
-        (remaining != *patch).then(|| Intent {
-            body: remaining.into(),
+        let mut remaining_patch = patch.clone();
+        remaining_patch.retain(|patch_operation| {
+            removed_property(patch_operation).is_none_or(|name| live_properties.get(name).is_some())
+        });
+        (remaining_patch != *patch).then(|| Intent {
+            body: remaining_patch.into(),
             client_token: format!("{}-rest", call.intent.client_token),
             ..call.intent.clone()
         })
@@ -68,10 +70,11 @@ impl Provider for CloudControlProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let response = self.send_once(call, call.intent).await?;
+            // The patch may have been refused because it removes a property that is already gone.
             if response.as_ref().is_err_and(|refused| refused.code == "ValidationException")
-                && let Some(rest) = self.without_done_removals(call).await
+                && let Some(reduced_intent) = self.without_done_removals(call).await
             {
-                return self.send_once(call, &rest).await;
+                return self.send_once(call, &reduced_intent).await;
             }
             Ok(response)
         })
@@ -118,7 +121,10 @@ impl Provider for CloudControlProvider<'_> {
         Box::pin(async move {
             let Context { cloud, secrets, .. } = self.0;
             let response = cloud.delete_since(address.type_name, address.identifier, since).await;
-            secrets.mask_response(response, |found| found.map(|found| self.0.masked(found, None)))
+            // Without a call (`None`), `masked` leaves the model out.
+            secrets.mask_response(response, |found_delete| {
+                found_delete.map(|progress| self.0.masked(progress, None))
+            })
         })
     }
 }

@@ -25,14 +25,14 @@ use crate::context::Context;
 pub(crate) struct CustomProvider<'s> {
     context: &'s Context<'s>,
     handlers: custom::Handlers<'s>,
-    /// The keys of responses that handlers have completed, by client token.
-    responses: RefCell<BTreeMap<String, String>>,
+    /// The S3 keys of the responses that handlers have completed, by client token.
+    response_keys: RefCell<BTreeMap<String, String>>,
 }
 
 impl<'s> CustomProvider<'s> {
     pub fn new(context: &'s Context<'s>) -> Self {
         let handlers = custom::Handlers::new(&context.session.invocation);
-        Self { context, handlers, responses: RefCell::default() }
+        Self { context, handlers, response_keys: RefCell::default() }
     }
 
     /// Masks the secrets in a handler's response. Also remembers the S3 key of a final response, so that `forget` can
@@ -53,10 +53,11 @@ impl<'s> CustomProvider<'s> {
         };
 
         if progress.status != Status::InProgress
-            && let Some(key) = custom::key_of(&progress.request_token)
+            && let Some(response_key) = custom::key_of(&progress.request_token)
         {
-            let client_token = key.rsplit('/').next().unwrap_or_default();
-            self.responses.borrow_mut().insert(client_token.to_owned(), key.to_owned());
+            // The key of a response ends with the client token of its call.
+            let client_token = response_key.rsplit('/').next().unwrap_or_default();
+            self.response_keys.borrow_mut().insert(client_token.to_owned(), response_key.to_owned());
         }
 
         // The model is the `Data` of the response. Its secrets move to the resource's attribute store.
@@ -65,14 +66,16 @@ impl<'s> CustomProvider<'s> {
             && let Some(state) = call.intent.new_state()
         {
             let address = Address::from_call(call, progress.identifier.as_ref());
-            let store = self.context.attribute_store(address);
-            let response = Response {
+            let attribute_store_name = self.context.attribute_store(address);
+            let response_context = Response {
                 state,
                 used: &call.intent.used_attributes,
-                kept_response: KeptResponse { call: &call.intent.client_token, store: &store },
+                kept_response: KeptResponse { call: &call.intent.client_token, store: &attribute_store_name },
                 execution: &self.context.session.run.execution,
             };
-            progress.model = Some(secrets.conceal_data(data, &self.context.flow(address), &response).await?);
+            // `flow` says which secrets can have reached the resource, and so are searched for in the data.
+            progress.model =
+                Some(secrets.conceal_data(data, &self.context.flow(address), &response_context).await?);
         }
         Ok(Ok(progress))
     }
@@ -83,31 +86,39 @@ impl<'s> CustomProvider<'s> {
     async fn read_secrets_of_functions(&self, call: Option<Sent<'_>>) -> Result<()> {
         let service_token =
             call.and_then(|call| call.intent.new_state()?.properties()["ServiceToken"].as_str());
-        let (mut functions, producer_keys) = {
+        let (mut function_properties, producer_keys) = {
             let record = self.context.record.borrow();
             let is_handler_in_stack = service_token.is_none()
                 || record.resource_states().any(|(_, state)| state.arn() == service_token);
 
             // `producers` finds the stacks that this one imports from in the JSON fields of the record. If the handler is in
             // this stack, it gets no fields, and so finds none.
-            let fields = (!is_handler_in_stack)
+            let record_fields = (!is_handler_in_stack)
                 .then(|| record.content().as_object().cloned())
                 .flatten()
                 .unwrap_or_default();
-            (with_environment(&record), producers(&fields, self.context.region()))
+            (properties_of_functions(&record), producers(&record_fields, self.context.region()))
         };
 
-        for key in producer_keys.iter().filter(|key| key.region == *self.context.region()) {
-            let found = self.context.session.invocation.state.records().read(key).await;
-            match found {
+        for producer_key in
+            producer_keys.iter().filter(|producer_key| producer_key.region == *self.context.region())
+        {
+            let read_result = self.context.session.invocation.state.records().read(producer_key).await;
+            match read_result {
                 Err(error) if error.kind() == Kind::Retryable => return Err(error),
                 // The record of another tool may not be readable.
-                found => functions
-                    .extend(found.ok().flatten().iter().flat_map(|found| with_environment(&found.record))),
+                read_result => function_properties.extend(
+                    read_result
+                        .ok()
+                        .flatten()
+                        .iter()
+                        .flat_map(|producer| properties_of_functions(&producer.record)),
+                ),
             }
         }
 
-        for secret in functions.iter().flat_map(Node::secrets) {
+        for secret in function_properties.iter().flat_map(Node::secrets) {
+            // A secret that cannot be read is passed over, unless a retry may help.
             self.context.secrets.reader.try_read([secret]).await?;
         }
         Ok(())
@@ -126,9 +137,9 @@ impl<'s> CustomProvider<'s> {
     /// Returns the `AWS::StackId` of the stack that contains a resource.
     fn stack_id(&self, address: &ResourceAddress) -> String {
         let record = self.context.record.borrow();
-        let nested = record.resource(&address.stack()).map(|state| state.id().to_string());
-        let root_id = || record.deploy().map(|deploy| deploy.stack_id);
-        nested.or_else(root_id).unwrap_or_else(|| self.context.session.stack_id.clone())
+        let nested_stack_id = record.resource(&address.stack()).map(|state| state.id().to_string());
+        let root_stack_id = || record.deploy().map(|deploy| deploy.stack_id);
+        nested_stack_id.or_else(root_stack_id).unwrap_or_else(|| self.context.session.stack_id.clone())
     }
 }
 
@@ -168,7 +179,7 @@ impl Provider for CustomProvider<'_> {
     /// Deletes the response of a handler (requirement S20). If this fails, it is deleted at the end of the run, or expires.
     fn forget<'a>(&'a self, intent: &'a Intent) -> Pending<'a, ()> {
         Box::pin(async move {
-            let Some(key) = self.responses.borrow_mut().remove(&intent.client_token) else { return };
+            let Some(key) = self.response_keys.borrow_mut().remove(&intent.client_token) else { return };
             if let Err(error) = self.handlers.forget_response(&key).await {
                 tracing::warn!(
                     key,
@@ -180,8 +191,9 @@ impl Provider for CustomProvider<'_> {
     }
 }
 
-/// Returns the properties of all resources in a record that have an `Environment`.
-fn with_environment(record: &Record) -> Vec<Node> {
+/// Returns the properties of all resources in a record that have an `Environment`, as Lambda functions do. They are
+/// *lifted*: the references to secrets in them are parsed.
+fn properties_of_functions(record: &Record) -> Vec<Node> {
     let functions =
         record.resource_states().filter(|(_, state)| state.properties().get("Environment").is_some());
     functions.map(|(_, state)| state.lifted()).collect()

@@ -22,6 +22,7 @@ impl Provider for ServiceProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Context { session, services, cloud, secrets, .. } = self.0;
+            // The properties before and after the call.
             let states = call.states()?;
             let body = &call.intent.body;
             let task = call.task(&states, self.0.account(), self.0.region());
@@ -34,9 +35,10 @@ impl Provider for ServiceProvider<'_> {
                 secrets.recognize(state).await;
             }
 
-            let schedule = schedule(Address::from_call(call, Some(identifier)));
-            let is_update_of_schedule = schedule.is_some() && task.operation == Operation::Update;
-            let patch =
+            // This is `Some` only for an EventBridge Scheduler schedule in a group, which Cloud Control does not find.
+            let grouped_schedule = schedule(Address::from_call(call, Some(identifier)));
+            let is_update_of_schedule = grouped_schedule.is_some() && task.operation == Operation::Update;
+            let schedule_patch =
                 if is_update_of_schedule { Some(secrets.body_with_plaintexts(call.intent)?) } else { None };
 
             // Choose the request: a delete with options, an update or delete of a schedule, or any other direct
@@ -44,21 +46,21 @@ impl Provider for ServiceProvider<'_> {
             let request = async {
                 services.check_may_change(type_name)?;
                 if body[WITH_OPTIONS].is_object() {
-                    let snapshot = deletes::snapshot_name(
+                    let snapshot_name = deletes::snapshot_name(
                         session.key.stack.as_str(),
                         &call.intent.address.logical_id(),
                         task.mark,
                     );
-                    let snapshot = (body[WITH_SNAPSHOT] == true).then_some(snapshot.as_str());
+                    let final_snapshot = (body[WITH_SNAPSHOT] == true).then_some(snapshot_name.as_str());
                     services
-                        .begin_delete(task.region, type_name, identifier, snapshot, &body[WITH_OPTIONS])
+                        .begin_delete(task.region, type_name, identifier, final_snapshot, &body[WITH_OPTIONS])
                         .await
-                } else if let Some(schedule) = &schedule {
-                    match &patch {
+                } else if let Some(grouped_schedule) = &grouped_schedule {
+                    match &schedule_patch {
                         Some(patch) => {
-                            services.update_schedule(task.region, schedule, patch, task.before).await
+                            services.update_schedule(task.region, grouped_schedule, patch, task.before).await
                         }
-                        None => cloud.delete_schedule(schedule).await,
+                        None => cloud.delete_schedule(grouped_schedule).await,
                     }
                 } else {
                     services.carry_out(&task).await

@@ -19,7 +19,7 @@ use cdkd_core::{Error, Result};
 use super::Reader;
 use crate::each;
 
-/// The documents needed to plan a stack when its dependencies are done.
+/// The documents needed to plan a stack in its *turn*, which comes when its dependencies are done.
 pub(crate) struct TurnDocuments {
     pub config: Rc<RunConfig>,
     /// A run of a single stack may have skipped the step `prepare`.
@@ -57,7 +57,8 @@ impl Reader {
         self.documents(run).read_own().await
     }
 
-    /// Returns the locks that this invocation has seen, which `prepared.json` passes on to later steps.
+    /// Returns the `ETag`s of the locks that this invocation has found to belong to cdkd. `prepared.json` passes them on, so that
+    /// later scans for consumers of exports, which need only the locks of other tools, do not read them again.
     pub fn known_locks(&self, run: &Run) -> Vec<String> {
         self.documents(run).known_locks()
     }
@@ -88,6 +89,7 @@ impl Reader {
         let documents = self.documents(run);
         let (config, prepared) =
             futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
+        // In a large run, this loads the `known_locks` of the step `prepare`.
         documents.recall_locks_of_large_run().await;
 
         let watches_alarms = prepared.as_ref().is_some_and(|prepared| prepared.watched_since.is_some());
@@ -99,19 +101,19 @@ impl Reader {
         Ok(TurnDocuments { config, prepared, watches_alarms, staged })
     }
 
-    /// Reads the outputs that the stacks before this one have shown only to this run.
+    /// Reads the *staged* outputs of the stacks before this one: their new outputs, which only this run can see so far.
     async fn staged_outputs(&self, run: &Run, config: &RunConfig, stack: &StackRef) -> Result<PlannedStacks> {
         let documents = self.documents(run);
         let earlier_stacks = config.before(&stack.key());
-        let found =
+        let staged_documents =
             Error::collect(each(&earlier_stacks, |key| documents.read_own_for_stack::<Staged>(key)).await)?;
 
-        let mut stacks = PlannedStacks::default();
-        for staged in found.into_iter().flatten() {
-            for (key, outputs) in staged.stacks {
-                stacks.add_staged(key, outputs);
+        let mut outputs_by_stack = PlannedStacks::default();
+        for document in staged_documents.into_iter().flatten() {
+            for (key, outputs) in document.stacks {
+                outputs_by_stack.add_staged(key, outputs);
             }
         }
-        Ok(stacks)
+        Ok(outputs_by_stack)
     }
 }

@@ -21,18 +21,20 @@ impl Reader {
     /// Removes from `rollback_resources` the retained resources that have been deleted since. If a read fails, the
     /// resource stays, and the apply finds out.
     pub async fn forget_deleted(&self, key: &RecordKey, rollback_resources: &mut RollbackResources) {
-        let retained: Vec<&ResourceState> = rollback_resources.retained.values().collect();
-        let mut gone = each(&retained, |state| self.is_gone(key, state)).await.into_iter();
-        rollback_resources.retained.retain(|_, _| gone.next() != Some(true));
+        let retained_states: Vec<&ResourceState> = rollback_resources.retained.values().collect();
+        let mut is_gone_in_order = each(&retained_states, |state| self.is_gone(key, state)).await.into_iter();
+        // `retain` visits the resources in the same order as `values`, so each takes its own result.
+        rollback_resources.retained.retain(|_, _| is_gone_in_order.next() != Some(true));
     }
 
     /// Whether Cloud Control confirms that a resource no longer exists.
     async fn is_gone(&self, key: &RecordKey, state: &ResourceState) -> bool {
-        let earlier = Earlier::Retained(state);
+        let retained_resource = Earlier::Retained(state);
         // A resource counts as existing if only its id is known, or if one read cannot tell.
-        if !earlier.has_properties() || !earlier.can_be_read() {
+        if !retained_resource.has_properties() || !retained_resource.can_be_read() {
             return false;
         }
+        // Most resources have one identifier. Of several, only the last one is read.
         let Some((type_name, identifier)) = identifiers(state).pop() else { return false };
         matches!(
             self.invocation.aws.cloud_control.for_region(&key.region).read(&type_name, &identifier).await,
@@ -46,15 +48,15 @@ impl Reader {
     /// # Errors
     /// Returns `CannotAdopt` if the plan needs the name of a retained resource that another stack has taken over since.
     pub async fn retained(&self, stack: &UnplannedStack, plan: &Plan) -> Result<RetainedInAws> {
-        let mut found = RetainedInAws::default();
+        let mut retained_in_aws = RetainedInAws::default();
         let key = stack.key();
 
         let search = RetainedSearch::new(stack, plan);
         // `unused` are the data stores that a failed deploy has created and retained, and that this plan would put to use. They
         // are still in the record, so they need no history.
-        self.check_still_own(key, &search.unused).await?;
+        self.refuse_if_in_cloudformation(key, &search.unused).await?;
         if !search.needs_history() {
-            return Ok(found);
+            return Ok(retained_in_aws);
         }
         let candidates = search.candidates(&self.invocation.state.revisions(key).read_entries().await?);
 
@@ -65,7 +67,7 @@ impl Reader {
             }
 
             match check_unowned(&self.invocation, &[Wanted::retained(key, &address, &state)]).await {
-                Ok(()) => drop(found.to_reuse.insert(address, state)),
+                Ok(()) => drop(retained_in_aws.to_reuse.insert(address, state)),
                 // The new resource's name is not known yet, and may differ. If it does not, the create fails.
                 Err(error) if error.code() == Code::CannotAdopt && plan.has_unknown_name(&address) => {}
                 Err(error) => return Err(error),
@@ -74,7 +76,7 @@ impl Reader {
 
         // A retained resource that only has the same logical id stays behind, and the plan warns about it.
         for (address, state) in candidates.predecessors {
-            if found.has(&address, &state) || self.is_gone(key, &state).await {
+            if retained_in_aws.has(&address, &state) || self.is_gone(key, &state).await {
                 continue;
             }
 
@@ -82,19 +84,23 @@ impl Reader {
                 // Another stack has taken the resource over, so its data is not abandoned.
                 Err(error) if error.code() == Code::CannotAdopt => {}
                 // A mere warning must not fail because some other stack's record is unreadable.
-                Ok(()) | Err(_) => drop(found.left_behind.insert(address, state)),
+                Ok(()) | Err(_) => drop(retained_in_aws.left_behind.insert(address, state)),
             }
         }
-        Ok(RetainedInAws { unused: search.unused, ..found })
+        Ok(RetainedInAws { unused: search.unused, ..retained_in_aws })
     }
 
     /// Refuses to use resources that a failed deploy has created and retained, if CloudFormation has imported them
     /// since.
-    async fn check_still_own(&self, key: &RecordKey, unused: &RetainedResources) -> Result<()> {
-        let wanted: Vec<Wanted> =
-            unused.iter().map(|(address, state)| Wanted::retained(key, address, state)).collect();
+    async fn refuse_if_in_cloudformation(
+        &self,
+        key: &RecordKey,
+        unused_resources: &RetainedResources,
+    ) -> Result<()> {
+        let resources_to_use: Vec<Wanted> =
+            unused_resources.iter().map(|(address, state)| Wanted::retained(key, address, state)).collect();
 
-        match check_not_in_cloudformation(&self.invocation, &wanted).await {
+        match check_not_in_cloudformation(&self.invocation, &resources_to_use).await {
             Err(error) if error.code() == Code::CannotAdopt || error.kind() == Kind::Retryable => Err(error),
             // Without the permission to ask, cdkd acts as if there were no CloudFormation.
             Ok(()) | Err(_) => Ok(()),
