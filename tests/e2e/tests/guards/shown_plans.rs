@@ -149,7 +149,8 @@ fn readers_in_other_regions_are_named_and_refuse_nothing() {
     said.shows("destroyed");
     run(api, &["status"]).shows(
         "`Size` of ReadSource (us-east-1), but that output does not exist. Deploy the stack that should \
-     have the output, or remove the reference to it",
+         have the output, or remove the reference to it, or destroy the reading stack if it is no \
+         longer needed",
     );
     run(api, &["status", "--json"]).shows("outdatedReads");
     world.destroy("ReadFar");

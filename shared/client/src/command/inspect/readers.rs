@@ -42,8 +42,8 @@ impl OutputRead {
     pub const fn problem(&self) -> Option<&'static str> {
         if self.missing {
             Some(
-                "but that output does not exist. Deploy the stack that should have the output, or remove \
-             the reference to it",
+                "but that output does not exist. Deploy the stack that should have the output, or \
+                 remove the reference to it, or destroy the reading stack if it is no longer needed",
             )
         } else if self.stale {
             Some(

@@ -344,7 +344,11 @@ impl<'a> RollbackScope<'a> {
             histories.filter(|(key, history)| !self.named.have(key) && self.point.has_changed(key, history));
         omitted
             .map(|(key, _)| {
-                self.left_behind(key, "a deploy has changed it since, but this command does not name it")
+                self.left_behind(
+                    key,
+                    "this command does not name it, so it keeps its newer version. If that is not what you \
+                 want, add it to the command",
+                )
             })
             .collect()
     }
@@ -359,11 +363,7 @@ impl<'a> RollbackScope<'a> {
 
     /// Returns the warning about a stack that is not rolled back.
     pub fn left_behind(&self, key: &RecordKey, why: &str) -> String {
-        format!(
-            "{key} is not rolled back with the other stacks of the deploy `{}`: {why}. The stack stays as \
-         it is now; if that is what you want, no action is needed",
-            self.run.name
-        )
+        format!("{key} is not rolled back with the other stacks of the deploy `{}`: {why}", self.run.name)
     }
 
     /// Returns the stacks that have to join the rollback, because they share an unfinished move with one of its

@@ -47,8 +47,11 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
     // `--update-consumers` helps only if the output still has a value.
     let has_new_value = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_some());
     let is_removed = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_none());
-    let loss_in_words =
-        if reads.iter().all(is_removed) { "which is removed" } else { "whose resource may be deleted" };
+    let loss_in_words = if reads.iter().all(is_removed) {
+        "through an output that is removed"
+    } else {
+        "whose resource may be deleted"
+    };
 
     match effect {
         _ if reads.iter().all(|read| read.is_in_cloudformation) => {
@@ -74,7 +77,10 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
             )
         }
         ReaderEffect::Loses => {
-            format!("{stack} reads {read_values}, {loss_in_words}: remove that reference first")
+            format!(
+                "{stack} reads {read_values}, {loss_in_words}. Update that stack too, or destroy it if it \
+             is no longer needed"
+            )
         }
     }
 }
@@ -127,8 +133,8 @@ mod tests {
             [
                 "Api (us-east-1) reads the name of Data/Orders, whose old resource may be deleted: add \
                  `--update-consumers` to give it the new value first",
-                "Jobs (us-east-1) reads the output Gone of Data, which is removed: remove that reference \
-                 first",
+                "Jobs (us-east-1) reads the output Gone of Data, through an output that is removed. \
+                 Update that stack too, or destroy it if it is no longer needed",
                 "Web (us-east-1) keeps the old value of the output Size of Data. Add `--update-consumers` to give it the new value",
             ]
         );

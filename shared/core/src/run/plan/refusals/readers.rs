@@ -429,9 +429,9 @@ impl RunPlan<'_> {
                      stack again; otherwise no action is needed"
                 }
                 ReaderEffect::Loses => {
-                    "keeps the value that it has read. That value may refer to a resource that no \
-                     longer exists after this deploy; deploy the reading stack too, and remove its \
-                     reference if the output is gone"
+                    "keeps the value that it has read. The output, or the resource that it refers to, \
+                     may no longer exist after this deploy. Update the reading stack too, or destroy it \
+                     if it is no longer needed"
                 }
             };
 
