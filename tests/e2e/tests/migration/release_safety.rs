@@ -47,7 +47,7 @@ fn a_release_with_a_drawn_name_is_refused_until_the_app_has_the_literal() {
 
     for flag in ["--dry-run", "--yes"] {
         let (succeeded, said) = release(&world, &[name, flag]);
-        assert!(!succeeded && said.contains(&format!("write {drawn} into the app")), "{said}");
+        assert!(!succeeded && said.contains(&format!("with {drawn}, and deploy that first")), "{said}");
     }
     assert_eq!(status(world.aws.api(), name), None);
 

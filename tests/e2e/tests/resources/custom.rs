@@ -465,7 +465,10 @@ fn a_failed_update_names_its_new_id_and_keeps_the_data_of_the_create() {
         Stack::with("Terse", &json!({ "Thing": thing, "Out": shown("/terse/out", &att("Thing", "Out")) }))
     };
     world.deploy(app(1));
-    says(&world.try_deploy(app(2)).refused("ProvisioningFailed"), &["may have left `second`"]);
+    says(
+        &world.try_deploy(app(2)).refused("ProvisioningFailed"),
+        &["physical id `second`, and may have left"],
+    );
     world.deploy(app(1));
     assert_eq!(given(&world, "/terse/out"), "made");
 }

@@ -305,7 +305,7 @@ fn a_retained_table_that_todays_value_of_a_parameter_does_not_fit_refuses_the_ro
     world.deploy(app());
 
     let start = world.mark();
-    run(api, &["rollback", "RestoredUnfit", "--yes"]).refuses("the current value of");
+    run(api, &["rollback", "RestoredUnfit", "--yes"]).refuses("now resolves to another value for");
     assert_eq!(world.mutations(start), [""; 0]);
     set("one");
     run(api, &["rollback", "RestoredUnfit", "--yes"]).shows("deployed");

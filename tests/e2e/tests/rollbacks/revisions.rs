@@ -196,7 +196,7 @@ fn e51_a_stack_with_a_retired_export_or_an_unfinished_move_is_not_released() {
         Stack::with("Getter", &json!({ "Jobs": { "Type": QUEUE }, "Bad": setting(&json!("getter-bad")) }));
     let rest = giver(json!({ "P": setting(&json!("rest")) })).after(&["Getter"]);
     world.deploy_with([getter, rest], json!({ "moveResources": "auto" })).refused("ProvisioningFailed");
-    refused(&["Giver", "--yes"], "the move of `Jobs`");
+    refused(&["Giver", "--yes"], "has not finished moving `Jobs`");
     assert_eq!(world.queues("Giver"), 1);
 }
 

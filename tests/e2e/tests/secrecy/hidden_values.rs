@@ -301,7 +301,7 @@ fn a_hidden_attribute_is_split_or_becomes_a_name_after_the_change_that_the_hint_
     named["Properties"]["Name"] = password;
     for (user, code) in [(part, "InvalidIntrinsic"), (named, "SecretInIdentifier")] {
         resources["User"] = user;
-        says(&world.try_deploy(Stack::with(name, &resources)).refused(code), &["and deploy again"]);
+        says(&world.try_deploy(Stack::with(name, &resources)).refused(code), &["change any property of"]);
 
         resources["Lookup"]["Properties"]["Round"] = json!(code);
         world.deploy(Stack::with(name, &resources));
