@@ -40,7 +40,7 @@ impl Ledger {
             // CloudFormation cannot update a stack whose delete has failed, and only the user may give up its resource.
             (_, "ValidationError") => {
                 text(error, "message").contains("DELETE_FAILED")
-                    && text(error, "hint").contains("`--recreate`")
+                    && text(error, "hint").contains(&format!("`--recreate {logical_id}`"))
             }
             (_, "InvalidRequest") => resource.to_string().contains(INVALID),
             (_, "AlreadyExists") if text(error, "message").contains("another stack is creating it") => {
