@@ -158,8 +158,15 @@ fn a21_a22_without_a_marker_everything_is_as_the_assembly_says() {
     let region = Region::new(&world, "us-east-1");
     let legacy = app("Legacy", &region);
     let files: BTreeMap<String, Vec<u8>> = legacy.files().into_iter().collect();
+    let own_key = format!("{HASH}.json");
+    // Earlier tests on the same emulator may have published to this bucket.
+    let mut of_others = region.published(&cdk_bucket("us-east-1"));
+    of_others.retain(|key| *key != own_key);
+
     let run = world.deploy(legacy);
-    assert_eq!(region.published(&cdk_bucket("us-east-1")), [format!("{HASH}.json")]);
+    let mut published = region.published(&cdk_bucket("us-east-1"));
+    published.retain(|key| !of_others.contains(key));
+    assert_eq!(published, [own_key]);
     assert!(region.record("Legacy").contains(&format!("s3://{}/{HASH}.json", cdk_bucket("us-east-1"))));
     let told = notices(&run);
     let hazard: Vec<_> = told.iter().filter(|notice| notice.contains("cdk gc")).collect();
