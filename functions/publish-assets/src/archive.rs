@@ -188,11 +188,11 @@ impl Decoder {
         self.entry_bytes_left -= len_within_entry as u64;
         let mut inflated = Vec::new();
         let archive_bytes = match &mut self.zip_inflater {
-            Some(inflater) => {
+            Some(decompressor) => {
                 // Without the flush, the decoder keeps some of the content until the next write.
-                inflater.write_all(piece)?;
-                inflater.flush()?;
-                inflated.append(inflater.get_mut());
+                decompressor.write_all(piece)?;
+                decompressor.flush()?;
+                inflated.append(decompressor.get_mut());
                 &*inflated
             }
             None => piece,

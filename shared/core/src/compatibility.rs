@@ -207,8 +207,8 @@ impl Record {
 
 impl Code {
     /// Says where to find the page of the code. Only `cdkdctl` contains the pages.
-    #[deprecated = "run `cdkdctl explain CODE`, or read `docs/reference/errors`"]
+    #[deprecated = "the pages are in `docs/reference/errors`, and in `cdkdctl`"]
     pub const fn page(self) -> &'static str {
-        "Run `cdkdctl explain` with the code of this error, or find its page in the manual of cdkd.\n"
+        "The manual of cdkd has a page for each error code, in `docs/reference/errors`.\n"
     }
 }

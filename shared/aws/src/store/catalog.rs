@@ -214,7 +214,7 @@ impl CatalogStore {
                         Ok(None) => {}
                         Ok(Some((etag, extract))) => extracts.push((key, etag, Ok(extract))),
                         Err(error) if error.kind() == Kind::Retryable && round < RETRY_ROUNDS => {
-                            to_retry.push(key)
+                            to_retry.push(key);
                         }
                         Err(error) => extracts.push((key, None, Err(error))),
                     }

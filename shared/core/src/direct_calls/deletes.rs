@@ -128,7 +128,7 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
     // One parameter names the final snapshot. Some services need another parameter to skip it.
     match (snapshot, delete.snapshot, delete.no_snapshot) {
         (Some(name), Some(snapshot_parameter), _) => {
-            drop(input.insert(snapshot_parameter.to_owned(), json!(name)))
+            drop(input.insert(snapshot_parameter.to_owned(), json!(name)));
         }
         (None, _, Some(skip_parameter)) => drop(input.insert(skip_parameter.to_owned(), json!(true))),
         _ => {}

@@ -115,7 +115,7 @@ impl Engine<'_> {
                 // No step is running, and none could be started.
                 Either::Left((None, _)) => break,
                 Either::Left((Some((id, end)), _)) => {
-                    self.finish_step(&id, end, after_failure, &mut results).await
+                    self.finish_step(&id, end, after_failure, &mut results).await;
                 }
                 // A resource can become usable before its step ends, and that lets further steps start.
                 Either::Right((id, _)) => schedule.borrow_mut().set_usable(&id),

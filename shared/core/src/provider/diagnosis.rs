@@ -136,7 +136,7 @@ async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Opt
                     return Some(lines.join("\n"));
                 }
                 Some(Invocation { lines, .. }) if !lines.is_empty() => {
-                    unfinished_log = Some(lines.join("\n"))
+                    unfinished_log = Some(lines.join("\n"));
                 }
                 // The outer function has ended, so the logs will get no further lines.
                 Some(Invocation { has_ended: true, .. }) if log_groups.first() == Some(group) => {

@@ -224,8 +224,8 @@ fn list_of_stacks(names: &[String]) -> String {
         [] => "an app".to_owned(),
         names if names.len() <= MAX_NAMED_STACKS => names.join(", "),
         names => {
-            let (named, omitted) = names.split_at(MAX_NAMED_STACKS);
-            format!("{} and {} more", named.join(", "), omitted.len())
+            let (shown, omitted) = names.split_at(MAX_NAMED_STACKS);
+            format!("{} and {} more", shown.join(", "), omitted.len())
         }
     }
 }

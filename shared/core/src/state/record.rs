@@ -111,7 +111,7 @@ pub struct Record {
     last_modified: Field<Timestamp>,
 }
 
-/// A [`PendingDelete`] as the record stores it, with the fields of the resource state beside the address.
+/// A pending delete as the record stores it, with the fields of the resource state beside the address.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct StoredDelete {

@@ -86,7 +86,7 @@ impl ResourceState {
                 && let Some(Value::String(new_reference)) = present.get(&name)
             {
                 json::edit_strings(&mut properties, &mut |text| {
-                    *text = text.replace(old_reference, new_reference)
+                    *text = text.replace(old_reference, new_reference);
                 });
             }
         }

@@ -47,7 +47,7 @@ pub struct Lookups {
     /// The results so far. The fields are cells, because an evaluation has only a shared reference and still notes what it lacks.
     answers: RefCell<BTreeMap<Lookup, LookupResult>>,
     /// The open lookups, which an evaluation has asked for and which have no result yet.
-    open_lookups: RefCell<BTreeSet<Lookup>>,
+    unanswered: RefCell<BTreeSet<Lookup>>,
     /// The SSM parameters that do not exist yet. It is `None` if all of them have to exist.
     missing_parameters: Option<RefCell<BTreeSet<Lookup>>>,
 }
@@ -64,7 +64,7 @@ impl Lookups {
     pub fn get(&self, lookup: Lookup) -> Option<LookupResult> {
         let answer = self.answers.borrow().get(&lookup).cloned();
         if answer.is_none() && !self.is_missing(&lookup) {
-            self.open_lookups.borrow_mut().insert(lookup);
+            self.unanswered.borrow_mut().insert(lookup);
         }
         answer
     }
@@ -125,7 +125,7 @@ impl Lookups {
 
     /// Returns the open lookups and forgets them.
     pub fn take_asked(&self) -> BTreeSet<Lookup> {
-        self.open_lookups.take()
+        self.unanswered.take()
     }
 
     /// Adds results.

@@ -87,7 +87,7 @@ impl StackDriver {
             match description["Status"].as_str() {
                 Some("CREATE_COMPLETE") => return Ok(ChangeSetState::Created(description)),
                 Some("CREATE_PENDING" | "CREATE_IN_PROGRESS") if has_time() => {
-                    self.pause(&mut poll_count).await
+                    self.pause(&mut poll_count).await;
                 }
                 Some("CREATE_PENDING" | "CREATE_IN_PROGRESS") => return Ok(ChangeSetState::Pending),
                 Some(_) if StackMessage::parse(&reason) == StackMessage::NoUpdates => {

@@ -378,7 +378,7 @@ mod tests {
             has_begun,
         });
         choose(runs.into(), target, target)
-            .map(|run| run.map_or_else(|| "none".to_owned(), |run| run.name().to_owned()))
+            .map(|run| run.map_or_else(|| "none".to_owned(), |run| run.short_name().to_owned()))
     }
 
     #[test]

@@ -172,7 +172,7 @@ impl Destroy {
                 {
                     match run.without_missing_stacks(&client).await? {
                         Some(remaining_destroy) => {
-                            Box::pin(remaining_destroy.destroy(&client, resources, config, terminal)).await?
+                            Box::pin(remaining_destroy.destroy(&client, resources, config, terminal)).await?;
                         }
                         None => print_nothing_to_destroy(config, terminal),
                     }

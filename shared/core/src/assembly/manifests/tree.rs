@@ -172,7 +172,7 @@ impl ManifestWalk<'_> {
                     );
                 }
                 Some(ArtifactKind::Assembly { folder: nested_folder, .. }) => {
-                    stack_indices.extend(self.stacks_below(nested_folder))
+                    stack_indices.extend(self.stacks_below(nested_folder));
                 }
                 Some(ArtifactKind::AssetManifest { .. } | ArtifactKind::Other(_)) => {}
                 None => {

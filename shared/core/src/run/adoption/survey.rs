@@ -174,7 +174,7 @@ impl ProbedResource<'_> {
             edit_strings(&mut value, &mut |text| match used_attribute.visibility {
                 Visibility::Plain => {}
                 Visibility::IfVisible => {
-                    *text = store.conceal_parts(text, &used_attribute.delimiters, &is_visible)
+                    *text = store.conceal_parts(text, &used_attribute.delimiters, &is_visible);
                 }
                 Visibility::Secret => *text = store.conceal_credential(text, &used_attribute.delimiters),
             });

@@ -163,10 +163,10 @@ impl SavedPlan {
         for (field, saved) in self.input.as_object().into_iter().flatten() {
             match (&mut input[field], saved) {
                 (Value::Object(given_fields), Value::Object(saved_fields)) => {
-                    given_fields.extend(saved_fields.clone())
+                    given_fields.extend(saved_fields.clone());
                 }
                 (Value::Array(given_items), Value::Array(saved_items)) => {
-                    given_items.extend(saved_items.clone())
+                    given_items.extend(saved_items.clone());
                 }
                 (given_value, _) => *given_value = saved.clone(),
             }

@@ -365,7 +365,7 @@ impl Comparison<'_> {
                 self.compare_objects(&location, before, now, differences_found);
             }
             (Value::Array(before), Value::Array(now)) => {
-                self.compare_lists(&location, before, now, differences_found)
+                self.compare_lists(&location, before, now, differences_found);
             }
             // In policies, a value may stand for a list with one item.
             (Value::Array(before), now) if let [only_item] = before.as_slice() => {

@@ -61,7 +61,9 @@ impl HiddenExpressions {
         }
         match value {
             Value::Array(items) => {
-                items.iter_mut().for_each(|item| self.hide_in(item, unknown_parameters, loop_identifiers))
+                for item in items {
+                    self.hide_in(item, unknown_parameters, loop_identifiers);
+                }
             }
             Value::Object(members) => {
                 for (name, member) in members {

@@ -171,7 +171,7 @@ impl Parameter {
                 "ConstraintDescription" => parameter.constraint_description = reader.string(value, at),
                 "Description" => parameter.description = reader.string(value, at),
                 other => {
-                    reader.add_unknown_key(other, "an attribute of a parameter", PARAMETER_ATTRIBUTES, at)
+                    reader.add_unknown_key(other, "an attribute of a parameter", PARAMETER_ATTRIBUTES, at);
                 }
             }
         }
