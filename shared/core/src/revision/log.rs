@@ -1,7 +1,7 @@
 //! The deploy log lists all runs that have begun to change a stack. Rollbacks use it to find the run to go back to.
 //!
 //! Each run writes a [summary](crate::run::documents::deploy_summary) to the log in S3, and an entry to the
-//! [history](super::history) of each stack that it changes. Summaries outlive the stacks. This module reads only the object keys,
+//! [history] of each stack that it changes. Summaries outlive the stacks. This module reads only the object keys,
 //! and decides which objects can be deleted.
 //!
 //! The folder of the log has two more kinds of objects. A *completion marker* says that a run has succeeded in all of its stacks. A

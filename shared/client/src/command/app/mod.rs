@@ -67,7 +67,7 @@ pub struct App {
     pub source: Option<PathBuf>,
     pub settings: Settings,
     pub stacks: Vec<String>,
-    /// Whether `stacks` lists all stacks of a [stage](crate::app::stage), because the user gave the stage's assembly and no stack.
+    /// Whether `stacks` lists all stacks of a [stage], because the user gave the stage's assembly and no stack.
     pub is_whole_stage: bool,
     /// The output folder as it is passed to the app, relative to the app's folder. `None` if there is no app to run, or if the folder is
     /// temporary.
