@@ -14,6 +14,8 @@ use cdkd_core::scrub::steps::{Batch, BatchResult, SearchPlan};
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
+use crate::uploads;
+
 /// Returns `{answer}`, or `{error, cause}` if the execution has to fail.
 pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> {
     let documents = invocation.runs.documents(run);
@@ -24,6 +26,13 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     }
 
     let mut warnings = plan.warnings.clone();
+    if plan.all {
+        for warning in uploads::earlier_warnings(invocation, plan.dry_run).await? {
+            if examined.iter().all(|result| !result.warnings.contains(&warning)) {
+                warnings.push(warning);
+            }
+        }
+    }
     if !plan.dry_run {
         let uncorrected = correct_indexes(invocation, &plan, &examined, &mut warnings).await;
         remember_clean_stacks(invocation, &plan, &examined, &uncorrected).await?;

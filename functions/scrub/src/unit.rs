@@ -227,7 +227,7 @@ impl<'s> UnitSearch<'s> {
 
         let examined = &mut self.progress.examined;
         examined.add(&findings, run.dry_run);
-        examined.warnings.extend(uploads::warnings(invocation, &with_secrets).await?);
+        examined.warnings.extend(uploads::warnings(invocation, &with_secrets, run.dry_run).await?);
 
         // An earlier try may have removed secrets, and then died. So each try saves its findings as `BeforeRemoval` first, and the
         // next one adds them to its own.

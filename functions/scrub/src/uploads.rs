@@ -1,6 +1,9 @@
 //! Warns about uploaded cloud assemblies that contain secrets. If a scrub finds a secret in the template of a run, the
 //! upload from which that template came has it too. Uploads are the user's files, so the scrub does not change them,
 //! and only says how to delete them.
+//!
+//! The scrub removes the secret from the template, which was the only evidence. So it keeps a list of such uploads in the state
+//! bucket, and each later scrub of all stacks repeats the warning until the upload is gone.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +12,14 @@ use cdkd_core::Result;
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::scrub::report::SECRET_IN_UPLOAD;
 use cdkd_core::text::quoted;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-/// Returns a warning for each upload from which one of the objects came, unless the upload is known to be gone.
+/// Returns a warning for each upload from which one of the objects came, unless the upload is known to be gone. A real scrub
+/// also adds these uploads to the list.
 pub(crate) async fn warnings(
     invocation: &Invocation,
     with_secrets: &[StoredObject],
+    is_dry_run: bool,
 ) -> Result<BTreeSet<String>> {
     let store = &invocation.aws.store;
     let runs: BTreeSet<&str> = with_secrets
@@ -22,25 +27,77 @@ pub(crate) async fn warnings(
         .filter_map(|object| Some(object.key.strip_prefix("runs/")?.split_once("/templates/")?.0))
         .collect();
 
-    let mut warnings = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
     for run in runs {
         let found = store.get(&invocation.settings.runs_bucket, &format!("runs/{run}/assembly.json")).await?;
         let assembly: Value =
             found.and_then(|found| serde_json::from_slice(&found.body).ok()).unwrap_or_default();
         let address = assembly["upload"]["address"].as_str().unwrap_or_default();
-        let Some((bucket, key)) = address.trim_start_matches("s3://").split_once('/') else { continue };
-
-        // If the listing fails, warn anyway: this function's role may list only the installation's own buckets.
-        if store.list(bucket, key).await.is_ok_and(|listed| listed.is_empty()) {
-            continue;
+        if may_exist(invocation, address).await {
+            addresses.insert(address.to_owned());
         }
-        let recursive = if address.ends_with('/') { " --recursive" } else { "" };
-        let expiry = if bucket.starts_with("cdkd-uploads-") { "It expires after 14 days. " } else { "" };
-        warnings.insert(format!(
-            "{SECRET_IN_UPLOAD}. Rotate the secret, which makes that copy harmless. {expiry}An \
-             administrator can delete the upload now with `aws s3 rm {}{recursive}`",
-            quoted(address)
-        ));
+    }
+
+    if !is_dry_run && !addresses.is_empty() {
+        change_list(invocation, |listed| listed.extend(addresses.iter().cloned())).await?;
+    }
+    Ok(addresses.iter().map(|address| warning(address)).collect())
+}
+
+/// Returns a warning for each listed upload that still exists. A real scrub removes the others from the list.
+pub(crate) async fn earlier_warnings(invocation: &Invocation, is_dry_run: bool) -> Result<Vec<String>> {
+    let stored = invocation.aws.store.get(&invocation.settings.state_bucket, &list_key(invocation)).await?;
+
+    let mut warnings = Vec::new();
+    let mut gone = BTreeSet::new();
+    for address in stored.map(|stored| parse_list(&stored.body)).unwrap_or_default() {
+        if may_exist(invocation, &address).await {
+            warnings.push(warning(&address));
+        } else {
+            gone.insert(address);
+        }
+    }
+
+    if !is_dry_run && !gone.is_empty() {
+        change_list(invocation, |listed| listed.retain(|address| !gone.contains(address))).await?;
     }
     Ok(warnings)
+}
+
+/// Whether there may be an upload at an address. A failed listing counts as a yes, because this function's role may list only
+/// the installation's own buckets.
+async fn may_exist(invocation: &Invocation, address: &str) -> bool {
+    let Some((bucket, key)) = address.trim_start_matches("s3://").split_once('/') else { return false };
+    !invocation.aws.store.list(bucket, key).await.is_ok_and(|listed| listed.is_empty())
+}
+
+fn warning(address: &str) -> String {
+    let recursive = if address.ends_with('/') { " --recursive" } else { "" };
+    let expiry = if address.starts_with("s3://cdkd-uploads-") { "It expires after 14 days. " } else { "" };
+    format!(
+        "{SECRET_IN_UPLOAD}. Rotate the secret, which makes that copy harmless. {expiry}An \
+         administrator can delete the upload now with `aws s3 rm {}{recursive}`",
+        quoted(address)
+    )
+}
+
+fn list_key(invocation: &Invocation) -> String {
+    format!("cdkd-scrub/{}/uploads.json", invocation.settings.prefix)
+}
+
+fn parse_list(body: &[u8]) -> BTreeSet<String> {
+    let mut document: Value = serde_json::from_slice(body).unwrap_or_default();
+    let uploads = document.get_mut("uploads").map(Value::take).unwrap_or_default();
+    serde_json::from_value(uploads).unwrap_or_default()
+}
+
+async fn change_list(invocation: &Invocation, change: impl Fn(&mut BTreeSet<String>)) -> Result<()> {
+    let changed_body = async |body: Option<&[u8]>| {
+        let before = body.map(parse_list).unwrap_or_default();
+        let mut after = before.clone();
+        change(&mut after);
+        Ok((after != before)
+            .then(|| json!({ "formatVersion": 1, "uploads": after }).to_string().into_bytes()))
+    };
+    invocation.state.change_derived(&list_key(invocation), changed_body).await.map(drop)
 }

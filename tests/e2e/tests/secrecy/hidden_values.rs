@@ -5,7 +5,7 @@
 use cdkd_core::name::RecordKey;
 use cdkd_core::state::Record;
 use cdkd_e2e::{App, Handler, Stack, World, import, says, setting, success, world};
-use cdkd_test_support::{Json, Query};
+use cdkd_test_support::{Json, Options, Query};
 use serde_json::{Value, json};
 
 use crate::command_line::command::{command_in, folder, run, text};
@@ -273,6 +273,29 @@ fn a_scrub_finds_a_typed_url_and_names_its_upload() {
     world.deploy(app(&reference));
     let report = run(world.aws.api(), &["scrub", name]).shows(&upload);
     assert!(report.contains("searched only for secrets"), "{report}");
+}
+
+#[test]
+fn later_scrubs_name_an_upload_with_a_secret_until_it_is_deleted() {
+    let world = World::start(Options::default());
+    let api = world.aws.api();
+    let name = "StillUploaded";
+    let url = "postgres://shop:winter-snow@db.example.com/shop";
+    keep_secret(&world, name, &json!({ "DATABASE_URL": url }).to_string());
+    let app = |typed: &str| Stack::with(name, &json!({ "Typed": setting(&json!(typed)) }));
+    let upload = world.upload(&app(url).into());
+    world.run("cdkd-deploy", &json!({ "assembly": upload })).output();
+    world.deploy(app(&format!("{{{{resolve:secretsmanager:{name}:SecretString:DATABASE_URL::}}}}")));
+    run(api, &["scrub"]).shows(&upload);
+
+    let report = run(api, &["scrub", "--dry-run", "--fail"]).shows("but an upload still has");
+    assert!(report.contains(&upload), "{report}");
+
+    let (bucket, key) = upload.trim_start_matches("s3://").split_once('/').unwrap();
+    for object in api.list_objects(bucket, key).unwrap() {
+        api.delete_object(bucket, &object).unwrap();
+    }
+    run(api, &["scrub"]).shows("No secret in plain text was found.");
 }
 
 #[test]

@@ -34,7 +34,13 @@ impl Report {
     fn write(&self, detail: Detail) -> String {
         let mut out = String::new();
         let secrets = self.secrets();
+        let uploads_with_secret =
+            self.all_warnings().iter().filter(|warning| warning.starts_with(SECRET_IN_UPLOAD)).count();
         let heading = match secrets.len() {
+            0 if uploads_with_secret > 0 => {
+                "No secret in plain text was found in cdkd's own files, but an upload still has one."
+                    .to_owned()
+            }
             0 => "No secret in plain text was found.".to_owned(),
             number => format!("{} in cdkd's own files.", Self::summary(number)),
         };
@@ -70,8 +76,6 @@ impl Report {
         );
         out.push('\n');
         wrap(&mut out, 0, &self.totals());
-        let uploads_with_secret =
-            self.all_warnings().iter().filter(|warning| warning.starts_with(SECRET_IN_UPLOAD)).count();
         if uploads_with_secret > 0 {
             wrap(&mut out, 0, &format!("Uploads that still have a secret: {uploads_with_secret}."));
         }
