@@ -31,55 +31,44 @@ pub type Results = BTreeMap<Account, Ended>;
 /// A client for each account.
 pub struct Installations(BTreeMap<Account, Client>);
 
+/// The result of [`Installations::connect`].
+pub struct Connections {
+    pub reached: Installations,
+    /// The error that names the accounts that have denied access, if there are any.
+    pub denial: Option<Error>,
+}
+
 impl Installations {
     /// Connects to all accounts. `home` is the caller's own client. With `only_plans`, the role `cdkd-planner` is tried as a fallback.
-    /// Returns the accounts that could be reached, and an error that names the others.
     pub async fn connect(
         home: &Client,
         accounts: impl IntoIterator<Item = &Account>,
         role_path: &str,
         only_plans: bool,
-    ) -> Result<(Self, Option<Error>)> {
-        let is_denied = |error: &Error| error.is(Code::AccessDenied);
-        let connect_to_account = async |account: &Account| {
-            if account.as_str() == home.account {
-                return (account.clone(), Ok(home.clone()));
-            }
-            let assume_role_named = async |role: &str| {
-                Box::pin(home.assume_role(account.as_str(), &format!("{role_path}{role}"))).await
-            };
-            let client = match assume_role_named("cdkd-deployer").await {
-                Err(error) if only_plans && is_denied(&error) => assume_role_named("cdkd-planner").await,
-                other => other,
-            };
-            (account.clone(), client)
-        };
+    ) -> Result<Connections> {
+        let attempts = accounts.into_iter().map(|account| async move {
+            (account.clone(), connect_to_account(home, account, role_path, only_plans).await)
+        });
+
         let mut clients = BTreeMap::new();
         let mut denied_accounts = Vec::new();
-        for (account, client) in join_all(accounts.into_iter().map(connect_to_account)).await {
+        for (account, client) in join_all(attempts).await {
             match client {
-                Err(error) if is_denied(&error) => denied_accounts.push(account.to_string()),
-                client => drop(clients.insert(account, client?)),
+                Ok(client) => {
+                    clients.insert(account, client);
+                }
+                Err(error) if error.is(Code::AccessDenied) => denied_accounts.push(account.to_string()),
+                Err(error) => return Err(error),
             }
         }
-        let error = (!denied_accounts.is_empty()).then(|| {
-            let message = format!(
-                "{} may not assume the role `cdkd-deployer` in account {}: cdkd is not installed there in {}, or does not trust you",
-                home.caller,
-                denied_accounts.join(" and "),
-                home.region
-            );
-            Error::with_code(Code::WrongAccount, message).hint(format!(
-                "run {} in that account (also list the accounts that it already trusts), and give yourself `sts:AssumeRole` on its \
-                 cdkd roles. To skip that account, name only stacks of this account, with `--exclusively`",
-                NextCommand::install_with_trust(&home.account)
-            ))
-        });
-        Ok((Self(clients), error))
+
+        let denial =
+            if denied_accounts.is_empty() { None } else { Some(denial_error(home, &denied_accounts)) };
+        Ok(Connections { reached: Self(clients), denial })
     }
 
     /// Whether no account besides that of `home` was reached.
-    pub fn are_only(&self, home: &Client) -> bool {
+    pub fn has_only_account_of(&self, home: &Client) -> bool {
         self.0.keys().all(|account| account.as_str() == home.account)
     }
 
@@ -123,6 +112,7 @@ impl Installations {
         let is_usable = |ended: &Ended| ended.error.is_none() || !ended.shown().is_empty();
         let mut results =
             run_in_dependency_order(runs, |run| (&run.account, &run.needs), plan_account, is_usable).await?;
+
         // Collect the ids of the saved plans. Joined, they are the plan id of the whole deploy, provided that no account is missing.
         let mut saved_plans = Vec::new();
         for run in runs {
@@ -136,13 +126,14 @@ impl Installations {
             // The JSON has changed, so it is parsed again.
             planned.view = view(&planned.result);
         }
-        let is_saved_or_empty = |planned: &Ended| {
-            planned.plan_id().is_some() || planned.error.is_none() && planned.shown().is_empty()
-        };
+
         let covers_all_accounts =
             runs.iter().all(|run| results.get(&run.account).is_some_and(is_saved_or_empty));
-        let joined_plan_id =
-            (covers_all_accounts && !saved_plans.is_empty()).then(|| AccountPlan::join(&saved_plans));
+        let joined_plan_id = if covers_all_accounts && !saved_plans.is_empty() {
+            Some(AccountPlan::join(&saved_plans))
+        } else {
+            None
+        };
         Ok(merge(runs.iter().map(|run| &run.account), results, joined_plan_id.as_deref()))
     }
 
@@ -161,7 +152,8 @@ impl Installations {
             let terminal = terminal.for_account(account.as_str());
             async move {
                 let client = self.client(&account)?;
-                input.start.assembly = Some(upload.send(client, false, &terminal).await?);
+                let only_plans = false;
+                input.start.assembly = Some(upload.send(client, only_plans, &terminal).await?);
                 follow(client, &client.start(Machine::Deploy, &json!(input)).await?, &terminal).await
             }
         };
@@ -205,6 +197,44 @@ impl Installations {
     }
 }
 
+/// Returns `home` for its own account, and otherwise assumes one of cdkd's roles in `account`.
+async fn connect_to_account(
+    home: &Client,
+    account: &Account,
+    role_path: &str,
+    only_plans: bool,
+) -> Result<Client> {
+    if account.as_str() == home.account {
+        return Ok(home.clone());
+    }
+    match Box::pin(home.assume_role(account.as_str(), &format!("{role_path}cdkd-deployer"))).await {
+        Err(error) if only_plans && error.is(Code::AccessDenied) => {
+            Box::pin(home.assume_role(account.as_str(), &format!("{role_path}cdkd-planner"))).await
+        }
+        deployer => deployer,
+    }
+}
+
+fn denial_error(home: &Client, denied_accounts: &[String]) -> Error {
+    let message = format!(
+        "{} may not assume the role `cdkd-deployer` in account {}: cdkd is not installed there in {}, or does not trust you",
+        home.caller,
+        denied_accounts.join(" and "),
+        home.region
+    );
+    Error::with_code(Code::WrongAccount, message).hint(format!(
+        "run {} in that account (also list the accounts that it already trusts), and give yourself `sts:AssumeRole` on its \
+         cdkd roles. To skip that account, name only stacks of this account, with `--exclusively`",
+        NextCommand::install_with_trust(&home.account)
+    ))
+}
+
+/// Whether the dry run of an account has saved its plan, or has succeeded without finding a stack to plan.
+fn is_saved_or_empty(planned: &Ended) -> bool {
+    let has_nothing_to_save = planned.error.is_none() && planned.shown().is_empty();
+    planned.plan_id().is_some() || has_nothing_to_save
+}
+
 /// Starts the work of each account once all accounts that it depends on have a usable result. An account with a failed dependency is never
 /// started, and has no result.
 ///
@@ -226,7 +256,8 @@ async fn run_in_dependency_order<T, Work: Future<Output = Result<Ended>>>(
         };
         for ready_run in waiting.extract_if(.., is_ready) {
             let work = Box::pin(start_run(ready_run, &results));
-            running.push(async move { (account_and_needs(ready_run).0.clone(), work.await) });
+            let (account, _) = account_and_needs(ready_run);
+            running.push(async move { (account.clone(), work.await) });
         }
         let Some((account, ended)) = running.next().await else { return Ok(results) };
         let ended = match ended {
@@ -310,7 +341,9 @@ fn explain_included_stacks(run: &AccountRun, result: &mut Value) {
             plan.stack == stack.key.stack.as_str() && plan.region == stack.key.region.as_str()
         };
         let plan = result["shown"].as_array_mut().into_iter().flatten().find(is_plan_of_stack);
-        if let Some((plan, stage)) = plan.zip(stack.unnamed_stage.as_ref()) {
+        if let Some(plan) = plan
+            && let Some(stage) = &stack.unnamed_stage
+        {
             plan["unnamedStage"] = json!(stage);
         }
     }

@@ -67,6 +67,23 @@ struct EarlierEvents<'p> {
     moves: Moves<'p>,
 }
 
+impl EarlierEvents<'_> {
+    /// Returns the reasons to ask about the latest plan that come from these events.
+    fn concerns(self, planned: &Ended) -> Vec<String> {
+        let mut concerns = Vec::new();
+        if self.has_lost_place {
+            concerns.push(CONCERN_LOST_PLACE.to_owned());
+        }
+        if self.has_confirmed_other_plan && planned.shown().iter().any(|plan| plan.changes) {
+            concerns.push(CONCERN_PLAN_CHANGED.to_owned());
+        }
+        if matches!(self.moves, Moves::Impossible) {
+            concerns.push(CONCERN_CANNOT_MOVE.to_owned());
+        }
+        concerns
+    }
+}
+
 /// A plan may offer to *move* identical resources to a new logical id or stack, instead of recreating them.
 #[derive(Clone, Copy)]
 enum Moves<'p> {
@@ -85,6 +102,136 @@ enum Consent {
     Confirmed,
     /// The person has confirmed the plan without the moves instead.
     WithoutMoves,
+}
+
+/// Deploys a request. It starts the run at once if the run can enforce the approval rules itself, and otherwise shows a plan first.
+pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
+    if request.input.plan_id.is_some() {
+        return request.deploy(terminal).await;
+    }
+    if has_to_plan_first(request, approver, terminal).await {
+        return Box::pin(plan_and_deploy(request, approver, None, terminal)).await;
+    }
+
+    // Without a terminal, the run id is printed at once, because a CI job may be killed at any time.
+    let first_run_terminal =
+        &if approver.asks(terminal) { terminal.for_tentative_run() } else { terminal.clone() };
+    let guarded_input = approver.guarded_input(request, terminal);
+    let ended = Box::pin(request.deploy_guarded(guarded_input, first_run_terminal)).await?;
+
+    let is_guarded = approver.asks(terminal) || has_guards(request, approver);
+    match &ended.error {
+        Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
+            Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
+        }
+        // The outputs of stacks that were just deployed may require a new plan. A run that waits in line is not retried, because it would
+        // lose its place.
+        Some(error) if error.is(Code::PlanOutdated) && is_guarded && !request.waits_in_line() => {
+            terminal.announce(show::summary(&ended.view, terminal).trim_end());
+            terminal.note(&error.message);
+            Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
+        }
+        _ => Ok(ended),
+    }
+}
+
+/// Whether the run has to enforce something even if nobody is asked, such as an approval level or the refusal of data loss.
+fn has_guards(request: &Request, approver: Approver) -> bool {
+    approver.demanded() != Approval::Never || needs_recent_installation(&request.input)
+}
+
+/// Whether the command has to show a plan before it starts a deploy, instead of leaving the checks to the run. `stops_to_ask` and
+/// `obeys_guards` say whether the installed version of cdkd is recent enough to make these checks.
+async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Terminal) -> bool {
+    // No account may change if the plan of another one is refused.
+    if request.has_other_accounts() {
+        return true;
+    }
+
+    if approver.asks(terminal) {
+        // A question after the wait would cost the place in line.
+        let expects_question = request.waits_in_line() || approver.approval == Some(Approval::AnyChange);
+        return expects_question || !request.client.stops_to_ask().await;
+    }
+
+    if !has_guards(request, approver) || approver.is_installation_proven {
+        return false;
+    }
+    !request.client.obeys_guards().await
+}
+
+/// Whether a run was refused for what its plan would do, so that the user needs to see that plan.
+pub fn is_explained_by_plan(error: &Error) -> bool {
+    error.is(Code::ApprovalRequired) || error.is(Code::DataLossRefused) || saved_plans::is_demanded_by(error)
+}
+
+/// Plans, gets the plan approved, and deploys it, and repeats that while plans become outdated. `failed_run` is the run that this
+/// command has tried first, if any.
+async fn plan_and_deploy(
+    request: &mut Request,
+    approver: Approver,
+    failed_run: Option<&Ended>,
+    terminal: &Terminal,
+) -> Result<Ended> {
+    let mut attempts = Attempts::default();
+    let mut stacks_changed_so_far = failed_run.map(changed_stacks).unwrap_or_default();
+
+    // If a guard has refused that run and nobody can be asked, the refusal is kept. It is returned below if the new plan raises no
+    // objection itself. Any other error is dropped.
+    let mut refusal = match failed_run.and_then(|ended| ended.error.as_ref()) {
+        Some(error) if !approver.asks(terminal) && is_explained_by_plan(error) => Some(error.clone()),
+        _ => None,
+    };
+
+    let mut has_confirmed = false;
+    loop {
+        let earlier = EarlierEvents {
+            has_lost_place: request.waits_in_line() && attempts.total > 0,
+            has_confirmed_other_plan: has_confirmed,
+            moves: Moves::NotOffered,
+        };
+        let outcome = Box::pin(approver.plan_and_approve(request, earlier, terminal)).await;
+        let (planned, consent) =
+            outcome.map_err(|error| with_changed_stacks(&stacks_changed_so_far, &error))?;
+        has_confirmed |= consent == Consent::Confirmed && approver.asks(terminal);
+        if let Some(refusal) = refusal.take()
+            && consent == Consent::NotNeeded
+        {
+            return Err(refusal);
+        }
+
+        // If the plan was not saved, the run has to plan again by itself.
+        let Some(plan_id) = planned.plan_id() else { return request.deploy(terminal).await };
+        // A saved plan would be outdated after a wait in line. If nobody had to confirm it, the run plans again when its turn comes.
+        let replans_after_waiting = consent == Consent::NotNeeded && request.waits_in_line();
+        let mut ended = if replans_after_waiting {
+            Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?
+        } else {
+            Box::pin(deploy_plan(request, plan_id, terminal)).await?
+        };
+
+        if consent == Consent::Confirmed {
+            leave_out_repeats(&mut ended, &planned);
+        }
+
+        attempts.record(ended.view.stacks.iter().any(is_deployed));
+        let Some(error) = &ended.error else { return Ok(ended) };
+        let was_refused_after_waiting = replans_after_waiting && is_explained_by_plan(error);
+        let needs_new_plan = error.is(Code::PlanOutdated) || was_refused_after_waiting;
+        // Another try would queue behind newer deploys, and only a person can agree to that.
+        let may_try_again = !request.waits_in_line() || approver.asks(terminal);
+        if !needs_new_plan || !may_try_again || attempts.are_used_up() {
+            return Ok(ended);
+        }
+
+        let newly_changed_stacks = changed_stacks(&ended);
+        if !newly_changed_stacks.is_empty() {
+            terminal.announce(show::summary(&ended.view, terminal).trim_end());
+        }
+        stacks_changed_so_far.extend(newly_changed_stacks);
+        terminal.note(&error.message);
+        terminal.note("something changed since the plan was made, so cdkd is planning again");
+    }
 }
 
 impl Approver {
@@ -131,6 +278,7 @@ impl Approver {
             show_plan();
             return Err(refusal.into());
         }
+
         // The installation's rule `SavedPlanStacks` may demand that a person confirms this very plan. `--yes` does not satisfy it.
         let saved_plan_reason = saved_plans::reason(planned);
         if let Some(saved_plan_reason) = &saved_plan_reason
@@ -139,41 +287,20 @@ impl Approver {
             show_plan();
             return Err(saved_plans::refusal(saved_plan_reason, NextCommand::deploy(), planned.plan_id()));
         }
-        // Nobody is asked, so a plan that needs an approval is an error.
+
         if saved_plan_reason.is_none() && !self.asks(terminal) {
-            let reason = if self.has_no_approval_setting() {
-                approval::change_of_owner(planned.shown())
-            } else {
-                approval::reason(planned.shown(), self.demanded())
-            };
-            let Some(reason) = reason else { return Ok(Consent::NotNeeded) };
+            let Some(reason) = self.reason_to_refuse_unasked(planned) else { return Ok(Consent::NotNeeded) };
             show_plan();
-            let message = format!("the deploy needs an approval, because {reason}");
-            let hint = match planned.plan_id().map(|id| NextCommand::deploy().with_plan(id)) {
-                Some(deploy_command) => format!(
-                    "there is no terminal to prompt on; to approve the plan above, run {deploy_command}, or add `--yes`"
-                ),
-                None => {
-                    "there is no terminal to prompt on; to approve the plan above, add `--yes`".to_owned()
-                }
-            };
-            return Err(Error::with_code(Code::ApprovalRequired, message).hint(hint));
+            return Err(approval_required(&reason, planned.plan_id()));
         }
+
         // A person can answer. Collect the reasons to ask, and deploy without a question if there is none.
         let mut concerns = approval::concerns(planned.shown(), self.approval);
         concerns.extend(saved_plan_reason);
         if !predictions.is_empty() {
             concerns.push(approval::PREDICTED_REFUSAL.to_owned());
         }
-        if earlier.has_lost_place {
-            concerns.push(CONCERN_LOST_PLACE.to_owned());
-        }
-        if earlier.has_confirmed_other_plan && planned.shown().iter().any(|plan| plan.changes) {
-            concerns.push(CONCERN_PLAN_CHANGED.to_owned());
-        }
-        if matches!(earlier.moves, Moves::Impossible) {
-            concerns.push(CONCERN_CANNOT_MOVE.to_owned());
-        }
+        concerns.extend(earlier.concerns(planned));
         if let Moves::Offered { without } = earlier.moves {
             show_plan();
             return ask_about_moves(planned, without, &concerns, terminal);
@@ -187,6 +314,15 @@ impl Approver {
         if terminal.confirm("Deploy it?")? { Ok(Consent::Confirmed) } else { Err(not_approved()) }
     }
 
+    /// Returns why a plan needs an approval when nobody is asked, or `None` if it needs none.
+    fn reason_to_refuse_unasked(self, planned: &Ended) -> Option<String> {
+        if self.has_no_approval_setting() {
+            approval::change_of_owner(planned.shown())
+        } else {
+            approval::reason(planned.shown(), self.demanded())
+        }
+    }
+
     /// Makes a plan, and gets it approved. If the plan offers moves, the user is first shown a second plan that includes them.
     async fn plan_and_approve(
         self,
@@ -197,15 +333,7 @@ impl Approver {
         // This terminal hides the id of the dry run unless it fails, so that the command shows only the id of the deploy.
         let planning_terminal = &terminal.for_tentative_run();
         let planned = request.plan(planning_terminal).await?.succeeded()?;
-        // Only an old installation returns plans without saving them.
-        if planned.plan_id().is_none()
-            && !planned.shown().is_empty()
-            && needs_recent_installation(&request.input)
-        {
-            let message = "the installed version of cdkd is too old to move or recreate resources, or to refuse data loss";
-            return Err(Error::with_code(Code::InvalidInput, message)
-                .hint(format!("upgrade the installation with {}", NextCommand::upgrade())));
-        }
+        check_installation_is_recent_enough(&planned, &request.input)?;
 
         if offers_moves(&planned) && self.asks(terminal) {
             let moves_as_given = request.input.move_resources.clone();
@@ -243,6 +371,18 @@ fn announce_concerns(concerns: &[String], terminal: &Terminal) {
     }
 }
 
+/// Returns the error for a plan that needs an approval when nobody can be asked.
+fn approval_required(reason: &str, plan_id: Option<&str>) -> Error {
+    let message = format!("the deploy needs an approval, because {reason}");
+    let hint = match plan_id.map(|id| NextCommand::deploy().with_plan(id)) {
+        Some(deploy_command) => format!(
+            "there is no terminal to prompt on; to approve the plan above, run {deploy_command}, or add `--yes`"
+        ),
+        None => "there is no terminal to prompt on; to approve the plan above, add `--yes`".to_owned(),
+    };
+    Error::with_code(Code::ApprovalRequired, message).hint(hint)
+}
+
 fn not_approved() -> Error {
     Error::with_code(Code::NotConfirmed, "the deploy was not approved")
 }
@@ -276,135 +416,24 @@ fn ask_about_moves(
     }
 }
 
+/// Fails if the plan comes from an installation that would ignore a part of `input`.
+fn check_installation_is_recent_enough(planned: &Ended, input: &StartDeploy) -> Result<()> {
+    // Only an old installation returns plans without saving them.
+    let is_old_installation = planned.plan_id().is_none() && !planned.shown().is_empty();
+    if is_old_installation && needs_recent_installation(input) {
+        let message =
+            "the installed version of cdkd is too old to move or recreate resources, or to refuse data loss";
+        return Err(Error::with_code(Code::InvalidInput, message)
+            .hint(format!("upgrade the installation with {}", NextCommand::upgrade())));
+    }
+    Ok(())
+}
+
 /// Whether an input relies on something that an earlier installation would ignore with a warning.
 fn needs_recent_installation(input: &StartDeploy) -> bool {
     let has_data_loss_options =
         input.options.on_data_loss == OnDataLoss::Refuse || !input.allow_data_loss.is_empty();
     has_data_loss_options || input.move_resources.is_some() || !input.recreate.is_empty()
-}
-
-/// Deploys a request. It starts the run at once if the run can enforce the approval rules itself, and otherwise shows a plan first.
-pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
-    if request.input.plan_id.is_some() {
-        return request.deploy(terminal).await;
-    }
-    if has_to_plan_first(request, approver, terminal).await {
-        return Box::pin(plan_and_deploy(request, approver, None, terminal)).await;
-    }
-
-    // Without a terminal, the run id is printed at once, because a CI job may be killed at any time.
-    let first_run_terminal =
-        &if approver.asks(terminal) { terminal.for_tentative_run() } else { terminal.clone() };
-    let ended =
-        Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), first_run_terminal))
-            .await?;
-    let is_guarded = approver.asks(terminal) || has_guards(request, approver);
-    match &ended.error {
-        Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
-            Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
-        }
-        // The outputs of stacks that were just deployed may require a new plan. A run that waits in line is not retried, because it would
-        // lose its place.
-        Some(error) if error.is(Code::PlanOutdated) && is_guarded && !request.waits_in_line() => {
-            terminal.announce(show::summary(&ended.view, terminal).trim_end());
-            terminal.note(&error.message);
-            Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
-        }
-        _ => Ok(ended),
-    }
-}
-
-/// Whether the run has to enforce something even if nobody is asked, such as an approval level or the refusal of data loss.
-fn has_guards(request: &Request, approver: Approver) -> bool {
-    approver.demanded() != Approval::Never || needs_recent_installation(&request.input)
-}
-
-/// Whether the command has to show a plan before it starts a deploy, instead of leaving the checks to the run. `stops_to_ask` and
-/// `obeys_guards` say whether the installed version of cdkd is recent enough to make these checks.
-async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Terminal) -> bool {
-    // No account may change if the plan of another one is refused.
-    if request.has_other_accounts() {
-        return true;
-    }
-
-    if approver.asks(terminal) {
-        // A question after the wait would cost the place in line.
-        let expects_question = request.waits_in_line() || approver.approval == Some(Approval::AnyChange);
-        return expects_question || !request.client.stops_to_ask().await;
-    }
-
-    has_guards(request, approver) && !approver.is_installation_proven && !request.client.obeys_guards().await
-}
-
-/// Whether a run was refused for what its plan would do, so that the user needs to see that plan.
-pub fn is_explained_by_plan(error: &Error) -> bool {
-    error.is(Code::ApprovalRequired) || error.is(Code::DataLossRefused) || saved_plans::is_demanded_by(error)
-}
-
-/// Plans, gets the plan approved, and deploys it, and repeats that while plans become outdated. `failed_run` is the run that this
-/// command has tried first, if any.
-async fn plan_and_deploy(
-    request: &mut Request,
-    approver: Approver,
-    failed_run: Option<&Ended>,
-    terminal: &Terminal,
-) -> Result<Ended> {
-    let mut attempts = Attempts::default();
-    let mut stacks_changed_so_far = failed_run.map(changed_stacks).unwrap_or_default();
-
-    // If a guard has refused that run and nobody can be asked, the refusal is kept. It is returned below if the new plan raises no
-    // objection itself. Any other error is dropped.
-    let mut refusal = failed_run.and_then(|ended| ended.error.clone());
-    refusal.take_if(|error| approver.asks(terminal) || !is_explained_by_plan(error));
-
-    let mut has_confirmed = false;
-    loop {
-        let earlier = EarlierEvents {
-            has_lost_place: request.waits_in_line() && attempts.total > 0,
-            has_confirmed_other_plan: has_confirmed,
-            moves: Moves::NotOffered,
-        };
-        let outcome = Box::pin(approver.plan_and_approve(request, earlier, terminal)).await;
-        let (planned, consent) =
-            outcome.map_err(|error| with_changed_stacks(&stacks_changed_so_far, &error))?;
-        has_confirmed |= consent == Consent::Confirmed && approver.asks(terminal);
-        if let Some(refusal) = refusal.take()
-            && consent == Consent::NotNeeded
-        {
-            return Err(refusal);
-        }
-
-        // If the plan was not saved, the run has to plan again by itself.
-        let Some(plan_id) = planned.plan_id() else { return request.deploy(terminal).await };
-        // A saved plan would be outdated after a wait in line. If nobody had to confirm it, the run plans again when its turn comes.
-        let replans_after_waiting = consent == Consent::NotNeeded && request.waits_in_line();
-        let mut ended = if replans_after_waiting {
-            Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?
-        } else {
-            Box::pin(deploy_plan(request, plan_id, terminal)).await?
-        };
-
-        if consent == Consent::Confirmed {
-            leave_out_repeats(&mut ended, &planned);
-        }
-
-        attempts.record(ended.view.stacks.iter().any(is_deployed));
-        let Some(error) = &ended.error else { return Ok(ended) };
-        let needs_new_plan =
-            error.is(Code::PlanOutdated) || replans_after_waiting && is_explained_by_plan(error);
-        let may_try_again = !request.waits_in_line() || approver.asks(terminal);
-        if !needs_new_plan || !may_try_again || attempts.are_used_up() {
-            return Ok(ended);
-        }
-
-        let newly_changed_stacks = changed_stacks(&ended);
-        if !newly_changed_stacks.is_empty() {
-            terminal.announce(show::summary(&ended.view, terminal).trim_end());
-        }
-        stacks_changed_so_far.extend(newly_changed_stacks);
-        terminal.note(&error.message);
-        terminal.note("something changed since the plan was made, so cdkd is planning again");
-    }
 }
 
 /// Deploys the saved plan with this id, and leaves the input of the request as it was.
@@ -424,7 +453,8 @@ const fn is_deployed(result: &StackResult) -> bool {
 fn changed_stacks(ended: &Ended) -> Vec<String> {
     let mut changed = Vec::new();
     for result in &ended.view.stacks {
-        if is_deployed(result) || result.steps.iter().flatten().next().is_some() {
+        let has_completed_step = result.steps.iter().flatten().next().is_some();
+        if is_deployed(result) || has_completed_step {
             changed.push(result.summary.key().to_string());
         }
     }

@@ -45,9 +45,36 @@ struct ActiveRun {
     has_begun: bool,
 }
 
+/// How the user's target matches a run, from the best match to the weakest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum TargetMatch {
+    ArnOrRunId,
+    LockedStack,
+    AwaitedStack,
+    PrefixOfRunId,
+}
+
 impl ActiveRun {
     fn short_name(&self) -> &str {
         show::short(self.execution.name())
+    }
+
+    fn is_called(&self, name: &str) -> bool {
+        self.execution.arn == name || self.execution.name() == name || self.short_name() == name
+    }
+
+    /// `stack` is the target resolved to a stack name, if it is one.
+    fn match_with(&self, target: &str, stack: Option<&str>) -> Option<TargetMatch> {
+        if self.execution.arn == target || self.execution.name() == target {
+            return Some(TargetMatch::ArnOrRunId);
+        }
+        if self.stacks.iter().any(|name| Some(name.as_str()) == stack) {
+            return Some(if self.has_begun { TargetMatch::LockedStack } else { TargetMatch::AwaitedStack });
+        }
+        if !target.is_empty() && self.execution.name().starts_with(target) {
+            return Some(TargetMatch::PrefixOfRunId);
+        }
+        None
     }
 
     fn describe(&self) -> String {
@@ -68,23 +95,11 @@ impl Cancel {
         let client = connect(config, terminal).await?;
         let runs = active_runs(&client).await?;
 
-        // If the target is the name of a run, the app does not have to be synthesized to resolve it.
-        let names_a_run = |target: &String| {
-            runs.iter().any(|run| {
-                [&run.execution.arn, run.execution.name(), run.short_name()].contains(&target.as_str())
-            })
-        };
-        let mut stack = None;
-        if !runs.is_empty() && !self.target.as_ref().is_none_or(names_a_run) {
-            stack = Some(Deployed { client: &client, config, terminal }.name().await?.0);
-        }
-
+        let deployed = Deployed { client: &client, config, terminal };
+        let stack = self.target_as_stack(&runs, deployed).await?;
         let Some(run) = choose(runs, self.target.as_deref(), stack.as_deref())? else {
-            return Err(
-                Box::pin(self.nothing_in_progress(Deployed { client: &client, config, terminal })).await
-            );
+            return Err(Box::pin(self.nothing_in_progress(deployed)).await);
         };
-        let execution_arn = &run.execution.arn;
         if config.print {
             print::command(config, terminal, &aws_command(&client, &run));
             return Ok(());
@@ -102,22 +117,22 @@ impl Cancel {
         if !run.has_nothing_to_roll_back() {
             terminal.note(DURATION_NOTICE);
         }
-        // `cancel` writes a marker to S3 for which the deploy looks, and `stop` aborts the execution. A deploy that has not begun gets
-        // both, and an error of `cancel` is then ignored.
-        if run.execution.machine == Machine::Deploy {
-            let cancelled = client.cancel(execution_arn).await;
-            if run.has_begun {
-                cancelled?;
-            }
-        }
-        if run.has_nothing_to_roll_back() {
-            client.stop(execution_arn).await?;
-        }
+        cancel_or_stop(&client, &run).await?;
 
-        let ended = Box::pin(follow_as_onlooker(&client, execution_arn, terminal)).await?;
+        let ended = Box::pin(follow_as_onlooker(&client, &run.execution.arn, terminal)).await?;
         // After the question above, the rollback command is only printed, so that the user is not asked twice.
         let terminal = &if asks_first { terminal.without_questions() } else { terminal.clone() };
         Box::pin(report_result(&client, &run, ended, config, terminal)).await
+    }
+
+    /// Resolves the target to a stack name. That may synthesize the app, so it is skipped if there is no run, or if the target names one.
+    async fn target_as_stack(&self, runs: &[ActiveRun], deployed: Deployed<'_>) -> Result<Option<String>> {
+        let Some(target) = &self.target else { return Ok(None) };
+        if runs.is_empty() || runs.iter().any(|run| run.is_called(target)) {
+            return Ok(None);
+        }
+        let (stack, _region) = deployed.name().await?;
+        Ok(Some(stack))
     }
 
     /// Returns the error for a target that is not running. The hint suggests a rollback only with the stack's name, because a plain
@@ -140,6 +155,22 @@ impl Cancel {
         Error::with_code(Code::InvalidInput, format!("no deploy or destroy of `{target}` is in progress"))
             .hint(hint)
     }
+}
+
+async fn cancel_or_stop(client: &Client, run: &ActiveRun) -> Result<()> {
+    let execution_arn = &run.execution.arn;
+    // `cancel` writes a marker to S3 for which the deploy looks, and `stop` aborts the execution. A deploy that has not begun gets
+    // both, and an error of `cancel` is then ignored.
+    if run.execution.machine == Machine::Deploy {
+        let cancelled = client.cancel(execution_arn).await;
+        if run.has_begun {
+            cancelled?;
+        }
+    }
+    if run.has_nothing_to_roll_back() {
+        client.stop(execution_arn).await?;
+    }
+    Ok(())
 }
 
 /// Adds to the error of a cancelled run who cancelled it. The run itself only knows that it was cancelled.
@@ -205,17 +236,9 @@ async fn read_active_run(client: &Client, execution: Execution) -> Result<Option
 /// Finds the running deploy or destroy that the user means. `stack` is the target resolved to a stack name, if it is one.
 fn choose(mut runs: Vec<ActiveRun>, target: Option<&str>, stack: Option<&str>) -> Result<Option<ActiveRun>> {
     if let Some(target) = target {
-        let has_stack = |run: &ActiveRun| run.stacks.iter().any(|name| Some(name.as_str()) == stack);
-        // The first of these interpretations of the target that matches any run is used.
-        let interpretations: [&dyn Fn(&ActiveRun) -> bool; 4] = [
-            &|run| run.execution.arn == target || run.execution.name() == target,
-            &|run| has_stack(run) && run.has_begun,
-            &has_stack,
-            &|run| !target.is_empty() && run.execution.name().starts_with(target),
-        ];
-        let first_matching_interpretation =
-            interpretations.into_iter().find(|matches_run| runs.iter().any(matches_run));
-        runs.retain(|run| first_matching_interpretation.is_some_and(|matches_run| matches_run(run)));
+        let best_match = runs.iter().filter_map(|run| run.match_with(target, stack)).min();
+        let Some(best_match) = best_match else { return Ok(None) };
+        runs.retain(|run| run.match_with(target, stack) == Some(best_match));
     }
 
     if runs.len() > 1 {
@@ -286,17 +309,11 @@ async fn report_result(
         Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
         Some(_) => "Cancelled.",
     };
-    // The error's hint is printed if it has extra facts: an earlier run is incomplete, or there is no earlier deploy to return to.
-    let way_back_by_destroy = way_back.as_ref().filter(|way| matches!(way, WayBack::Destroy { .. }));
-    let hint = match &ended.error {
-        Some(error) if error.details.contains_key("incompleteRun") || way_back_by_destroy.is_some() => {
-            error.hint.clone()
-        }
-        Some(_) => None,
-        None => way_back_by_destroy.map(WayBack::advice),
+    let hint = hint_with_extra_facts(&ended, way_back.as_ref());
+    let command = match &way_back {
+        Some(rollback @ WayBack::Rollback { .. }) => Some(rollback.command().line()),
+        _ => None,
     };
-    let way_back_by_rollback = way_back.as_ref().filter(|way| matches!(way, WayBack::Rollback { .. }));
-    let command = way_back_by_rollback.map(|way| way.command().line());
 
     if config.json {
         let Execution { arn, .. } = &run.execution;
@@ -326,6 +343,16 @@ async fn report_result(
             .await;
     }
     Ok(())
+}
+
+/// Returns a hint only if it says more than the rollback command: an earlier run is incomplete, or there is no earlier deploy to return to.
+fn hint_with_extra_facts(ended: &Ended, way_back: Option<&WayBack>) -> Option<String> {
+    let needs_destroy = matches!(way_back, Some(WayBack::Destroy { .. }));
+    match &ended.error {
+        Some(error) if needs_destroy || error.details.contains_key("incompleteRun") => error.hint.clone(),
+        None if needs_destroy => way_back.map(WayBack::advice),
+        _ => None,
+    }
 }
 
 /// Returns the sentences that say which stacks were rolled back, and which keep the new release. Each begins with a space.

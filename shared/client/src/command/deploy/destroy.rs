@@ -86,6 +86,7 @@ pub struct Destroy {
     /// The region of the stacks of one run, if they have one in common.
     #[arg(skip)]
     region: Option<String>,
+    // Set when `--yes` is given and an argument may have found the wrong stack.
     #[arg(skip)]
     refuses_data_loss: bool,
 }
@@ -98,20 +99,8 @@ impl Destroy {
         let stacks_to_search = if waits_for_queued_deploys { Stacks::AlsoAwaited } else { Stacks::OnRecord };
         let deployed = Deployed { client: &client, config, terminal };
         let existing = Box::pin(deployed.existing(self.all, stacks_to_search)).await?;
-        // `Guessed` means that the app failed to synthesize or differs from the deployed one, so the arguments were taken as names in AWS.
-        // A name may then hit the wrong stack, and with `--yes` nobody would notice.
-        if matches!(existing, Existing::Guessed(_))
-            && self.yes
-            && self.plan.is_none()
-            && let Some(name) = Box::pin(deployed.possible_construct_path()).await
-        {
-            terminal.warn(&format!(
-                "cdkdctl looked for `{name}` among the names of the deployed stacks, without using the \
-                 app. If you meant a construct path, it may have found the wrong stack. To be safe, \
-                 this destroy continues only if it deletes no data. If it is refused, run it without \
-                 `--yes` to see the stack and confirm it"
-            ));
-            self.refuses_data_loss = true;
+        if self.yes && self.plan.is_none() {
+            self.refuses_data_loss = warn_if_stack_may_be_wrong(&existing, deployed).await;
         }
 
         let are_found_in_app = matches!(existing, Existing::Found { .. });
@@ -125,17 +114,14 @@ impl Destroy {
             print_nothing_to_destroy(config, terminal);
             return Ok(());
         }
-        if stacks_per_run.len() > 1
-            && (self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty())
-        {
-            let message = "`--plan`, `--retain` and `--allow-data-loss` work in one region at a time, and these stacks are in several regions";
-            return Err(Error::with_code(Code::AmbiguousStack, message)
-                .hint("add `--region`, and run the command once for each region"));
+        if stacks_per_run.len() > 1 {
+            self.check_flags_for_several_regions()?;
         }
         let mut runs = Vec::new();
         for NamedStacks { stacks, region } in stacks_per_run {
             runs.push(Self { stacks, region, ..self.clone() }.with_resources(&client, config).await?);
         }
+
         if config.print {
             for (run, _) in &runs {
                 run.print_aws_command(&client, config, terminal).await?;
@@ -155,6 +141,7 @@ impl Destroy {
             let confirmed = Self { plan: Some(plan_id), ..run.clone() };
             return Box::pin(confirmed.destroy(&client, resources, config, terminal)).await;
         }
+
         if self.yes {
             Box::pin(warn_of_readers(&client, &all_runs, terminal)).await;
         } else if !Box::pin(confirm(&client, &all_runs, terminal)).await? {
@@ -163,19 +150,14 @@ impl Destroy {
                 "the destroy was not approved, and nothing was changed",
             ));
         }
+
         for (run, resources) in &runs {
+            // A stack that cdkdctl has selected itself may be missing by now: it had only the lock of a stopped run, or the queued deploy
+            // that should create it never did.
+            let may_skip_missing_stacks = are_found_in_app || run.stacks != self.stacks;
             match Box::pin(run.destroy(&client, resources, config, terminal)).await {
-                // A selected stack may be missing by now: it had only the lock of a stopped run, or the queued deploy that should create it
-                // never did.
-                Err(error)
-                    if error.is(Code::StackNotFound) && (are_found_in_app || run.stacks != self.stacks) =>
-                {
-                    match run.without_missing_stacks(&client).await? {
-                        Some(remaining_destroy) => {
-                            Box::pin(remaining_destroy.destroy(&client, resources, config, terminal)).await?;
-                        }
-                        None => print_nothing_to_destroy(config, terminal),
-                    }
+                Err(error) if error.is(Code::StackNotFound) && may_skip_missing_stacks => {
+                    run.destroy_existing_stacks(&client, resources, config, terminal).await?;
                 }
                 ended => ended?,
             }
@@ -183,12 +165,31 @@ impl Destroy {
         Ok(())
     }
 
-    /// Returns a copy of this destroy with only the stacks that still exist, or `None` if there are none.
-    async fn without_missing_stacks(&self, client: &Client) -> Result<Option<Self>> {
+    fn check_flags_for_several_regions(&self) -> Result<()> {
+        if self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty() {
+            let message = "`--plan`, `--retain` and `--allow-data-loss` work in one region at a time, and these stacks are in several regions";
+            return Err(Error::with_code(Code::AmbiguousStack, message)
+                .hint("add `--region`, and run the command once for each region"));
+        }
+        Ok(())
+    }
+
+    /// Destroys only those of the stacks that still exist.
+    async fn destroy_existing_stacks(
+        &self,
+        client: &Client,
+        resources: &[DeployedResource],
+        config: &Config,
+        terminal: &Terminal,
+    ) -> Result<()> {
         let deployed = client.stacks().await?;
         let mut remaining_destroy = self.clone();
         remaining_destroy.stacks.retain(|name| deployed.iter().any(|stack| stack.key.stack.as_str() == name));
-        Ok((!remaining_destroy.stacks.is_empty()).then_some(remaining_destroy))
+        if remaining_destroy.stacks.is_empty() {
+            print_nothing_to_destroy(config, terminal);
+            return Ok(());
+        }
+        Box::pin(remaining_destroy.destroy(client, resources, config, terminal)).await
     }
 
     /// Reads the deployed resources if their names are needed, and replaces construct paths in `--retain` by logical ids.
@@ -197,8 +198,9 @@ impl Destroy {
         client: &Client,
         config: &Config,
     ) -> Result<(Self, Vec<DeployedResource>)> {
-        let needs_names = !config.print && !config.quiet && !config.json
-            || self.retain.iter().any(|name| name.contains('/'));
+        let shows_progress = !config.print && !config.quiet && !config.json;
+        let retains_by_path = self.retain.iter().any(|name| name.contains('/'));
+        let needs_names = shows_progress || retains_by_path;
         let resources = if needs_names {
             resources_of(client, &self.stacks, self.region.as_deref()).await
         } else {
@@ -208,10 +210,14 @@ impl Destroy {
         Ok((self, resources))
     }
 
-    fn joined_stack_names(&self, with_region: bool) -> String {
+    fn stack_names(&self) -> String {
+        self.stacks.join(", ")
+    }
+
+    fn stack_names_with_region(&self) -> String {
         match &self.region {
-            Some(region) if with_region => format!("{} ({region})", self.stacks.join(", ")),
-            _ => self.stacks.join(", "),
+            Some(region) => format!("{} ({region})", self.stack_names()),
+            None => self.stack_names(),
         }
     }
 
@@ -333,7 +339,7 @@ impl Destroy {
         }
 
         terminal.announce(&format!("This destroy needs your approval, because {}.", refusal.message));
-        if terminal.confirm(&format!("Destroy {}?", self.joined_stack_names(false)))? {
+        if terminal.confirm(&format!("Destroy {}?", self.stack_names()))? {
             Ok(plan_id.to_owned())
         } else {
             Err(Error::with_code(Code::NotConfirmed, "the plan of the destroy was not approved"))
@@ -371,7 +377,7 @@ impl Destroy {
             }
             let found = match client.find_stack(stack, self.region.as_deref()).await {
                 Ok(key) => client.record(&key).await.map(|_| key),
-                other => other,
+                Err(error) => Err(error),
             };
             match found {
                 Err(error) if error.is(Code::StackNotFound) => not_found_errors.push(error),
@@ -491,26 +497,8 @@ impl Destroy {
 
     /// Returns a line for each stateful resource, and for the first few stateless ones.
     fn resource_lines(&self, resources: &[DeployedResource], terminal: &Terminal) -> Vec<String> {
-        let is_retained = |address: ResourceAddress| {
-            let is_retained_by_policy = |resource: &DeployedResource| {
-                resource.logical_id == address
-                    && resource.state.deletion_policy().is_some_and(DeletionPolicy::retains)
-            };
-            self.retain.iter().any(|retained| *retained == address || *retained == address.logical_id())
-                || resources.iter().any(is_retained_by_policy)
-        };
-        let line_for_resource = |resource: &DeployedResource| {
-            let type_name = resource.state.type_name();
-            let name = one_line(resource.name());
-            let stays = self.retain_all
-                || !resource.is_pending_delete
-                    && resource.address().ancestors().chain([resource.address().clone()]).any(is_retained);
-            if stays {
-                return format!("  = {name}  {type_name}  stays in AWS");
-            }
-            let warning = if has_data(resource) { "  ! holds data" } else { "" };
-            terminal.paint_result(Color::Red, &format!("  - {name}  {type_name}{warning}"))
-        };
+        let line_for_resource =
+            |resource: &DeployedResource| self.resource_line(resource, resources, terminal);
         let (with_data, without_data): (Vec<_>, Vec<_>) =
             resources.iter().partition(|resource| has_data(resource));
         let unlisted_count = without_data.len().saturating_sub(MAX_LISTED_RESOURCES);
@@ -522,6 +510,43 @@ impl Destroy {
         }
         lines.extend(with_data.into_iter().map(line_for_resource));
         lines
+    }
+
+    fn resource_line(
+        &self,
+        resource: &DeployedResource,
+        all_resources: &[DeployedResource],
+        terminal: &Terminal,
+    ) -> String {
+        let type_name = resource.state.type_name();
+        let name = one_line(resource.name());
+        if self.stays_in_aws(resource, all_resources) {
+            return format!("  = {name}  {type_name}  stays in AWS");
+        }
+        let warning = if has_data(resource) { "  ! holds data" } else { "" };
+        terminal.paint_result(Color::Red, &format!("  - {name}  {type_name}{warning}"))
+    }
+
+    /// Whether a flag or a deletion policy retains the resource itself, or a nested stack that contains it.
+    fn stays_in_aws(&self, resource: &DeployedResource, all_resources: &[DeployedResource]) -> bool {
+        if self.retain_all {
+            return true;
+        }
+        if resource.is_pending_delete {
+            return false;
+        }
+        for address in resource.address().ancestors().chain([resource.address().clone()]) {
+            let is_retained_by_flag =
+                self.retain.iter().any(|retained| *retained == address || *retained == address.logical_id());
+            let is_retained_by_policy = |candidate: &DeployedResource| {
+                candidate.logical_id == address
+                    && candidate.state.deletion_policy().is_some_and(DeletionPolicy::retains)
+            };
+            if is_retained_by_flag || all_resources.iter().any(is_retained_by_policy) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Describes what is deleted with a stack, and who imports from it. Also returns the consumers that are not among the
@@ -542,6 +567,7 @@ impl Destroy {
                 .iter()
                 .map(|line| terminal.paint_result(Color::Yellow, line)),
         );
+
         let mut imports_by_consumer: BTreeMap<RecordKey, BTreeSet<&str>> = BTreeMap::new();
         for consumer in &consumers {
             imports_by_consumer
@@ -550,14 +576,31 @@ impl Destroy {
                 .insert(&consumer.export);
         }
         imports_by_consumer.retain(|consumer, _| !destroyed_together.contains(consumer));
-        lines.extend(imports_by_consumer.iter().map(|(consumer, exports)| {
+        for (consumer, exports) in &imports_by_consumer {
             let count = exports.len();
             let exports = if count == 1 { "an export".to_owned() } else { format!("{count} exports") };
-            terminal.paint_result(Color::Yellow, &format!("  ! {consumer} imports {exports}"))
-        }));
+            lines.push(terminal.paint_result(Color::Yellow, &format!("  ! {consumer} imports {exports}")));
+        }
+
         lines.extend(warnings.iter().map(|warning| terminal.fit_result(&format!("  {warning}"))));
         Ok((lines.join("\n"), imports_by_consumer.into_keys().collect()))
     }
+}
+
+/// Warns if an argument may have found the wrong stack, which nobody would notice with `--yes`. Returns whether it has warned.
+async fn warn_if_stack_may_be_wrong(existing: &Existing, deployed: Deployed<'_>) -> bool {
+    // `Guessed` means that the app failed to synthesize or differs from the deployed one, so the arguments were taken as names in AWS.
+    if !matches!(existing, Existing::Guessed(_)) {
+        return false;
+    }
+    let Some(name) = Box::pin(deployed.possible_construct_path()).await else { return false };
+    deployed.terminal.warn(&format!(
+        "cdkdctl looked for `{name}` among the names of the deployed stacks, without using the \
+         app. If you meant a construct path, it may have found the wrong stack. To be safe, \
+         this destroy continues only if it deletes no data. If it is refused, run it without \
+         `--yes` to see the stack and confirm it"
+    ));
+    true
 }
 
 /// Checks the selected stacks that cdkd does not have. Fails if CloudFormation has one of them, because `cdk destroy` would delete it.
@@ -628,7 +671,10 @@ async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) ->
 
 /// Lists the stacks, and asks whether to destroy them. Asks again if a deploy has added resources in the meantime.
 async fn confirm(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<bool> {
-    let names: Vec<String> = runs.iter().map(|run| run.joined_stack_names(runs.len() > 1)).collect();
+    let names: Vec<String> = match runs {
+        [only_run] => vec![only_run.stack_names()],
+        _ => runs.iter().map(|run| run.stack_names_with_region()).collect(),
+    };
     let question = format!("Destroy {} in account {}?", names.join(", "), client.account);
 
     let mut listed_resources = deleted_resources(client, runs).await;
@@ -708,7 +754,8 @@ fn remaining_readers(reads: &OutputReads, key: &RecordKey, destroyed_together: &
 /// Returns the names for the progress of a destroy, which has no app to take them from.
 fn constructs_of(resources: &[DeployedResource]) -> Constructs {
     let mut constructs = Constructs::default();
-    for (resource, path) in resources.iter().filter_map(|resource| Some((resource, resource.path.clone()?))) {
+    for resource in resources {
+        let Some(path) = resource.path.clone() else { continue };
         let constructs_of_stack = constructs.stacks.entry(id_in_run(&resource.stack)).or_default();
         constructs_of_stack.insert(resource.address().clone(), Construct { path, source: None });
     }
@@ -740,7 +787,8 @@ impl Blockers {
                 found.in_cloudformation_only.insert(key);
                 continue;
             }
-            for consumer in client.consumers(&key).await?.0 {
+            let (next_consumers, _warnings) = client.consumers(&key).await?;
+            for consumer in next_consumers {
                 to_visit.insert(root_stack_of_consumer(&consumer)?);
             }
         }
@@ -764,7 +812,8 @@ fn consumers_in(list: &Value) -> BTreeSet<RecordKey> {
 async fn start_dry_run(client: &Client, input: &Value, terminal: &Terminal) -> Result<Option<String>> {
     let started = match client.plans_destroys().await {
         Ok(true) => client.start(Machine::Destroy, input).await.map(Some),
-        other => other.map(|_| None),
+        Ok(false) => Ok(None),
+        Err(error) => Err(error),
     };
     let reason_without_dry_run = match started {
         Ok(None) => format!(

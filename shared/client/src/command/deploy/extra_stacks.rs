@@ -23,7 +23,7 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
     let Ok(selected) = selection(&request.input, &request.client) else { return false };
 
     // Warns about the stacks that are certainly added, and returns the exports whose producers the run may add as well.
-    let inspect = |assembly: &Assembly, documents: Documents<'_>| {
+    let warn_and_find_exports = |assembly: &Assembly, documents: Documents<'_>| {
         let deployed_by_cdkd = chosen(assembly, &selected, documents);
         let extra = &deployed_by_cdkd - &selected_by_cdk(assembly, &app.stacks, arguments);
         if !extra.is_empty() {
@@ -34,15 +34,18 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
             ));
         }
 
-        let may_grow = deployed_by_cdkd.len() < assembly.stacks.len()
+        let may_add_stacks = deployed_by_cdkd.len() < assembly.stacks.len()
             && !arguments.exclusively
             && !request.has_other_accounts();
-        if may_grow { expected_exports(selected.clone(), documents) } else { Vec::new() }
+        if may_add_stacks { expected_exports(selected.clone(), documents) } else { Vec::new() }
     };
 
     let mut may_add_producer = false;
-    for AppExport { producer, name } in app.inspect(request.zip(), inspect).unwrap_or_default() {
-        if !request.client.record(&producer).await.is_ok_and(|record| record.export(&name).is_some()) {
+    for AppExport { producer, name } in app.inspect(request.zip(), warn_and_find_exports).unwrap_or_default()
+    {
+        let is_exported =
+            request.client.record(&producer).await.is_ok_and(|record| record.export(&name).is_some());
+        if !is_exported {
             terminal.warn(&format!(
                 "a selected stack imports `{name}`. Unless that export already exists, this also deploys {producer}, which \
                  `cdk deploy` would not deploy; `--exclusively` prevents that"
@@ -54,12 +57,12 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
 }
 
 /// Returns the stacks that `cdk deploy` would deploy, and the stacks that the user has named by their names in AWS.
-fn selected_by_cdk(assembly: &Assembly, words: &[String], arguments: &StackSelection) -> Indices {
-    let named = if words.is_empty() {
+fn selected_by_cdk(assembly: &Assembly, stack_names: &[String], arguments: &StackSelection) -> Indices {
+    let named = if stack_names.is_empty() {
         let top_level = patterns::top_level(assembly);
         if arguments.all || top_level.len() == 1 { top_level } else { Indices::new() }
     } else {
-        patterns::matches(assembly, words, Wildcards::OnlyPaths).unwrap_or_default().stacks
+        patterns::matches(assembly, stack_names, Wildcards::OnlyPaths).unwrap_or_default().stacks
     };
     if arguments.exclusively { named } else { with_dependencies(assembly, named) }
 }

@@ -44,40 +44,56 @@ impl List {
         let assembly = app.all_stacks()?;
         let listed_indexes =
             with_dependencies(&assembly, patterns::select(&assembly, &app.stacks, Wildcards::AlsoNames)?);
-        let mut json_rows = Vec::new();
-        for AssemblyStack { artifact, dependencies, .. } in
-            listed_indexes.into_iter().filter_map(|index| assembly.stacks.get(index))
-        {
-            let path = &artifact.display_name;
-            let name = &artifact.name;
-            let environment = &artifact.environment;
-            let mut json_row = json!({
-                "path": path, "stack": name, "account": environment.account, "region": environment.region,
-                "id": path, "name": name, "environment": environment_of_cdk(environment),
-            });
-            let mut text_line = if *name == artifact.id { path.clone() } else { format!("{path} ({name})") };
-            if self.long {
-                let [account, region] =
-                    [&environment.account, &environment.region].map(|part| part.as_deref().unwrap_or("any"));
-                text_line = format!("{text_line}  {account}  {region}");
-            }
-            if self.show_dependencies {
-                let dependency_stacks = dependencies.iter().filter_map(|index| assembly.stacks.get(*index));
-                let dependency_paths: Vec<&str> =
-                    dependency_stacks.map(|stack| stack.artifact.display_name.as_str()).collect();
-                text_line.extend(dependency_paths.iter().flat_map(|path| ["\n  depends on ", path]));
-                json_row["dependencies"] = json!(dependency_paths);
-            }
-            json_rows.push(json_row);
-            if !config.json {
-                terminal.print(&text_line);
-            }
-        }
+        let stacks = listed_indexes.into_iter().filter_map(|index| assembly.stacks.get(index));
+
         if config.json {
-            terminal.print(&format!("{:#}", Value::from(json_rows)));
+            let rows: Value = stacks.map(|stack| self.json_row(stack, &assembly)).collect();
+            terminal.print(&format!("{rows:#}"));
+        } else {
+            for stack in stacks {
+                terminal.print(&self.text_row(stack, &assembly));
+            }
         }
         Ok(())
     }
+
+    fn json_row(&self, stack: &AssemblyStack, assembly: &Assembly) -> Value {
+        let path = &stack.artifact.display_name;
+        let name = &stack.artifact.name;
+        let environment = &stack.artifact.environment;
+        let mut row = json!({
+            "path": path, "stack": name, "account": environment.account, "region": environment.region,
+            "id": path, "name": name, "environment": environment_of_cdk(environment),
+        });
+        if self.show_dependencies {
+            row["dependencies"] = json!(dependency_paths(stack, assembly));
+        }
+        row
+    }
+
+    fn text_row(&self, stack: &AssemblyStack, assembly: &Assembly) -> String {
+        let path = &stack.artifact.display_name;
+        let name = &stack.artifact.name;
+        let mut row = if *name == stack.artifact.id { path.clone() } else { format!("{path} ({name})") };
+        if self.long {
+            let account = stack.artifact.environment.account.as_deref().unwrap_or("any");
+            let region = stack.artifact.environment.region.as_deref().unwrap_or("any");
+            row = format!("{row}  {account}  {region}");
+        }
+        if self.show_dependencies {
+            for dependency in dependency_paths(stack, assembly) {
+                row.push_str("\n  depends on ");
+                row.push_str(dependency);
+            }
+        }
+        row
+    }
+}
+
+/// Returns the construct paths of the stacks on which `stack` depends.
+fn dependency_paths<'a>(stack: &AssemblyStack, assembly: &'a Assembly) -> Vec<&'a str> {
+    let dependencies = stack.dependencies.iter().filter_map(|index| assembly.stacks.get(*index));
+    dependencies.map(|dependency| dependency.artifact.display_name.as_str()).collect()
 }
 
 /// Returns an environment as `cdk ls --long` prints it.

@@ -168,15 +168,8 @@ impl Deploy {
         approver.is_installation_proven = previous_client.is_some_and(|previous_client| {
             previous_client.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
-        if self.has_run.get() {
-            // `--recreate` applies only to the first deploy of `watch`. Even a failed run may have replaced the resources, and they may
-            // hold data by now.
-            request.input.recreate.clear();
-        }
-        // Unless the user is asked, these modes refuse data loss: saving a file is no consent to it, and CDK's hotswap deletes nothing.
-        if (self.watch || self.hotswap) && !approver.asks(terminal) {
-            request.input.options.on_data_loss = OnDataLoss::Refuse;
-        }
+        self.protect_data_in_watch_and_hotswap(&mut request, approver, terminal);
+
         if config.print {
             request.input.options.require_approval = approver.demanded();
             request.print(config, terminal);
@@ -186,13 +179,7 @@ impl Deploy {
             Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
         }
         if !self.has_run.get() {
-            let may_add_producer =
-                Box::pin(extra_stacks::warn(&request, &self.planning.selection, terminal)).await;
-            // If a selected stack imports an export that does not exist yet, the run may also deploy the stack that declares it. Nobody
-            // has asked to deploy that stack's edits, so they must not delete data.
-            if may_add_producer && !approver.asks(terminal) {
-                request.input.options.on_data_loss = OnDataLoss::Refuse;
-            }
+            self.guard_extra_stacks(&mut request, approver, terminal).await;
         }
 
         let mut ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
@@ -202,6 +189,8 @@ impl Deploy {
             notices.extend(warnings.extract_if(.., |warning| is_warning_of_expiry(warning)));
         }
         self.has_run.set(true);
+
+        // The file is written even if the deploy has failed. A failure to write it is reported last.
         let outputs_file_result = match self.outputs_file() {
             Some(file) => outputs_file::write(file, ended.view.clone(), &request, terminal).await,
             None => Ok(()),
@@ -215,7 +204,36 @@ impl Deploy {
             );
         }
         terminal.print(&show::result(&ended, config.json, terminal));
-        outputs_file_result.map(|()| Some((request.client, ended.view)))
+        outputs_file_result?;
+        Ok(Some((request.client, ended.view)))
+    }
+
+    fn protect_data_in_watch_and_hotswap(
+        &self,
+        request: &mut Request,
+        approver: Approver,
+        terminal: &Terminal,
+    ) {
+        if self.has_run.get() {
+            // `--recreate` applies only to the first deploy of `watch`. Even a failed run may have replaced the resources, and they may
+            // hold data by now.
+            request.input.recreate.clear();
+        }
+        // Unless the user is asked, these modes refuse data loss: saving a file is no consent to it, and CDK's hotswap deletes nothing.
+        if (self.watch || self.hotswap) && !approver.asks(terminal) {
+            request.input.options.on_data_loss = OnDataLoss::Refuse;
+        }
+    }
+
+    /// Warns about stacks that `cdk deploy` would not deploy, and protects their data.
+    async fn guard_extra_stacks(&self, request: &mut Request, approver: Approver, terminal: &Terminal) {
+        let may_add_producer =
+            Box::pin(extra_stacks::warn(request, &self.planning.selection, terminal)).await;
+        // If a selected stack imports an export that does not exist yet, the run may also deploy the stack that declares it. Nobody
+        // has asked to deploy that stack's edits, so they must not delete data.
+        if may_add_producer && !approver.asks(terminal) {
+            request.input.options.on_data_loss = OnDataLoss::Refuse;
+        }
     }
 
     /// Returns the path of `--outputs-file`. An empty path cancels the setting in `cdk.json`.
@@ -260,18 +278,27 @@ impl Deploy {
         options.stack_concurrency = self.stack_concurrency;
         options.lock_timeout =
             LockTimeout { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
-        // `--prune` destroys stacks, so its approval level is `destructive`, as for `destroy`. The command line can choose any other level,
-        // but `cdk.json` or a variable only the stricter `any-change`.
-        let level_for_prune = self.planning.prune.then_some(Approval::Destructive);
-        let may_override_prune_level = |approval: &Approval| {
-            level_for_prune.is_none()
-                || *approval == Approval::AnyChange
-                || config.is_on_command_line("require-approval")
-        };
         Approver {
-            approval: self.require_approval.filter(may_override_prune_level).or(level_for_prune),
+            approval: self.approval_level(config),
             has_yes_flag: self.yes,
             is_installation_proven: false,
+        }
+    }
+
+    /// Returns the approval level, or `None` if nothing sets one.
+    fn approval_level(&self, config: &Config) -> Option<Approval> {
+        if !self.planning.prune {
+            return self.require_approval;
+        }
+        // `--prune` destroys stacks, so its approval level is `destructive`, as for `destroy`. The command line can choose any other level,
+        // but `cdk.json` or a variable can choose only the stricter `any-change`.
+        match self.require_approval {
+            Some(approval)
+                if approval == Approval::AnyChange || config.is_on_command_line("require-approval") =>
+            {
+                Some(approval)
+            }
+            _ => Some(Approval::Destructive),
         }
     }
 }
@@ -297,12 +324,12 @@ async fn with_outcome_of_alarm_rollback(
     terminal.note(show::summary(&ended.view, terminal).trim_end());
     let stacks: Vec<RecordKey> = ended.view.stacks.iter().map(|stack| stack.summary.key()).collect();
     let retry_command = before_run(&stacks, run_name);
-    let hint = ended.error.map_or_else(
-        || RollbackReport::SUCCESS.to_owned(),
-        |rollback_error| {
+    let hint = match ended.error {
+        None => RollbackReport::SUCCESS.to_owned(),
+        Some(rollback_error) => {
             format!("the rollback failed: {}; to try it again, run {retry_command}", rollback_error.message)
-        },
-    );
+        }
+    };
     error.hint(hint)
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Parameter values are part of the input of an execution, which Step Functions keeps in its history. So a secret has to be given as a
 //! dynamic reference. `deploy`, `rollback` and `adopt` each check against the templates that they are going to use.
+//!
+//! A value for an unknown stack, as in `--parameters Typo:Password=abc`, is checked against every stack, because a typo does not make it
+//! less secret.
 
 use cdkd_client::{Client, Error, Result};
 
@@ -28,21 +31,13 @@ impl GivenParameters<'_> {
         }
 
         let checked = app.inspect(zip, |assembly, read_document| {
-            let names_of = |stack: &AssemblyStack| {
-                [&stack.artifact.name, &stack.artifact.id, &stack.artifact.display_name].map(String::clone)
-            };
+            let is_in_app =
+                |given_stack: &str| assembly.stacks.iter().any(|stack| is_called(stack, given_stack));
             for stack in &assembly.stacks {
-                // A value for an unknown stack is checked against every stack, because a typo does not make it less secret.
-                let applies_to_stack = |given_stack: &str| {
-                    let has_given_name =
-                        |stack: &AssemblyStack| names_of(stack).iter().any(|name| name == given_stack);
-                    has_given_name(stack) || !assembly.stacks.iter().any(has_given_name)
-                };
-                self.check(
-                    &stack.artifact.name,
-                    &parse_template_or_null(read_document(&stack.artifact.template)),
-                    applies_to_stack,
-                )?;
+                let template = parse_template_or_null(read_document(&stack.artifact.template));
+                let applies_to_stack =
+                    |given_stack: &str| is_called(stack, given_stack) || !is_in_app(given_stack);
+                self.check(&stack.artifact.name, &template, applies_to_stack)?;
             }
             Ok(())
         });
@@ -62,16 +57,14 @@ impl GivenParameters<'_> {
             |given_stack: &str| stacks.iter().any(|stack| stack.key.stack.as_str() == given_stack);
         for stack in &stacks {
             let name = stack.key.stack.as_str();
-            if selected_names.is_empty()
-                || selected_names
-                    .iter()
-                    .any(|selected_name| selected_name == name || !is_deployed_name(selected_name))
-            {
-                self.check(
-                    name,
-                    &parse_template_or_null(client.deployed_template(&stack.key).await?),
-                    |given_stack| given_stack == name || !is_deployed_name(given_stack),
-                )?;
+            // A name that no deployed stack has may be a pattern.
+            let may_select_stack =
+                |selected_name: &String| selected_name == name || !is_deployed_name(selected_name);
+            if selected_names.is_empty() || selected_names.iter().any(may_select_stack) {
+                let template = parse_template_or_null(client.deployed_template(&stack.key).await?);
+                self.check(name, &template, |given_stack| {
+                    given_stack == name || !is_deployed_name(given_stack)
+                })?;
             }
         }
         Ok(())
@@ -84,14 +77,12 @@ impl GivenParameters<'_> {
         }
 
         let region = named.region.as_deref().unwrap_or(client.region.as_str());
+        let is_adopted = |given_stack: &str| named.stacks.iter().any(|stack| stack == given_stack);
         for key in named.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {
             let name = key.stack.as_str();
             // If the template cannot be read, the run reports that.
             if let Ok(Some(template)) = client.template_in_cloudformation(&key).await {
-                self.check(name, &template, |given_stack| {
-                    given_stack == name
-                        || !named.stacks.iter().any(|adopted_stack| adopted_stack == given_stack)
-                })?;
+                self.check(name, &template, |given_stack| given_stack == name || !is_adopted(given_stack))?;
             }
         }
         Ok(())
@@ -118,23 +109,9 @@ impl GivenParameters<'_> {
         let reference = format!("{{{{resolve:secretsmanager:{secret_name}}}}}");
 
         // The hint repeats the user's command, so every value in it that may be a secret is replaced.
-        let mut words = Vec::new();
-        for word in std::env::args_os().skip(1) {
-            let word = word.to_string_lossy();
-            let masked_word = self.0.iter().find_map(|(given_key, value)| {
-                let given_name = given_key.rsplit(':').next()?;
-                let word_prefix = word.strip_suffix(&format!("{given_name}={value}"))?;
-                let may_be_secret = template["Parameters"]
-                    .get(given_name)
-                    .is_none_or(|declaration| is_plaintext_secret(declaration, value));
-                may_be_secret.then(|| {
-                    format!(
-                        "{word_prefix}{given_name}={}",
-                        if given_key == key { &reference } else { "VALUE" }
-                    )
-                })
-            });
-            words.push(masked_word.unwrap_or_else(|| word.into_owned()));
+        let mut arguments = Vec::new();
+        for argument in std::env::args_os().skip(1) {
+            arguments.push(self.without_secret(&argument.to_string_lossy(), template, key, &reference));
         }
 
         let message = format!(
@@ -144,9 +121,32 @@ impl GivenParameters<'_> {
         Error::with_code(Code::PlaintextSecretError, message).hint(format!(
             "store it in the stack's region with `aws secretsmanager create-secret --name {} --secret-string VALUE`, and run {}",
             quoted(&secret_name),
-            NextCommand::as_typed(words.iter().map(String::as_str))
+            NextCommand::as_typed(arguments.iter().map(String::as_str))
         ))
     }
+
+    /// Returns an argument of the command line without its value, if that may be a secret. The value of `refused_key` becomes `reference`,
+    /// and any other becomes `VALUE`.
+    fn without_secret(&self, argument: &str, template: &Value, refused_key: &str, reference: &str) -> String {
+        for (key, value) in self.0 {
+            let name = key.rsplit_once(':').map_or(key.as_str(), |(_, name)| name);
+            let Some(prefix) = argument.strip_suffix(&format!("{name}={value}")) else { continue };
+            // A parameter that this template does not declare may be a secret of another stack.
+            let may_be_secret = template["Parameters"]
+                .get(name)
+                .is_none_or(|declaration| is_plaintext_secret(declaration, value));
+            if may_be_secret {
+                let replacement = if key == refused_key { reference } else { "VALUE" };
+                return format!("{prefix}{name}={replacement}");
+            }
+        }
+        argument.to_owned()
+    }
+}
+
+fn is_called(stack: &AssemblyStack, name: &str) -> bool {
+    let artifact = &stack.artifact;
+    artifact.name == name || artifact.id == name || artifact.display_name == name
 }
 
 /// Parses a template. A missing or invalid one becomes `null`, which declares no parameters.

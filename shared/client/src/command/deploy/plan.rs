@@ -3,7 +3,7 @@
 //! The command uploads the app and starts a dry run in AWS. It prints the resulting plan as text, JSON, Markdown or HTML. The dry run also
 //! saves the plan, so that `deploy --plan ID` can deploy exactly these changes.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::input::options::Approval;
@@ -46,6 +46,34 @@ pub struct Plan {
 }
 
 impl Plan {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        if self.markdown && config.json {
+            return Err(Error::with_code(Code::InvalidInput, "`--markdown` cannot be used with `--json`")
+                .hint("leave out either `--markdown` or `--json`"));
+        }
+        // With `--ci`, the progress would end up in the comment.
+        let terminal = &if self.markdown { terminal.keeping_results_apart() } else { terminal.clone() };
+        let made = self.make(config, terminal).await;
+        let Some(ended) = made.inspect_err(|error| self.print_failure_comment(error, terminal))? else {
+            return Ok(());
+        };
+
+        match &ended.error {
+            Some(error) if ended.shown().is_empty() => self.print_failure_comment(error, terminal),
+            // A run that fails because of `--fail` still has a plan to print.
+            _ => self.render(&ended, config, terminal)?,
+        }
+        if config.json {
+            terminal.print(&format!("{:#}", ended.result));
+        }
+        if let Some(file) = &self.id_file
+            && !ended.shown().is_empty()
+        {
+            write_plan_id(file, &ended)?;
+        }
+        self.check_for_failure(&ended.succeeded()?)
+    }
+
     /// Makes the plan. Returns `None` with `--print`, which only prints AWS CLI commands.
     async fn make(&self, config: &Config, terminal: &Terminal) -> Result<Option<Ended>> {
         let mut request = Box::pin(self.planning.request(config, terminal)).await?;
@@ -59,68 +87,64 @@ impl Plan {
         Box::pin(request.plan(terminal)).await.map(Some)
     }
 
-    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
-        if self.markdown && config.json {
-            return Err(Error::with_code(Code::InvalidInput, "`--markdown` cannot be used with `--json`")
-                .hint("leave out either `--markdown` or `--json`"));
+    /// With `--markdown`, prints why there is no plan, so that the pull request still gets a comment.
+    fn print_failure_comment(&self, error: &Error, terminal: &Terminal) {
+        if self.markdown {
+            terminal.print(&failure_as_markdown(&relay::with_compiler_errors(error)));
         }
-        // With `--ci`, the progress would end up in the comment.
-        let terminal = &if self.markdown { terminal.keeping_results_apart() } else { terminal.clone() };
-        let print_failure_comment = |error: &Error| {
-            if self.markdown {
-                terminal.print(&failure_as_markdown(&relay::with_compiler_errors(error)));
-            }
-        };
-        let Some(ended) = self.make(config, terminal).await.inspect_err(print_failure_comment)? else {
-            return Ok(());
-        };
-        let stack_plans = ended.shown();
+    }
+
+    /// Prints the plan as Markdown or text, and writes the page of `--html`.
+    fn render(&self, ended: &Ended, config: &Config, terminal: &Terminal) -> Result<()> {
         let remarks = ended.remarks(terminal);
-        match &ended.error {
-            Some(error) if stack_plans.is_empty() => print_failure_comment(error),
-            // A run that fails because of `--fail` still has a plan to print.
-            _ => {
-                if self.markdown {
-                    terminal.print(&markdown(stack_plans, remarks));
-                } else if !config.json {
-                    let text = if self.security_only {
-                        security_in(stack_plans, terminal.width())
-                    } else if config.quiet {
-                        text_of_changed_stacks(&ended, terminal)
-                    } else {
-                        ended.plan_text(terminal)
-                    };
-                    if !text.is_empty() {
-                        terminal.print(&show::colored_plan(&text, terminal));
-                    }
-                }
-                if let Some(file) = &self.html {
-                    write(file, &page(stack_plans, remarks))?;
-                }
+        if self.markdown {
+            terminal.print(&markdown(ended.shown(), remarks));
+        } else if !config.json {
+            let text = if self.security_only {
+                security_in(ended.shown(), terminal.width())
+            } else if config.quiet {
+                text_of_changed_stacks(ended, terminal)
+            } else {
+                ended.plan_text(terminal)
+            };
+            if !text.is_empty() {
+                terminal.print(&show::colored_plan(&text, terminal));
             }
         }
-        if config.json {
-            terminal.print(&format!("{:#}", ended.result));
+
+        if let Some(file) = &self.html {
+            write(file, &page(ended.shown(), remarks))?;
         }
-        if let Some(file) = self.id_file
-            && !stack_plans.is_empty()
-        {
-            let cannot_save_plans = || {
-                Error::with_code(Code::InvalidInput, "the installed version of cdkd is too old to save plans")
-                    .hint(format!("upgrade the installation with {}", NextCommand::upgrade()))
-            };
-            write(&file, &format!("{}\n", ended.plan_id().ok_or_else(cannot_save_plans)?))?;
-        }
-        // The run has checked a plain `--fail` itself. `--fail-on`, and `--fail` with `--security-only`, are checked here.
-        let fail_on = self.fail_on.or((self.fail && self.security_only).then_some(Approval::Broadening));
-        let reason_to_fail = approval::reason(stack_plans, fail_on.unwrap_or_default());
-        if let Some(refusal) = ended.succeeded()?.refusals().into_iter().next() {
+        Ok(())
+    }
+
+    /// Fails if a deploy of the plan would be refused, or if the plan has changes on which the user wants to fail.
+    fn check_for_failure(&self, planned: &Ended) -> Result<()> {
+        if let Some(refusal) = planned.refusals().into_iter().next() {
             return Err(refusal.into());
         }
-        let Some(reason_to_fail) = reason_to_fail else { return Ok(()) };
+
+        // The run has checked a plain `--fail` itself. `--fail-on`, and `--fail` with `--security-only`, are checked here.
+        let fail_on = match self.fail_on {
+            Some(fail_on) => fail_on,
+            None if self.fail && self.security_only => Approval::Broadening,
+            None => Approval::default(),
+        };
+        let Some(reason_to_fail) = approval::reason(planned.shown(), fail_on) else { return Ok(()) };
         Err(Error::with_code(Code::PlanHasChanges, format!("the plan fails, because {reason_to_fail}"))
-                .hint("you asked for this with `--fail` or `--fail-on`; review the changes above, and deploy if they are intended"))
+            .hint("you asked for this with `--fail` or `--fail-on`; review the changes above, and deploy if they are intended"))
     }
+}
+
+fn write_plan_id(file: &Path, planned: &Ended) -> Result<()> {
+    let Some(plan_id) = planned.plan_id() else {
+        return Err(Error::with_code(
+            Code::InvalidInput,
+            "the installed version of cdkd is too old to save plans",
+        )
+        .hint(format!("upgrade the installation with {}", NextCommand::upgrade())));
+    };
+    write(file, &format!("{plan_id}\n"))
 }
 
 /// Leaves out the stacks without changes, as `cdk diff --quiet` does.

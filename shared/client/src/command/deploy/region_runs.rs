@@ -35,23 +35,29 @@ pub fn split(mut remaining: Dependencies) -> Vec<NamedStacks> {
     while let Some(first) = remaining.keys().next() {
         // The next region is one with a stack that nothing depends on. CDK allows no cycles, but if there is one, any stack may go first.
         let region = remaining.keys().find(|key| !is_needed(key, &remaining)).unwrap_or(first).region.clone();
-        let mut run: BTreeSet<RecordKey> =
+        let whole_region: BTreeSet<RecordKey> =
             remaining.keys().filter(|key| key.region == region).cloned().collect();
-        let whole_region = run.clone();
-        // A stack has to wait for a later run if a stack outside of this run still depends on it.
-        let has_to_wait = |key: &RecordKey, run: &BTreeSet<RecordKey>| {
-            remaining.iter().any(|(other, needs)| !run.contains(other) && needs.contains(key))
-        };
-        while let Some(key) = run.iter().find(|key| has_to_wait(key, &run)).cloned() {
-            run.remove(&key);
-        }
-        if run.is_empty() {
-            run = whole_region;
-        }
+        let ready_stacks = without_stacks_that_wait(whole_region.clone(), &remaining);
+        // Only a cycle makes all stacks of the region wait.
+        let run = if ready_stacks.is_empty() { whole_region } else { ready_stacks };
+
         remaining.retain(|key, _| !run.contains(key));
         runs.push(NamedStacks::from_keys(&run));
     }
     runs
+}
+
+/// Removes the stacks that have to wait for a later run. Each removal can make the dependencies of that stack wait, too.
+fn without_stacks_that_wait(mut run: BTreeSet<RecordKey>, all: &Dependencies) -> BTreeSet<RecordKey> {
+    while let Some(key) = run.iter().find(|key| is_needed_outside_of(&run, key, all)).cloned() {
+        run.remove(&key);
+    }
+    run
+}
+
+/// Whether a stack outside of `run` depends on this one.
+fn is_needed_outside_of(run: &BTreeSet<RecordKey>, key: &RecordKey, all: &Dependencies) -> bool {
+    all.iter().any(|(dependent, needs)| !run.contains(dependent) && needs.contains(key))
 }
 
 /// Whether any stack depends on this one.

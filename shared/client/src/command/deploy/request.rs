@@ -34,7 +34,7 @@ use crate::app::patterns;
 use crate::app::synthesis::{Runner, Standby, Synthesis, unbundled};
 use crate::assignment;
 use crate::config::Config;
-use crate::deploy::accounts::{Installations, check_input};
+use crate::deploy::accounts::{Connections, Installations, check_input};
 use crate::deploy::list::{AppAndStacks, top_level};
 use crate::deploy::moves;
 use crate::deploy::no_echo::GivenParameters;
@@ -147,10 +147,11 @@ fn expiry(text: &str) -> std::result::Result<String, String> {
 }
 
 fn role_path(text: &str) -> std::result::Result<String, String> {
-    let is_path = text.starts_with('/') && text.ends_with('/');
-    is_path
-        .then(|| text.to_owned())
-        .ok_or_else(|| "an IAM path begins and ends with a slash, such as `/platform/`".to_owned())
+    if text.starts_with('/') && text.ends_with('/') {
+        Ok(text.to_owned())
+    } else {
+        Err("an IAM path begins and ends with a slash, such as `/platform/`".to_owned())
+    }
 }
 
 /// Parses `--tags`. An empty value adds no tag, but cancels the tags in `cdk.json`.
@@ -166,10 +167,11 @@ pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
 
 /// Parses `STACK:LOGICAL_ID=ID`.
 pub fn parse_stack_value(text: &str) -> std::result::Result<(String, String), String> {
-    let assignment_with_stack = assignment(text).ok().filter(|(name, _)| name.contains(':'));
-    assignment_with_stack.ok_or_else(|| {
-        "write the stack, the logical id and the physical id, such as `WebApp:Files=my-bucket`".to_owned()
-    })
+    match assignment(text) {
+        Ok((name, id)) if name.contains(':') => Ok((name, id)),
+        _ => Err("write the stack, the logical id and the physical id, such as `WebApp:Files=my-bucket`"
+            .to_owned()),
+    }
 }
 
 /// Turns pairs of name and value into a JSON object.
@@ -257,12 +259,12 @@ impl StackSelection {
 
         let began = Instant::now();
         // Three things run in parallel: the sign-in, the lookup of the Git commit, and the first synthesis.
-        let (bundled, commit) = thread::scope(|scope| {
+        let (first_synthesis, commit) = thread::scope(|scope| {
             scope.spawn(|| signed_in.get_or_init(|| sign_in_beside_app(config)));
             let commit_lookup = scope.spawn(|| app.commit());
             (synthesis.begin(), commit_lookup.join().unwrap_or_default())
         });
-        let bundled = bundled?;
+        let bundled_so_far = first_synthesis?;
         let first_synthesis_time = began.elapsed();
 
         let zip = app.zip()?;
@@ -282,7 +284,7 @@ impl StackSelection {
             unbundled::refuse(&app, &selected)?;
         }
         // Only now are the selected stacks known. If the first synthesis has not bundled all their assets, the app runs again.
-        let asset_manifests = synthesis.complete(bundled, &selected)?;
+        let asset_manifests = synthesis.complete(bundled_so_far, &selected)?;
         synthesis.report(first_synthesis_time + began.elapsed());
         if self.strict {
             app.inspect(zip.as_deref(), |assembly, documents| {
@@ -312,6 +314,7 @@ impl StackSelection {
         client: &Client,
         terminal: &Terminal,
     ) -> Result<Vec<String>> {
+        // The outer error is about the assembly, and the inner one about the arguments.
         let names = app.inspect(zip, |assembly, _| {
             let names_and_patterns =
                 if self.all { top_level(app, assembly, client, terminal)? } else { app.stacks.clone() };
@@ -355,6 +358,21 @@ impl PlanArguments {
         config: &Config,
         terminal: &Terminal,
     ) -> Result<Request> {
+        let input = self.input()?;
+        let mut request = Box::pin(self.selection.request(input, standby, config, terminal)).await?;
+        request.imports_existing = self.import_existing_resources;
+        if let Some(app) = &request.app {
+            GivenParameters(&self.parameters).check_app(app, request.zip())?;
+            request.input.app_name = match &self.app_name {
+                Some(name) => Some(name.clone()),
+                None => app.name()?,
+            };
+        }
+        Ok(request)
+    }
+
+    /// Returns the part of the run's input that the flags decide, without the app and its stacks.
+    fn input(&self) -> Result<StartDeploy> {
         let mut input = StartDeploy {
             adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
             parameters: by_name(&self.parameters),
@@ -379,14 +397,7 @@ impl PlanArguments {
             input.options.on_export_removal = OnExportRemoval::Retire;
         }
         input.options.on_data_loss = self.on_data_loss();
-        let mut request = Box::pin(self.selection.request(input, standby, config, terminal)).await?;
-        request.imports_existing = self.import_existing_resources;
-        if let Some(app) = &request.app {
-            GivenParameters(&self.parameters).check_app(app, request.zip())?;
-            request.input.app_name =
-                self.app_name.clone().map_or_else(|| app.name(), |name| Ok(Some(name)))?;
-        }
-        Ok(request)
+        Ok(input)
     }
 
     fn rollback_triggers(&self) -> Result<Option<RollbackTriggers>> {
@@ -412,25 +423,28 @@ impl PlanArguments {
         };
         let Some(Accounts { accounts, runs, are_required }) = needed_accounts else { return Ok(()) };
         let role_path = self.role_path.as_deref().unwrap_or("/");
-        match Installations::connect(&request.client, &accounts, role_path, request.input.options.dry_run)
-            .await?
-        {
+        let only_plans = request.input.options.dry_run;
+        let Connections { reached, denial } =
+            Installations::connect(&request.client, &accounts, role_path, only_plans).await?;
+
+        if let Some(error) = denial {
             // If none of the other accounts can be reached, each is probably deployed by a command of its own. They are left out, unless
             // the user's selection needs one of their stacks (`are_required`).
-            (reached, Some(error)) if !are_required && reached.are_only(&request.client) => {
-                terminal.announce(&format!(
-                    "Stacks of other accounts are left out, because {}. Deploy them with credentials for their own account.",
-                    error.message
-                ));
+            let may_leave_out = !are_required && reached.has_only_account_of(&request.client);
+            if !may_leave_out {
+                return Err(error);
             }
-            (_, Some(error)) => return Err(error),
-            (reached, None) => {
-                let runs = runs?;
-                check_input(&runs, &request.input)?;
-                request.installations = Some(reached);
-                request.runs = runs;
-            }
+            terminal.announce(&format!(
+                "Stacks of other accounts are left out, because {}. Deploy them with credentials for their own account.",
+                error.message
+            ));
+            return Ok(());
         }
+
+        let runs = runs?;
+        check_input(&runs, &request.input)?;
+        request.installations = Some(reached);
+        request.runs = runs;
         Ok(())
     }
 
@@ -472,7 +486,10 @@ pub fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Reque
     Ok(assembly::Request {
         stacks: input.stacks.clone(),
         exclusively: input.options.exclusively,
-        region: input.region.as_deref().map_or_else(|| Ok(client.region.clone()), str::parse)?,
+        region: match &input.region {
+            Some(region) => region.parse()?,
+            None => client.region.clone(),
+        },
         account: client.account.parse()?,
         parameters: StackValues::read("parameters", &input.parameters)?,
         publish_only: input.options.publish_only,
@@ -536,9 +553,9 @@ impl Request {
 
     /// Returns the client for one of the request's accounts. `None` is the caller's own account.
     pub fn client_of(&self, account: Option<&str>) -> Result<&Client> {
-        match self.installations.as_ref().zip(account) {
-            Some((installations, account)) => installations.client(&account.parse()?),
-            None => Ok(&self.client),
+        match (&self.installations, account) {
+            (Some(installations), Some(account)) => installations.client(&account.parse()?),
+            _ => Ok(&self.client),
         }
     }
 
@@ -595,7 +612,8 @@ impl Request {
             return Box::pin(installations.plan(&self.runs, &self.planned_input(), upload, terminal)).await;
         }
         Box::pin(self.upload(terminal)).await?;
-        follow(&self.client, &self.client.start_whole_plan(self.planned_input()).await?, terminal).await
+        let execution = self.client.start_whole_plan(self.planned_input()).await?;
+        follow(&self.client, &execution, terminal).await
     }
 
     /// Uploads the app, starts the deploy, and follows it to its end. A deploy in several accounts needs the id of a saved plan.
@@ -609,8 +627,8 @@ impl Request {
             return Box::pin(installations.deploy(&plans, &self.whole_input(), terminal)).await;
         }
         Box::pin(self.upload(terminal)).await?;
-        follow(&self.client, &self.client.start(Machine::Deploy, &json!(self.whole_input())).await?, terminal)
-            .await
+        let execution = self.client.start(Machine::Deploy, &json!(self.whole_input())).await?;
+        follow(&self.client, &execution, terminal).await
     }
 
     /// Deploys without a saved plan. `input` is the [whole input](Self::whole_input) plus guards: conditions, such as an approval level,
@@ -625,18 +643,21 @@ impl Request {
             follow(&self.client, &execution, terminal).await?
         };
 
-        // An older installed version warns that it does not know these two guards. The user has not written them, so that is hidden.
-        let is_about_unknown_guard = |warning: &str| {
-            ["unknown field `keepOwners`", "unknown field `stopToAsk`"]
-                .iter()
-                .any(|phrase| warning.contains(phrase))
-        };
-        ended.view.warnings.retain(|warning| !is_about_unknown_guard(warning));
-        if let Some(warnings) = ended.result.get_mut("warnings").and_then(Value::as_array_mut) {
-            warnings.retain(|warning| !warning.as_str().is_some_and(is_about_unknown_guard));
-        }
+        hide_warnings_about_unknown_guards(&mut ended);
         Ok(ended)
     }
+}
+
+/// An older installed version warns that it does not know two of the guards. The user has not written them, so that is hidden.
+fn hide_warnings_about_unknown_guards(ended: &mut Ended) {
+    ended.view.warnings.retain(|warning| !is_about_unknown_guard(warning));
+    if let Some(warnings) = ended.result.get_mut("warnings").and_then(Value::as_array_mut) {
+        warnings.retain(|warning| !warning.as_str().is_some_and(is_about_unknown_guard));
+    }
+}
+
+fn is_about_unknown_guard(warning: &str) -> bool {
+    warning.contains("unknown field `keepOwners`") || warning.contains("unknown field `stopToAsk`")
 }
 
 #[cfg(test)]

@@ -88,6 +88,23 @@ pub struct Rollback {
 }
 
 impl Rollback {
+    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
+        let client = connect(config, terminal).await?;
+        let deployed = Deployed { client: &client, config, terminal };
+
+        let mut input = self.input(deployed.names().await?)?;
+        if self.stacks.is_empty() {
+            self.select_deploy_without_stack_names(&mut input, deployed).await?;
+        }
+
+        GivenParameters(&self.parameters).check_deployed(&client, &input.stacks).await?;
+        let request = Request::new(client.clone(), input.clone());
+        match Box::pin(self.execute(request, config, terminal)).await {
+            Err(error) => Err(Box::pin(self.with_rollback_hint(error, &client, &input, terminal)).await),
+            done => done,
+        }
+    }
+
     /// Rolls these stacks back to their state before a run, for `cancel`. Only destructive changes need an approval.
     pub async fn before_run(
         client: &Client,
@@ -106,10 +123,13 @@ impl Rollback {
     }
 
     fn input(&self, named: region_runs::NamedStacks) -> Result<StartDeploy> {
-        let app_name_from_settings = || Settings::read_folder(Path::new("."))?.app_name();
+        let app_name = match &self.app_name {
+            Some(name) => Some(name.clone()),
+            None => Settings::read_folder(Path::new("."))?.app_name()?,
+        };
         let mut input = StartDeploy {
             rollback_to: Some(self.to.clone().unwrap_or_else(|| PREVIOUS.to_owned())),
-            app_name: self.app_name.clone().map_or_else(app_name_from_settings, |name| Ok(Some(name)))?,
+            app_name,
             stacks: named.stacks,
             region: named.region,
             parameters: by_name(&self.parameters),
@@ -131,6 +151,37 @@ impl Rollback {
             options.on_export_removal = OnExportRemoval::Retire;
         }
         Ok(input)
+    }
+
+    /// Completes the input if the user has named no stacks. The deploy is found by the app's name, or else through the stacks of the app.
+    async fn select_deploy_without_stack_names(
+        &self,
+        input: &mut StartDeploy,
+        deployed: Deployed<'_>,
+    ) -> Result<()> {
+        let config = deployed.config;
+        let is_app_in_this_folder = self.app_name.is_none() && is_app(Path::new("."));
+        // This is so if the user has chosen an app or its context, as with `--app`.
+        let is_app_chosen = config.names_app();
+        let has_app = is_app_in_this_folder || is_app_chosen;
+
+        // One app name may cover deploys to several regions, or with several contexts. So it is not enough if the user has chosen the app
+        // or its context, or if a variable or a setting has chosen the region, rather than `--region`.
+        let has_region_from_settings = config.region.is_some() && config.only_region().is_none();
+        let is_app_name_insufficient = input.app_name.is_none() || has_region_from_settings || is_app_chosen;
+        if has_app && is_app_name_insufficient {
+            input.rollback_to = Some(self.rollback_target_of_app(deployed).await?);
+            return Ok(());
+        }
+
+        input.region.clone_from(&config.region);
+        if let Some(name) = &input.app_name
+            && has_app
+            && self.to.is_none()
+        {
+            Box::pin(check_last_deploy_is_of_app(name, deployed)).await?;
+        }
+        Ok(())
     }
 
     /// Returns the value of `rollbackTo` for the app in this folder, when the app's name does not identify its deploys. They are then found
@@ -178,39 +229,6 @@ impl Rollback {
         ))
     }
 
-    pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
-        let client = connect(config, terminal).await?;
-        let deployed = Deployed { client: &client, config, terminal };
-
-        let mut input = self.input(deployed.names().await?)?;
-        // Without stack arguments, the deploy is found by the app's name, or else through the stacks of the app. `has_app` says that there
-        // is an app to ask for them. `config.names_app()` means that the user has chosen an app or its context, as with `--app`.
-        let has_app = self.app_name.is_none() && is_app(Path::new(".")) || config.names_app();
-        // One app name may cover deploys to several regions, or with several contexts. So it is not enough if the user has chosen the app
-        // or its context, or if a variable or a setting has chosen the region, rather than `--region`.
-        let has_region_from_settings = config.region.is_some() && config.only_region().is_none();
-        let is_app_name_insufficient =
-            input.app_name.is_none() || has_region_from_settings || config.names_app();
-        if is_app_name_insufficient && self.stacks.is_empty() && has_app {
-            input.rollback_to = Some(self.rollback_target_of_app(deployed).await?);
-        } else if self.stacks.is_empty() {
-            input.region.clone_from(&config.region);
-            if let Some(name) = &input.app_name
-                && has_app
-                && self.to.is_none()
-            {
-                Box::pin(check_last_deploy_is_of_app(name, deployed)).await?;
-            }
-        }
-
-        GivenParameters(&self.parameters).check_deployed(&client, &input.stacks).await?;
-        let request = Request::new(client.clone(), input.clone());
-        match Box::pin(self.execute(request, config, terminal)).await {
-            Err(error) => Err(Box::pin(self.with_rollback_hint(error, &client, &input, terminal)).await),
-            done => done,
-        }
-    }
-
     async fn execute(&self, mut request: Request, config: &Config, terminal: &Terminal) -> Result<()> {
         let default_approval = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
         let approver = Approver {
@@ -224,14 +242,7 @@ impl Rollback {
             return Ok(());
         }
         if self.dry_run {
-            let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
-            let text = if config.json {
-                format!("{:#}", planned.result)
-            } else {
-                show::colored_plan(&planned.plan_text(terminal), terminal)
-            };
-            terminal.print(&text);
-            return planned.refusals().into_iter().next().map_or(Ok(()), |refusal| Err(refusal.into()));
+            return show_dry_run(&mut request, config, terminal).await;
         }
         let mut ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         if let Some(error) = ended.error {
@@ -242,6 +253,21 @@ impl Rollback {
         }
         terminal.print(&show::result(&ended, config.json, terminal));
         Ok(())
+    }
+}
+
+/// Prints the plan of the rollback, and fails if the rollback would be refused.
+async fn show_dry_run(request: &mut Request, config: &Config, terminal: &Terminal) -> Result<()> {
+    let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
+    let text = if config.json {
+        format!("{:#}", planned.result)
+    } else {
+        show::colored_plan(&planned.plan_text(terminal), terminal)
+    };
+    terminal.print(&text);
+    match planned.refusals().into_iter().next() {
+        Some(refusal) => Err(refusal.into()),
+        None => Ok(()),
     }
 }
 
@@ -337,21 +363,23 @@ impl Rollback {
             }
         }
 
-        let adopt_values = self.existing.iter().map(|(resource, id)| format!("{resource}={id}"));
-        for (flag, values) in [
-            ("--allow-data-loss", self.allow_data_loss.clone()),
-            ("--moves", self.moves.clone()),
-            ("--adopt", adopt_values.collect()),
-            ("--app-name", Vec::from_iter(self.app_name.clone())),
-            (
-                "--require-approval",
-                Vec::from_iter(self.require_approval.map(|level| show::plain(&json!(level)))),
-            ),
-            ("--wait-in-line", Vec::from_iter(self.wait_in_line.map(|seconds| seconds.to_string()))),
-        ] {
-            for value in values {
-                command = command.with_option(flag, &value);
-            }
+        for resource in &self.allow_data_loss {
+            command = command.with_option("--allow-data-loss", resource);
+        }
+        for mapping in &self.moves {
+            command = command.with_option("--moves", mapping);
+        }
+        for (resource, id) in &self.existing {
+            command = command.with_option("--adopt", &format!("{resource}={id}"));
+        }
+        if let Some(name) = &self.app_name {
+            command = command.with_option("--app-name", name);
+        }
+        if let Some(approval) = self.require_approval {
+            command = command.with_option("--require-approval", &show::plain(&json!(approval)));
+        }
+        if let Some(seconds) = self.wait_in_line {
+            command = command.with_option("--wait-in-line", &seconds.to_string());
         }
         command
     }
@@ -372,9 +400,10 @@ async fn wider_rollback(client: &Client, input: &StartDeploy) -> Option<WiderRol
 /// Returns the root stacks that an error blames: the one that lacks an output, or those that import what would be removed.
 fn stacks_in_the_way(error: &Error) -> impl Iterator<Item = &str> {
     let details = &error.details;
-    let producer = details.get("stack").filter(|_| details.contains_key("output"));
+    let producer = if details.contains_key("output") { details.get("stack") } else { None };
     let consumers =
         details.get("consumers").into_iter().flat_map(show::items).map(|consumer| &consumer["stack"]);
 
+    // A nested stack has a name such as `Root~Nested`.
     producer.into_iter().chain(consumers).filter_map(|name| name.as_str()?.split('~').next())
 }

@@ -31,6 +31,7 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
         let message = "`watch` cannot be used with `--plan`, `--dry-run` or `--print`";
         return Err(Error::with_code(Code::InvalidInput, message).hint("leave out that flag"));
     }
+
     let paths_written_by_deploy: Vec<_> =
         [app.assembly.as_path()].into_iter().chain(deploy.outputs_file()).collect();
     let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &paths_written_by_deploy)?);
@@ -44,7 +45,9 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
         match Box::pin(deploy.once(&standby, last_client.as_ref(), config, terminal)).await {
             Ok(Some((client, result))) => {
                 last_client = Some(client.clone());
-                deploy_to_follow = (!deploy.no_logs).then_some((client, result));
+                if !deploy.no_logs {
+                    deploy_to_follow = Some((client, result));
+                }
             }
             Ok(None) => {}
             Err(error) if error.is(Code::StillRunning) => return Err(error),
@@ -134,7 +137,8 @@ impl Logs {
     }
 
     fn show_failure(&mut self, error: Error, terminal: &Terminal) {
-        if self.last_failure_code.replace(error.code.clone()).as_ref() != Some(&error.code) {
+        let previous_code = self.last_failure_code.replace(error.code.clone());
+        if previous_code.as_ref() != Some(&error.code) {
             terminal.show_error(&error.hint(
                 "`watch` keeps deploying, but may not show all logs of your functions; `--no-logs` turns them off",
             ));

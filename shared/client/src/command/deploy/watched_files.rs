@@ -57,14 +57,16 @@ impl Pattern {
                 &format!("the pattern `{text}` under `watch` in `cdk.json` is not supported: {why}"),
             )
         };
-        if text.starts_with('!') || ["!(", "@(", "+(", "*(", "?("].iter().any(|group| text.contains(group)) {
+        let is_extended_glob = ["!(", "@(", "+(", "*(", "?("].iter().any(|group| text.contains(group));
+        if text.starts_with('!') || is_extended_glob {
             return Err(refusal("write alternatives as `{a,b}`, and list the files to ignore in `exclude`"));
         }
 
         let Some(first_wildcard) = text.find(['*', '?', '{', '[']) else {
             return Ok(Self { base: normalized(&app_folder.join(text)), glob: None });
         };
-        let (base, glob_text) = text.split_at(text[..first_wildcard].rfind('/').map_or(0, |slash| slash + 1));
+        let end_of_base = text[..first_wildcard].rfind('/').map_or(0, |slash| slash + 1);
+        let (base, glob_text) = text.split_at(end_of_base);
         let glob = GlobBuilder::new(glob_text.trim_end_matches('/'))
             .literal_separator(true)
             .empty_alternates(true)
@@ -120,8 +122,9 @@ impl FileState {
     fn read(path: &Path, earlier: Option<&Self>) -> Option<Self> {
         let metadata = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
         let modified = metadata.modified().ok();
-        if let Some(earlier) =
-            earlier.filter(|earlier| earlier.modified == modified && earlier.size == metadata.len())
+        if let Some(earlier) = earlier
+            && earlier.modified == modified
+            && earlier.size == metadata.len()
         {
             return Some(*earlier);
         }
@@ -192,9 +195,7 @@ impl WatchedFiles {
     /// Adds the files that one pattern of `include` matches to `snapshot`. Unchanged files get their checksums from `earlier`.
     fn add_matches(&self, pattern: &Pattern, earlier: &Snapshot, snapshot: &mut Snapshot) {
         let base = &pattern.base;
-        // Skip the pattern if its base lies in an excluded folder. The app's folder and the folders above it are never excluded.
-        if base.ancestors().take_while(|path| !self.app.starts_with(path)).any(|path| self.is_excluded(path))
-        {
+        if self.is_in_excluded_folder(base) {
             return;
         }
         // The base may be a file, or be created later, so watch the nearest folder that exists.
@@ -208,10 +209,11 @@ impl WatchedFiles {
 
             // Links to folders are followed only where the pattern names them, because they may form a cycle.
             if path.is_dir() && (!is_link || path == *base) {
-                let entries = fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path());
-                paths_to_visit.extend(
-                    entries.filter(|entry| !self.is_excluded(entry)).map(|entry| (entry, is_included)),
-                );
+                for entry in readable_entries(&path) {
+                    if !self.is_excluded(&entry) {
+                        paths_to_visit.push((entry, is_included));
+                    }
+                }
                 snapshot.folders.insert(path);
             } else if is_included && let Some(state) = FileState::read(&path, earlier.files.get(&path)) {
                 if is_link && let Ok(target) = path.canonicalize() {
@@ -223,9 +225,22 @@ impl WatchedFiles {
         }
     }
 
+    /// Whether `path` or a folder above it is excluded. The app's folder and the folders above that never count as excluded.
+    fn is_in_excluded_folder(&self, path: &Path) -> bool {
+        path.ancestors()
+            .take_while(|folder| !self.app.starts_with(folder))
+            .any(|folder| self.is_excluded(folder))
+    }
+
     fn is_excluded(&self, path: &Path) -> bool {
         self.exclude.iter().any(|pattern| pattern.matches(path))
     }
+}
+
+/// Returns the paths in a folder, without those that cannot be read.
+fn readable_entries(folder: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(folder) else { return Vec::new() };
+    entries.flatten().map(|entry| entry.path()).collect()
 }
 
 #[cfg(test)]
