@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::adoption::record::Adoption;
 use super::engine::{Engine, return_if_unfinished};
@@ -32,6 +32,7 @@ use crate::run::documents::done::Work;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
+use crate::stack_plan::identity::ResourceIdentity;
 use crate::stack_plan::live::compare::{changed_properties, compare, deployed};
 use crate::stack_plan::live::owners::as_planned;
 use crate::stack_plan::ownership::has_generated_id;
@@ -155,26 +156,14 @@ impl<'d> Deploy<'d> {
         let Some(mut target) = target? else { return Ok(StepEnd::TooEarly) };
         Box::pin(self.compare_masked_values(step, &target)).await?;
         if replacement_was_denied {
-            target = self.replaceable(step, &target).await?;
+            target = self.with_replacement_allowed(step, &target).await?;
         }
 
-        // An EC2 instance that boots before IAM knows its permissions does not try again, so the step waits first.
-        let changes_resource =
-            matches!(step.operation, Operation::Create | Operation::Replace | Operation::Update);
-        if facts(target.type_name()).timing.starts_instances && changes_resource && target.has_new_permissions
-        {
+        if must_wait_for_permissions(step, &target) {
             engine.wait_for_permissions().await;
         }
 
-        // Two logical ids can stand for one physical resource. Locking the identities (type and name) of the current
-        // and the desired resource keeps their steps from running at the same time. `embedded` adds the list items that another
-        // resource could write too, such as the `Policies` of a role.
-        let mut desired_resources = identity::described(target.type_name(), &target.desired);
-        if let Some(state) = engine.resource(address) {
-            desired_resources.extend(identity::embedded(&state, &target.desired));
-        }
-        let desired_identities = desired_resources.into_iter().map(|physical| physical.identity);
-        let identities = desired_identities.chain(engine.identities_of(address)).collect();
+        let identities = self.identities_to_lock(&target);
         let Some(_locked) = engine.lock_and_recover(&identities).await? else {
             return Ok(StepEnd::Unfinished);
         };
@@ -192,6 +181,19 @@ impl<'d> Deploy<'d> {
             return Ok(StepEnd::Did(Work::Create));
         }
         self.note_unannounced_replacement(step, end).await
+    }
+
+    /// Returns the identities (type and name) of the desired and the current resource. Two logical ids can stand for one
+    /// physical resource, and the locks on these identities keep their steps from running at the same time.
+    fn identities_to_lock(&self, target: &Target<'_>) -> BTreeSet<ResourceIdentity> {
+        let mut desired_resources = identity::described(target.type_name(), &target.desired);
+        if let Some(state) = self.engine.resource(target.address) {
+            // Another resource could write some list items too, such as the `Policies` of a role.
+            desired_resources.extend(identity::embedded(&state, &target.desired));
+        }
+
+        let desired_identities = desired_resources.into_iter().map(|physical| physical.identity);
+        desired_identities.chain(self.engine.identities_of(target.address)).collect()
     }
 
     /// Detects a replacement that only the response has revealed, as when a custom resource's handler returns a new
@@ -214,7 +216,8 @@ impl<'d> Deploy<'d> {
 
     /// After a handler has replaced an imported custom resource, records that this run has created the new one.
     async fn note_creation(&self, address: &ResourceAddress) -> Result<()> {
-        if let Some(mut state) = self.engine.resource(address).filter(ResourceState::is_imported)
+        if let Some(mut state) = self.engine.resource(address)
+            && state.is_imported()
             && schema::is_custom(state.type_name())
         {
             state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark: None }));
@@ -273,10 +276,8 @@ impl<'d> Deploy<'d> {
         match target.required_change(&state) {
             // Only the record changes, for example for another `DeletionPolicy`.
             RequiredChange::Same if stack_plan::differs_on_record(&state, resource, &target.dependencies) => {
-                Ok(engine
-                    .change_record(vec![put(target.address, target.state_with_new_policies(&state))])
-                    .await?
-                    .did(Work::Note))
+                let new_state = target.state_with_new_policies(&state);
+                Ok(engine.change_record(vec![put(target.address, new_state)]).await?.did(Work::Note))
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
             RequiredChange::Update { .. } => self.update(step, target, &as_planned(state, step)).await,
@@ -287,20 +288,21 @@ impl<'d> Deploy<'d> {
         }
     }
 
-    /// Updates a resource. Some providers, such as CloudFormation, replace a resource within an update. If `may_be_imported` is set,
-    /// that needs the consent of [`Self::allow_replacement`]: other stacks may use the resource through an export, or the step
-    /// refuses a replacement to protect its data.
+    /// Updates a resource. Some providers, such as CloudFormation, replace a resource within an update. That needs the
+    /// consent of [`Self::allow_replacement`] if other stacks may use the resource through an export, or if its data
+    /// is protected.
     async fn update(&self, step: &Step, target: &Target<'_>, state: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
         let provider = engine.host.provider(engine.provider_for_patch(target, state, &target.patch(state)));
 
         // Custom resources are exempt: only the handler's response shows a replacement, and the old resource stays
-        // until the clean-up. The recursion ends, because `replaceable` clears `may_be_imported`.
-        if target.may_be_imported
+        // until the clean-up. The recursion ends, because `with_replacement_allowed` clears `replacement_needs_consent`.
+        if target.replacement_needs_consent
             && !schema::is_custom(target.type_name())
             && engine.read_with_retries(|| provider.replaces_in_place(state, &target.desired)).await?
         {
-            return Box::pin(self.update(step, &self.replaceable(step, target).await?, state)).await;
+            let target = self.with_replacement_allowed(step, target).await?;
+            return Box::pin(self.update(step, &target, state)).await;
         }
 
         let error = match engine.update(target, state).await {
@@ -309,9 +311,10 @@ impl<'d> Deploy<'d> {
         };
 
         // Only the refusal has shown that the provider needs a replacement.
-        if target.may_be_imported && Fault::from_error(&error) == Fault::ReplacementDenied {
+        if target.replacement_needs_consent && Fault::from_error(&error) == Fault::ReplacementDenied {
             let state = engine.resource(target.address).unwrap_or_else(|| state.clone());
-            return Box::pin(self.update(step, &self.replaceable(step, target).await?, &state)).await;
+            let target = self.with_replacement_allowed(step, target).await?;
+            return Box::pin(self.update(step, &target, &state)).await;
         }
         self.replace_or_fail(step, target, state, error).await
     }
@@ -324,17 +327,7 @@ impl<'d> Deploy<'d> {
         state: &ResourceState,
         error: Error,
     ) -> Result<StepEnd> {
-        let engine = self.engine;
-
-        // AWS also says `NotUpdatable` if it does not like a patch. So the refusal leads to a replacement only if the
-        // schema agrees that the change may need one, or if cdkd has no schema of the type (requirement P32).
-        let is_replacement_plausible = !schema::is_listed(target.type_name())
-            || target.schema.may_replace(&target.comparable_properties(state), &target.desired)
-            || !Safeguard::ReplaceAsPlanned.is_on();
-        if Fault::from_error(&error) != Fault::NotUpdatable
-            || !is_replacement_plausible
-            || is_only_rollback(state, target)
-        {
+        if !calls_for_replacement(&error, target, state) {
             return self.fail_update(target, state, error).await;
         }
 
@@ -343,25 +336,20 @@ impl<'d> Deploy<'d> {
         stack_plan::check_identity(&target.schema, state, &target.desired, &[]).map_err(|_| error)?;
 
         // An earlier try of the update may have changed something.
-        self.replace(step, target, engine.resource(target.address).as_ref().unwrap_or(state)).await
+        let latest_state = self.engine.resource(target.address);
+        self.replace(step, target, latest_state.as_ref().unwrap_or(state)).await
     }
 
     /// Returns a target whose update may replace the resource, if [that is allowed](Self::allow_replacement).
-    async fn replaceable<'a>(&self, step: &Step, target: &Target<'a>) -> Result<Target<'a>> {
+    async fn with_replacement_allowed<'a>(&self, step: &Step, target: &Target<'a>) -> Result<Target<'a>> {
         self.allow_replacement(step).await?;
-        Ok(Target { may_be_imported: false, ..target.clone() })
+        Ok(Target { replacement_needs_consent: false, ..target.clone() })
     }
 
     /// Fails if the plan has not shown the replacement, if it would lose protected data, or if a stack outside of the
     /// run imports an export that names the resource.
     async fn allow_replacement(&self, step: &Step) -> Result<()> {
-        // If an early create has failed, the resources that were built on it are created again for its second try.
-        let is_redone_after_early_failure = step.operation == Operation::Create
-            && self.plan.coordination.turn_started_at.is_some()
-            && !holds_data(&step.type_name);
-        let is_planned =
-            step.operation == Operation::Replace || step.may_replace || is_redone_after_early_failure;
-        if !is_planned && Safeguard::ReplaceAsPlanned.is_on() {
+        if !self.is_replacement_planned(step) && Safeguard::ReplaceAsPlanned.is_on() {
             let message = format!(
                 "during the deploy, it turned out that `{}` ({}) would have to be replaced, which the plan \
                  did not show. cdkd stopped, and did not replace it",
@@ -393,6 +381,18 @@ impl<'d> Deploy<'d> {
         self.engine.host.withdraw_exports(step).await
     }
 
+    /// Whether the plan covers a replacement in this step.
+    fn is_replacement_planned(&self, step: &Step) -> bool {
+        if step.operation == Operation::Replace || step.may_replace {
+            return true;
+        }
+
+        // If an early create has failed, the resources that were built on it are created again for its second try.
+        step.operation == Operation::Create
+            && self.plan.coordination.turn_started_at.is_some()
+            && !holds_data(&step.type_name)
+    }
+
     /// Replaces a resource. The clean-up deletes the old one, unless the two cannot exist side by side. Then the old one is
     /// deleted first, if its policy allows that. If not, AWS may refuse the new one.
     pub(super) async fn replace(
@@ -411,7 +411,8 @@ impl<'d> Deploy<'d> {
             );
         }
 
-        Ok(self.create(step, target, (!is_deleted_first).then_some(old)).await?.did(Work::Replace))
+        let remaining_old = if is_deleted_first { None } else { Some(old) };
+        Ok(self.create(step, target, remaining_old).await?.did(Work::Replace))
     }
 
     /// Handles a failed update, normally by returning its error. The exception is an update that was only to undo a
@@ -419,8 +420,9 @@ impl<'d> Deploy<'d> {
     /// differs from the template.
     async fn fail_update(&self, target: &Target<'_>, state: &ResourceState, error: Error) -> Result<StepEnd> {
         let engine = self.engine;
-        let has_open_call = engine.has_open_call(target.address);
-        if error.code() != Code::ProvisioningFailed || has_open_call || !is_only_rollback(state, target) {
+        let has_failed_for_certain =
+            error.code() == Code::ProvisioningFailed && !engine.has_open_call(target.address);
+        if !has_failed_for_certain || !is_only_rollback(state, target) {
             return Err(error);
         }
 
@@ -488,11 +490,15 @@ impl<'d> Deploy<'d> {
         if before.as_ref() == Some(&state) {
             return Ok(StepEnd::Unchanged);
         }
-        Ok(self.engine.change_record(vec![put(path, state)]).await?.did(match before {
-            _ if step.operation == Operation::Adopt => Work::Adopt,
-            Some(_) => Work::Update,
-            None => Work::Create,
-        }))
+
+        let work = if step.operation == Operation::Adopt {
+            Work::Adopt
+        } else if before.is_some() {
+            Work::Update
+        } else {
+            Work::Create
+        };
+        Ok(self.engine.change_record(vec![put(path, state)]).await?.did(work))
     }
 
     /// Returns the desired state of a resource, or `None` if it uses an attribute of another resource that is still being created,
@@ -510,12 +516,7 @@ impl<'d> Deploy<'d> {
             })
             .await?;
 
-        // Some resources cannot be adopted, and stay in their CloudFormation stack. Only these have an `Address`. During an
-        // adoption, all resources are still in that stack.
-        let was_left_unadopted =
-            step.before.as_ref().is_some_and(|state| Address::from_state(state).is_some());
-        let is_unadopted =
-            self.adoption.is_some() || was_left_unadopted && step.operation != Operation::Replace;
+        let is_unadopted = self.is_in_cloudformation_stack(step);
         stack_plan::check_service_only(&resource.type_name, &evaluated_properties, is_unadopted)
             .map_err(|error| error.location(&location))?;
 
@@ -546,13 +547,25 @@ impl<'d> Deploy<'d> {
             permission_interval: permission_interval(self.count_with_new_permissions(step)),
             has_new_dependencies: self.new_dependencies.contains(address),
             wait: if self.stabilize_later.contains(address) { Wait::Usable } else { Wait::Settled },
-            // Despite its name, this says that a replacement needs the consent of `allow_replacement`.
-            may_be_imported: step.may_be_held() || step.refuses_replacement,
+            replacement_needs_consent: step.may_be_held() || step.refuses_replacement,
             restores: None,
             keeps_old: self.rollback_resources.is_some() && step.retains(),
             goes_back: self.goes_back,
             used_attributes: self.used_attributes(step),
         }))
+    }
+
+    /// Whether the resource of a step is in the CloudFormation stack that cdkd adopts, or has adopted.
+    fn is_in_cloudformation_stack(&self, step: &Step) -> bool {
+        // During an adoption, all resources are still in that stack.
+        if self.adoption.is_some() {
+            return true;
+        }
+
+        // Some resources cannot be adopted, and stay there until they are replaced. Only these have an `Address`.
+        let was_left_unadopted =
+            step.before.as_ref().is_some_and(|state| Address::from_state(state).is_some());
+        was_left_unadopted && step.operation != Operation::Replace
     }
 
     /// Returns how many steps of the same type as this one may wait for new permissions.
@@ -568,9 +581,13 @@ impl<'d> Deploy<'d> {
     fn new_id(&self, address: &ResourceAddress) -> Option<PhysicalId> {
         // The create has to be the only step of the plan for this address.
         let mut steps = self.plan.steps().filter(|step| step.address == address);
-        let is_new = steps.next()?.operation == Operation::Create && steps.next().is_none();
+        let first_step = steps.next()?;
+        if first_step.operation != Operation::Create || steps.next().is_some() {
+            return None;
+        }
+
         let state = self.engine.resource(address)?;
-        (is_new && has_generated_id(&state)).then(|| state.id().to_owned())
+        if has_generated_id(&state) { Some(state.id().to_owned()) } else { None }
     }
 
     /// Evaluates something with the resource states on record. It looks up dynamic references to `ssm` that the plan
@@ -587,14 +604,15 @@ impl<'d> Deploy<'d> {
             }
 
             match evaluated {
-                Err(error) if self.read_attributes(&error).await? => {}
+                // The next round evaluates with the attributes that were read.
+                Err(error) if self.read_missing_attributes(&error).await? => {}
                 evaluated => return evaluated,
             }
         }
     }
 
     /// Reads the attributes whose absence has made an evaluation fail. Returns whether it may succeed now.
-    async fn read_attributes(&self, error: &Error) -> Result<bool> {
+    async fn read_missing_attributes(&self, error: &Error) -> Result<bool> {
         let engine = self.engine;
         let unread = stack_plan::unread_attributes(&engine.record(), error);
         let mut has_found = false;
@@ -603,16 +621,7 @@ impl<'d> Deploy<'d> {
             let live = engine.live_model(&state, &engine.identifier(&state)).await?;
             let (Some(live), Some(schema)) = (live, schema::lookup(state.type_name())) else { continue };
             let mut values = attributes(&schema, &live);
-
-            // At this point, an empty list is the real value. An attribute that is also a property is stored only when
-            // a template needs it.
-            let top_level_name = name.split('.').next().unwrap_or_default();
-            if let Some(value) = live
-                .get(top_level_name)
-                .filter(|value| **value == json!([]) || !values.contains_key(top_level_name))
-            {
-                values.insert(top_level_name.to_owned(), value.clone());
-            }
+            add_requested_attribute(&mut values, &live, &name);
 
             // The state is fetched again, because other steps may have changed it during the read.
             let Some(mut state) = engine.resource(&logical_id) else { continue };
@@ -626,35 +635,85 @@ impl<'d> Deploy<'d> {
     }
 }
 
+/// Whether a step has to wait until IAM knows the new permissions of its resource. An EC2 instance that boots before
+/// that does not try again.
+fn must_wait_for_permissions(step: &Step, target: &Target<'_>) -> bool {
+    let changes_resource =
+        matches!(step.operation, Operation::Create | Operation::Replace | Operation::Update);
+    changes_resource && target.has_new_permissions && facts(target.type_name()).timing.starts_instances
+}
+
+/// Whether the error of an update means that only a replacement can make the change.
+fn calls_for_replacement(error: &Error, target: &Target<'_>, state: &ResourceState) -> bool {
+    // AWS also says `NotUpdatable` if it does not like a patch. So the refusal leads to a replacement only if the
+    // schema agrees that the change may need one, or if cdkd has no schema of the type (requirement P32).
+    let is_replacement_plausible = !schema::is_listed(target.type_name())
+        || target.schema.may_replace(&target.comparable_properties(state), &target.desired)
+        || !Safeguard::ReplaceAsPlanned.is_on();
+    if Fault::from_error(error) != Fault::NotUpdatable || !is_replacement_plausible {
+        return false;
+    }
+
+    !is_only_rollback(state, target)
+}
+
+/// Copies the attribute `name` from the `live` model if it is an empty list, which by now is its real value, or if
+/// `values` lacks it. An attribute that is also a property is stored only here, when a template needs it.
+fn add_requested_attribute(values: &mut Map<String, Value>, live: &Value, name: &str) {
+    let top_level_name = name.split('.').next().unwrap_or_default();
+    let Some(value) = live.get(top_level_name) else { return };
+
+    if *value == json!([]) || !values.contains_key(top_level_name) {
+        values.insert(top_level_name.to_owned(), value.clone());
+    }
+}
+
 /// Whether the template equals the record, so that an update only undoes what a failed update may have changed.
 fn is_only_rollback(state: &ResourceState, target: &Target<'_>) -> bool {
+    let has_failed_update = state.attempted().next().is_some();
+    if !has_failed_update || state.type_name() != target.type_name() {
+        return false;
+    }
+
+    let has_other_deviations = state.changed_by_hand().next().is_some() || state.is_incomplete();
+    if has_other_deviations {
+        return false;
+    }
+
     let mut as_deployed = state.clone();
     as_deployed.clear_deviations();
-    state.attempted().next().is_some()
-        && state.changed_by_hand().next().is_none()
-        && !state.is_incomplete()
-        && state.type_name() == target.type_name()
-        && schema::changed(target.type_name(), &target.comparable_properties(&as_deployed), &target.desired)
-            .is_empty()
+    schema::changed(target.type_name(), &target.comparable_properties(&as_deployed), &target.desired)
+        .is_empty()
 }
 
 /// Whether the `live` model shows any of the changes that a failed update has attempted.
 fn shows_attempt(target: &Target<'_>, state: &ResourceState, live: &Value) -> bool {
     let differences = compare(&target.schema, &deployed(state), None, live);
-    state.attempted().any(|(name, attempted)| {
-        let contains = |list: &Value, item: &Value| {
-            list.as_array().is_some_and(|list| list.iter().any(|other| schema::loosely_equal(other, item)))
-        };
-        let mut items = attempted.as_array().into_iter().flatten();
-        // Either a list has an item that only the failed update wanted, or the whole value is that of the failed
-        // update.
-        let is_added =
-            items.any(|item| contains(&live[name], item) && !contains(&target.desired[name], item));
 
-        let is_set = live.get(name).is_some_and(|value| {
-            schema::loosely_equal(value, attempted) && !schema::loosely_equal(value, &target.desired[name])
-        });
+    for (name, attempted) in state.attempted() {
+        if let Some(live_value) = live.get(name)
+            && has_attempted_value(live_value, attempted, &target.desired[name])
+        {
+            return true;
+        }
+        if changed_properties(&differences.deployed).any(|changed| changed == name) {
+            return true;
+        }
+    }
+    false
+}
 
-        is_added || is_set || changed_properties(&differences.deployed).any(|changed| changed == name)
-    })
+/// Whether a property has in AWS what only a failed update has wanted: its whole value, or an item of a list.
+fn has_attempted_value(live: &Value, attempted: &Value, desired: &Value) -> bool {
+    if schema::loosely_equal(live, attempted) && !schema::loosely_equal(live, desired) {
+        return true;
+    }
+
+    let Some(attempted_items) = attempted.as_array() else { return false };
+    attempted_items.iter().any(|item| has_item(live, item) && !has_item(desired, item))
+}
+
+fn has_item(list: &Value, item: &Value) -> bool {
+    let Some(items) = list.as_array() else { return false };
+    items.iter().any(|candidate| schema::loosely_equal(candidate, item))
 }

@@ -26,8 +26,8 @@ use crate::protocol::recorded::RecordedResource;
 use crate::protocol::stabilization::{Stabilization, stabilization_of};
 use crate::protocol::step::{Effect, Machine, Next, Reply, out_of_step};
 use crate::provider::{
-    Address, CANCELLED, Fault, Intent, Progress, ProviderCall, ProviderKind, ProviderResult, Sent, Status,
-    Subject, choose, mark,
+    Address, CANCELLED, Fault, Intent, Progress, ProviderCall, ProviderKind, ProviderResult, Refused, Sent,
+    Status, Subject, choose, mark,
 };
 use crate::safeguard::Safeguard;
 use crate::schedule::backoff;
@@ -55,6 +55,50 @@ struct RunningCall {
     is_cancelled: bool,
     /// The lock on the resource's parent, such as its API or policy. It is held until AWS has answered the call.
     parent_lock: Locked,
+}
+
+impl RunningCall {
+    fn new(provider: ProviderKind, state: Option<ResourceState>) -> Self {
+        Self {
+            provider,
+            state,
+            journal: Journal::default(),
+            last_sent_id: None,
+            diagnosis: Vec::new(),
+            is_cancelled: false,
+            parent_lock: Locked::new(),
+        }
+    }
+
+    /// Returns the intent of the call, if it has no outcome yet.
+    fn open_intent(&self) -> Option<&Intent> {
+        self.journal.open.first().map(|open| &open.intent)
+    }
+
+    /// Whether another invocation could poll the call without sending it again, because AWS has accepted it.
+    fn can_be_handed_over(&self) -> bool {
+        self.journal.open.iter().all(|open| open.request_token.is_some())
+    }
+
+    /// Whether these entries say that the call has deleted its resource.
+    fn is_delete_completed_by(&self, entries: &[Entry]) -> bool {
+        matches!(entries.first(), Some(Entry::Outcome { outcome: Outcome::Done { .. }, .. }))
+            && self.open_intent().is_some_and(|intent| intent.operation == Operation::Delete)
+    }
+
+    /// Whether these entries may be stored later. That is usually so for the entry that AWS has accepted the call. If
+    /// it is lost, the call is sent again with the same client token, and gets the same response.
+    fn may_store_later(&self, entries: &[Entry]) -> bool {
+        if !matches!(entries, [Entry::Accepted { .. }]) || self.provider.needs_stored_tokens() {
+            return false;
+        }
+
+        // Some direct calls go on to remove the mark by which a repetition would recognize the resource.
+        match (self.provider, &self.state) {
+            (ProviderKind::Service, Some(state)) => !direct_calls::children::removes_mark(state.type_name()),
+            _ => true,
+        }
+    }
 }
 
 impl Engine<'_> {
@@ -126,15 +170,7 @@ impl Engine<'_> {
             request.versions = self.read_secrets_of_call(&request).await?;
             let gives_permissions = stack_plan::gives_permissions(&request.type_name);
 
-            let running = RunningCall {
-                provider,
-                state: state.cloned(),
-                journal: Journal::default(),
-                last_sent_id: None,
-                diagnosis: Vec::new(),
-                is_cancelled: false,
-                parent_lock: Locked::new(),
-            };
+            let running = RunningCall::new(provider, state.cloned());
             let end = self.drive(Call::new(self.budget(), request), running).await;
 
             if gives_permissions {
@@ -196,13 +232,7 @@ impl Engine<'_> {
             locked = self.lock(&identities).await;
 
             // An open call may also change other physical resources, and its recovery needs the locks on all of them.
-            let mut needed_identities = identities.clone();
-            for open in self.open.borrow().iter() {
-                let changed_by_call = self.identities_changed_by(&open.intent);
-                if !changed_by_call.is_disjoint(&identities) {
-                    needed_identities.extend(changed_by_call);
-                }
-            }
+            let needed_identities = self.extend_by_open_calls(&identities);
             if needed_identities.len() == identities.len() {
                 break;
             }
@@ -217,7 +247,19 @@ impl Engine<'_> {
         };
         let may_fail = false;
         let end = self.recover_calls_where(&affects_locked_resources, may_fail).await?;
-        Ok((end == End::Done).then_some(locked))
+        Ok(if end == End::Done { Some(locked) } else { None })
+    }
+
+    /// Returns `identities` together with everything that an open call on one of them may change.
+    fn extend_by_open_calls(&self, identities: &BTreeSet<ResourceIdentity>) -> BTreeSet<ResourceIdentity> {
+        let mut extended = identities.clone();
+        for open in self.open.borrow().iter() {
+            let changed_by_call = self.identities_changed_by(&open.intent);
+            if !changed_by_call.is_disjoint(identities) {
+                extended.extend(changed_by_call);
+            }
+        }
+        extended
     }
 
     /// Whether no open call is for an address, or may change one of its physical resources.
@@ -261,21 +303,18 @@ impl Engine<'_> {
             }
 
             self.host.provider(provider).resume(&open).await;
-            let journal = Journal { open: vec![open.clone()], ..Journal::default() };
             let running = RunningCall {
-                provider,
-                state,
-                journal,
+                journal: Journal { open: vec![open.clone()], ..Journal::default() },
                 last_sent_id: Some(open.intent.id.clone()),
-                diagnosis: Vec::new(),
-                is_cancelled: false,
-                parent_lock: Locked::new(),
+                ..RunningCall::new(provider, state)
             };
 
-            let recovery_machine = if may_fail { Recover::within_same_run } else { Recover::new };
-            return_if_unfinished!(
-                Box::pin(self.drive(recovery_machine(self.budget(), open), running)).await?
-            );
+            let machine = if may_fail {
+                Recover::within_same_run(self.budget(), open)
+            } else {
+                Recover::new(self.budget(), open)
+            };
+            return_if_unfinished!(Box::pin(self.drive(machine, running)).await?);
         }
     }
 
@@ -289,8 +328,10 @@ impl Engine<'_> {
             Change::Forget(pending) => Some(pending.state.clone()),
             _ => None,
         });
-        let state = state_in_intent.or_else(|| self.resource(&intent.address));
-        state.filter(|state| intent.part.is_empty() && state.type_name() == intent.type_name)
+        let state = state_in_intent.or_else(|| self.resource(&intent.address))?;
+
+        let is_for_whole_resource = intent.part.is_empty() && state.type_name() == intent.type_name;
+        if is_for_whole_resource { Some(state) } else { None }
     }
 
     /// Runs the machine of a call: carries out each effect that it asks for, and gives it the replies.
@@ -311,10 +352,9 @@ impl Engine<'_> {
 
             let mut replies = Vec::new();
             for effect in effects {
-                // An interrupt may end the pause of a call that AWS has accepted, because another invocation can poll that call
-                // without sending it again.
+                // An interrupt may end a pause only if the next invocation can go on with the call.
                 if let Effect::Pause { duration, jitter } = effect
-                    && running.journal.open.iter().all(|open| open.request_token.is_some())
+                    && running.can_be_handed_over()
                 {
                     self.interrupt.cut_short(self.sleep_within_budget(duration, jitter)).await;
                     if self.interrupt.has_come() {
@@ -326,20 +366,23 @@ impl Engine<'_> {
                 }
 
                 let reply = self.carry_out(effect, &mut running).await.unwrap_or_else(Reply::Failed);
-                // The diagnosis is made at once, because the tasks of an ECS service are gone when the failed
-                // service is deleted.
-                if let (Reply::ProviderResult(Ok(progress)), Some(open)) =
-                    (&reply, running.journal.open.first())
-                    && matches!(&progress.status, Status::Failed { code, .. } if code != CANCELLED)
-                {
-                    running.diagnosis =
-                        self.host.provider(running.provider).diagnose(&open.intent, progress).await;
-                }
-
+                self.diagnose_if_failed(&reply, &mut running).await;
                 replies.push(reply);
             }
 
             next = machine.step(self.host.now(), replies);
+        }
+    }
+
+    /// Asks the provider why a call has failed, if the reply says that it has. This cannot wait until the call ends,
+    /// because the tasks of an ECS service are gone once the failed service is deleted.
+    async fn diagnose_if_failed(&self, reply: &Reply, running: &mut RunningCall) {
+        let Reply::ProviderResult(Ok(progress)) = reply else { return };
+        let Some(intent) = running.open_intent() else { return };
+
+        if matches!(&progress.status, Status::Failed { code, .. } if code != CANCELLED) {
+            let diagnosis = self.host.provider(running.provider).diagnose(intent, progress).await;
+            running.diagnosis = diagnosis;
         }
     }
 
@@ -355,48 +398,29 @@ impl Engine<'_> {
             }
             Effect::Send(intent) => {
                 // The call is a repetition if this intent was also the last one that was sent.
-                let again = running.last_sent_id.replace(intent.id.clone()).as_ref() == Some(&intent.id);
+                let previous_id = running.last_sent_id.replace(intent.id.clone());
+                let again = previous_id.as_ref() == Some(&intent.id);
                 let call = Sent { intent: &intent, state, again };
                 let response = self.send(running.provider, call).await;
                 running.parent_lock.clear();
                 return response.map(Reply::ProviderResult);
             }
-            Effect::Poll { request_token } => {
-                let open = running.journal.open.first().ok_or_else(out_of_step)?;
-                let call = Sent { intent: &open.intent, state, again: true };
-                let parent_lock = self.lock_parent(running.provider, state).await;
-                let mut status = provider.follow(call, &request_token).await?;
-                drop(parent_lock);
-
-                if self.giving_up.concerns(&open.intent, running.provider) {
-                    status = self
-                        .give_up_call(&open.intent, running.provider, status, &mut running.is_cancelled)
-                        .await;
-                } else if running.provider.responds_by_callback() {
-                    self.log.note_handler(&open.intent);
-                }
-
-                if let Ok(progress) = &status {
-                    self.note_given_up_request(&open.intent, running.provider, progress).await?;
-                }
-                return Ok(Reply::ProviderResult(status));
-            }
+            Effect::Poll { request_token } => return self.poll_call(&request_token, running).await,
             Effect::FindDelete { ref type_name, ref identifier, since } => {
                 let address = Address { type_name, identifier, state, call: None };
                 return Ok(Reply::Found(provider.find_delete(address, since).await));
             }
             Effect::ReadModel { ref type_name, ref identifier } => {
-                let call = running.journal.open.first().map(|open| &open.intent);
+                let call = running.open_intent();
                 return Ok(Reply::Model(provider.read(Address { type_name, identifier, state, call }).await));
             }
             // The remains of a cancelled create stay in the record for the clean-up, so that the rollback does not wait
             // for their delete.
             Effect::Discard(_) if running.is_cancelled => return Ok(Reply::Discarded(true)),
             Effect::Discard(remains) => {
-                let end =
-                    Box::pin(self.discard(&RecordedResource::pending(remains.address(), &remains.state)))
-                        .await?;
-                return Ok(Reply::Discarded(end.is_some()));
+                let tainted = RecordedResource::pending(remains.address(), &remains.state);
+                let is_discarded = Box::pin(self.discard(&tainted)).await?.is_some();
+                return Ok(Reply::Discarded(is_discarded));
             }
             Effect::Append(entries) => self.write_entries(entries, running).await?,
             Effect::Pause { duration, jitter } => self.sleep_within_budget(duration, jitter).await,
@@ -408,6 +432,30 @@ impl Engine<'_> {
             _ => return Err(out_of_step()),
         }
         Ok(Reply::Done)
+    }
+
+    /// Asks the provider for the status of a call that AWS has accepted. Gives the call up if the run no longer waits
+    /// for it.
+    async fn poll_call(&self, request_token: &str, running: &mut RunningCall) -> Result<Reply> {
+        let provider = self.host.provider(running.provider);
+        let state = running.state.as_ref();
+        let open = running.journal.open.first().ok_or_else(out_of_step)?;
+        let call = Sent { intent: &open.intent, state, again: true };
+        let parent_lock = self.lock_parent(running.provider, state).await;
+        let mut status = provider.follow(call, request_token).await?;
+        drop(parent_lock);
+
+        if self.giving_up.concerns(&open.intent, running.provider) {
+            status =
+                self.give_up_call(&open.intent, running.provider, status, &mut running.is_cancelled).await;
+        } else if running.provider.responds_by_callback() {
+            self.log.note_handler(&open.intent);
+        }
+
+        if let Ok(progress) = &status {
+            self.note_given_up_request(&open.intent, running.provider, progress).await?;
+        }
+        Ok(Reply::ProviderResult(status))
     }
 
     /// Waits until no other direct call changes the parent of a resource, such as its API or policy. A call waits here
@@ -424,46 +472,44 @@ impl Engine<'_> {
     /// Sends a call. A create may be repeated because its response was lost, and the identifier with it. If the service
     /// refuses that repetition, this looks for the resource that the first try has created.
     async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<ProviderResult<Progress>> {
-        let Intent { address, operation, type_name, identifier, .. } = call.intent;
+        let type_name = &call.intent.type_name;
         let refused = match self.host.provider(provider).send(call).await? {
             Ok(progress) => return Ok(Ok(progress)),
             Err(refused) => refused,
         };
         self.note_denial(provider, call.intent, &refused);
 
-        // Only a repeated create without a client token and without a known identifier can have left something unnoticed.
-        let may_have_left_a_copy = call.again
-            && *operation == Operation::Create
-            && !provider.has_client_tokens()
-            && identifier.is_none();
-        if !may_have_left_a_copy
-            || refused.is_retryable()
-            || Fault::from_code(&refused.code) == Fault::AlreadyExists
-        {
+        if !may_have_left_a_copy(provider, call, &refused) {
             return Ok(Err(refused));
         }
 
         if !direct_calls::has_existence_check(type_name) {
-            let mark = mark(&call.intent.client_token);
-            let where_to_look = if direct_calls::children::is_child(type_name) {
-                "in the API Gateway API or Lambda function that it belongs to".to_owned()
-            } else {
-                format!("with the tag `cdkd:token={mark}`")
-            };
-            self.log.warn(
-                address,
-                format!(
-                    "cdkd could not confirm whether `{address}` was created, so AWS may have a copy \
-                     that belongs to no stack. Look for an extra {type_name} {where_to_look}, and delete it if \
-                     the stack does not list it"
-                ),
-            );
+            self.warn_of_possible_copy(call.intent);
             return Ok(Err(refused));
         }
 
         let identifier = self.find_existing(type_name, &call.states()?.desired).await?;
         let status = Status::Failed { code: refused.code, message: refused.message };
         Ok(Ok(Progress { request_token: String::new(), status, identifier, model: None, retry_after: None }))
+    }
+
+    /// Warns that the first try of a create may have left a resource which cdkd cannot look up.
+    fn warn_of_possible_copy(&self, intent: &Intent) {
+        let Intent { address, type_name, .. } = intent;
+        let mark = mark(&intent.client_token);
+        let where_to_look = if direct_calls::children::is_child(type_name) {
+            "in the API Gateway API or Lambda function that it belongs to".to_owned()
+        } else {
+            format!("with the tag `cdkd:token={mark}`")
+        };
+        self.log.warn(
+            address,
+            format!(
+                "cdkd could not confirm whether `{address}` was created, so AWS may have a copy \
+                 that belongs to no stack. Look for an extra {type_name} {where_to_look}, and delete it if \
+                 the stack does not list it"
+            ),
+        );
     }
 
     /// Writes entries of a call to the journal, and updates the call's own copy of it.
@@ -474,36 +520,24 @@ impl Engine<'_> {
 
         // The secret attributes of a deleted resource are deleted before the outcome is written, because no record
         // leads to them afterwards.
-        if let Some(Entry::Outcome { outcome: Outcome::Done { .. }, .. }) = entries.first()
-            && running.journal.open.first().is_some_and(|open| open.intent.operation == Operation::Delete)
+        if running.is_delete_completed_by(&entries)
             && let Some(state) = &running.state
         {
             self.delete_attribute_store(state).await?;
         }
 
-        // The entry that AWS has accepted a call can usually be stored later. If it is lost, the call is sent again
-        // with the same client token, and gets the same response. That does not work if the call goes on to remove the
-        // mark by which a repetition would recognize the resource.
-        let removes_mark = running.provider == ProviderKind::Service
-            && running
-                .state
-                .as_ref()
-                .is_some_and(|state| direct_calls::children::removes_mark(state.type_name()));
-        if matches!(entries[..], [Entry::Accepted { .. }])
-            && !running.provider.needs_stored_tokens()
-            && !removes_mark
-        {
+        if running.may_store_later(&entries) {
             self.host.append_later(entries.clone());
         } else {
             self.append(entries.clone()).await?;
         }
 
-        if let (Some(Entry::Outcome { outcome, .. }), Some(open)) =
-            (entries.first(), running.journal.open.first())
+        if let Some(Entry::Outcome { outcome, .. }) = entries.first()
+            && let Some(intent) = running.open_intent()
         {
-            self.note_refused_patch(&open.intent, outcome);
-            self.note_conflict(&open.intent, running.state.as_ref(), outcome);
-            self.host.provider(running.provider).forget(&open.intent).await;
+            self.note_refused_patch(intent, outcome);
+            self.note_conflict(intent, running.state.as_ref(), outcome);
+            self.host.provider(running.provider).forget(intent).await;
         }
 
         for entry in entries.into_iter().filter(|entry| !matches!(entry, Entry::Change(_))) {
@@ -553,4 +587,20 @@ impl Engine<'_> {
         self.host.recognize_secrets(state).await;
         self.read(state, state.type_name(), identifier).await
     }
+}
+
+/// Whether a refused call repeats a create whose first try may have left a resource that cdkd does not know.
+fn may_have_left_a_copy(provider: ProviderKind, call: Sent<'_>, refused: &Refused) -> bool {
+    let is_repeated_create = call.again && call.intent.operation == Operation::Create;
+    if !is_repeated_create {
+        return false;
+    }
+
+    // A client token or a known identifier leads to the resource of the first try.
+    if provider.has_client_tokens() || call.intent.identifier.is_some() {
+        return false;
+    }
+
+    // The state machine of the call deals with these two kinds of refusal.
+    !refused.is_retryable() && Fault::from_code(&refused.code) != Fault::AlreadyExists
 }

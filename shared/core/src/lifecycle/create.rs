@@ -68,24 +68,11 @@ impl Deploy<'_> {
     ) -> Result<End> {
         let engine = self.engine;
 
-        // In a rollback, a resource may just have moved away from this logical id, which had another resource in the
-        // earlier deploy.
-        let is_displaced = |state: &ResourceState| {
-            state.destination().is_some()
-                && self
-                    .rollback_resources
-                    .is_some_and(|rollback_resources| !rollback_resources.had_at(target.address, state))
-        };
+        let is_displaced = |state: &ResourceState| self.is_displaced_by_rollback(target, state);
         Box::pin(engine.check_departures(target.address, &is_displaced)).await?;
 
-        // An earlier resource that still waits for its delete is reused, if it fits the template. It is not if the step forces a new
-        // resource, or if it is a snapshot of an earlier state of its sources (`is_outdated`). A *spared leftover* is a resource
-        // whose delete has failed, and is not tried again. It is reused only if the plan has a step for it.
-        let is_unfit = |state: &ResourceState| {
-            let is_unknown_to_plan = self.plan.spared_leftovers.has(target.address, state)
-                && self.plan.delete_of(target.address, state).is_none();
-            step.is_forced() || self.is_outdated(target, state) || is_displaced(state) || is_unknown_to_plan
-        };
+        // An earlier resource that still waits for its delete is reused, if it fits the template.
+        let is_unfit = |state: &ResourceState| self.is_unfit_for_reuse(step, target, state);
         if let Some(earlier) = engine.reusable_pending_delete(target, &is_unfit).await? {
             return engine.reuse(target, earlier, old).await;
         }
@@ -113,6 +100,35 @@ impl Deploy<'_> {
         }
     }
 
+    /// Whether a resource has moved away from the target's logical id, and this run rolls back to a deploy in which that
+    /// id had another resource.
+    fn is_displaced_by_rollback(&self, target: &Target<'_>, state: &ResourceState) -> bool {
+        let Some(rollback_resources) = self.rollback_resources else { return false };
+        state.destination().is_some() && !rollback_resources.had_at(target.address, state)
+    }
+
+    /// Whether a pending delete must not be reused for the target, even if it fits the template.
+    fn is_unfit_for_reuse(&self, step: &Step, target: &Target<'_>, state: &ResourceState) -> bool {
+        // The step demands a new resource.
+        if step.is_forced() {
+            return true;
+        }
+
+        // A snapshot, such as a Lambda version, has captured an earlier state of its sources.
+        if self.is_outdated(target, state) {
+            return true;
+        }
+
+        if self.is_displaced_by_rollback(target, state) {
+            return true;
+        }
+
+        // A *spared leftover* is a resource whose delete has failed, and is not tried again. It is reused only if the
+        // plan has a step for it.
+        self.plan.spared_leftovers.has(target.address, state)
+            && self.plan.delete_of(target.address, state).is_none()
+    }
+
     /// Returns the state to record for a new resource, and its name if cdkd has to generate one.
     fn new_resource(
         &self,
@@ -136,9 +152,11 @@ impl Deploy<'_> {
         };
         let is_first_generation = generation == 0;
         let former_name = self.former_name(step, target, old, is_first_generation);
-        let name = schema::physical_name(&target.schema, &seed, &target.desired)
-            // A former name is preferred to the newly generated one.
-            .map(|(_, new_name)| former_name.map_or(Name::New(new_name), Name::Former));
+        let name = match (schema::physical_name(&target.schema, &seed, &target.desired), former_name) {
+            (None, _) => None,
+            (Some(_), Some(former_name)) => Some(Name::Former(former_name)),
+            (Some((_, new_name)), None) => Some(Name::New(new_name)),
+        };
 
         let no_id_yet = "";
         let mut state = target.state_after(&ResourceState::new(target.type_name(), no_id_yet));
@@ -210,7 +228,8 @@ impl Deploy<'_> {
             return None;
         }
         let deploy = self.engine.record().deploy()?;
-        deploy.former_names.get(target.address)?.get(target.type_name().as_str()).and_then(json::scalar)
+        let names_by_type = deploy.former_names.get(target.address)?;
+        names_by_type.get(target.type_name().as_str()).and_then(json::scalar)
     }
 }
 
@@ -301,11 +320,7 @@ impl Engine<'_> {
         // AWS may build the identifier from a parent's name, as for the alias of a function. If that name is new, so is
         // the identifier.
         if request.unused_name.is_none() {
-            request.unused_name = new_ids
-                .iter()
-                .chain(&self.unpublished_ids(state))
-                .find(|id| strings(&request.body).any(|text| text == *id))
-                .cloned();
+            request.unused_name = self.new_id_in_body(&request.body, new_ids, state);
         }
 
         // Some services answer a create with their latest existing resource. The call needs its identifier to notice
@@ -320,7 +335,7 @@ impl Engine<'_> {
         }
 
         // A call for one part, such as one inline policy, has no resource state of its own.
-        let changed_state = request.part.is_empty().then_some(state);
+        let changed_state = if request.part.is_empty() { Some(state) } else { None };
         match self.call_provider(provider, request.clone(), changed_state).await {
             Err(error) if self.goes_to_cloud_control(provider, &request, None, &error) => {
                 Box::pin(self.send_create(request, new_ids, state)).await
@@ -360,23 +375,11 @@ impl Engine<'_> {
         }
     }
 
-    /// Deletes the *tainted* resources (the remains of failed creates) that may have the name which a create needs. `wanted` is
-    /// `None` if the identity is known only after the create. Then those of the same logical id and type are deleted, unless
-    /// another try of their delete needs the user's consent.
+    /// Deletes the *tainted* resources (the remains of failed creates) that may have the name which a create needs.
+    /// `wanted` is `None` if the identity is known only after the create.
     async fn delete_colliding_tainted(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
-        let is_in_the_way = |entry: &RecordedResource| match wanted {
-            Some(wanted) => identity::identities(&entry.address, &entry.state).contains(&wanted.identity),
-            None => {
-                entry.address == request.address
-                    && entry.state.type_name() == request.type_name
-                    && !needs_consent(&entry.state)
-            }
-        };
-
         let mut tainted = self.pending_deletes();
-        tainted.retain(|entry| {
-            entry.taint().is_some() && stack_plan::is_deleted(&entry.state) && is_in_the_way(entry)
-        });
+        tainted.retain(|entry| is_colliding_tainted(entry, request, wanted));
 
         for entry in tainted {
             match self.delete_if_owned(&entry).await {
@@ -397,6 +400,19 @@ impl Engine<'_> {
             }
         }
         Ok(End::Done)
+    }
+
+    /// Returns the first id in the `body` of a create that nobody outside of this stack can have used: one of
+    /// `new_ids`, or an [unpublished](Self::unpublished_ids) one.
+    fn new_id_in_body(
+        &self,
+        body: &Value,
+        new_ids: &[PhysicalId],
+        state: &ResourceState,
+    ) -> Option<PhysicalId> {
+        let unpublished_ids = self.unpublished_ids(state);
+        let mut candidates = new_ids.iter().chain(&unpublished_ids);
+        candidates.find(|id| strings(body).any(|text| text == *id)).cloned()
     }
 
     /// Returns the generated ids of a resource's dependencies, if earlier runs have created them but no deploy of the
@@ -437,9 +453,8 @@ impl Engine<'_> {
 
         // Two stacks could both find the name free, and no tag would tell later which of them owns the resource. So the
         // name is reserved first.
-        if (create_would_overwrite || !can_be_marked(&schema, properties))
-            && !self.host.claim(identity, create_would_overwrite).await?
-        {
+        let needs_reservation = create_would_overwrite || !can_be_marked(&schema, properties);
+        if needs_reservation && !self.host.claim(identity, create_would_overwrite).await? {
             return Err(self.name_is_taken(address, identity, "another stack is creating it"));
         }
 
@@ -457,7 +472,8 @@ impl Engine<'_> {
 
         // A type without a name may be a setting of an account or of another resource, which can be read even if nobody has set it.
         // So a successful read proves nothing, and Cloud Control decides whether the setting is taken.
-        if exists && (create_would_overwrite || schema.name.is_some()) {
+        let is_read_conclusive = create_would_overwrite || schema.name.is_some();
+        if exists && is_read_conclusive {
             return Err(self.name_is_taken(address, identity, "it already exists"));
         }
         Ok(!exists)
@@ -487,4 +503,19 @@ impl Engine<'_> {
             &message,
         )
     }
+}
+
+/// Whether a pending delete is the remains of a failed create, may be deleted, and may have the name that `request` needs.
+fn is_colliding_tainted(entry: &RecordedResource, request: &Request, wanted: Option<&Described>) -> bool {
+    if entry.taint().is_none() || !stack_plan::is_deleted(&entry.state) {
+        return false;
+    }
+    if let Some(wanted) = wanted {
+        return identity::identities(&entry.address, &entry.state).contains(&wanted.identity);
+    }
+
+    // The name is not known yet, so any remains of the same logical id and type may have it. They stay if another try
+    // of their delete needs the user's consent.
+    let is_earlier_try = entry.address == request.address && entry.state.type_name() == request.type_name;
+    is_earlier_try && !needs_consent(&entry.state)
 }

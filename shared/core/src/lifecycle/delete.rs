@@ -160,10 +160,12 @@ impl Engine<'_> {
     /// Warns that a physical resource is not deleted. `why` continues the sentence after "because".
     pub(super) fn warn_that_it_stays(
         &self,
-        RecordedResource { address: logical_id, .. }: &RecordedResource,
-        PhysicalResource { type_name, identifier, .. }: &PhysicalResource,
+        recorded: &RecordedResource,
+        physical: &PhysicalResource,
         why: &str,
     ) {
+        let logical_id = &recorded.address;
+        let PhysicalResource { type_name, identifier, .. } = physical;
         let warning = format!(
             "the {type_name} `{identifier}` of `{logical_id}` stays in AWS, because {why}; delete it \
              yourself if nothing needs it"
@@ -206,9 +208,11 @@ impl Engine<'_> {
         }
 
         let mut physical_resources = self.physical_resources(&recorded.address, &recorded.state);
-        // The step reports what it has done with its last part. So the parts that other entries share, and which stay in AWS, go first.
-        physical_resources
-            .sort_by_cached_key(|physical| self.other_entries_for(&physical.identity, &recorded).is_empty());
+        // The step reports what it has done with its last part. So the parts that other entries share, and which stay
+        // in AWS, go first (`false` sorts before `true`).
+        let is_unshared =
+            |physical: &PhysicalResource| self.other_entries_for(&physical.identity, &recorded).is_empty();
+        physical_resources.sort_by_cached_key(is_unshared);
 
         let last_part = if recorded.state.type_name() == NESTED { None } else { physical_resources.pop() };
         let Some(last_part) = last_part else {
@@ -225,16 +229,8 @@ impl Engine<'_> {
                 remaining_state.set_incomplete(true);
             }
 
-            return_if_unfinished!(
-                self.dispose_physical(
-                    &recorded,
-                    &physical,
-                    policy,
-                    recorded.changes_to_store(remaining_state.clone())
-                )
-                .await?
-                .end()
-            );
+            let changes = recorded.changes_to_store(remaining_state.clone());
+            return_if_unfinished!(self.dispose_physical(&recorded, &physical, policy, changes).await?.end());
             recorded.state = remaining_state;
         }
         self.dispose_physical(&recorded, &last_part, policy, recorded.changes_to_remove()).await
@@ -263,9 +259,8 @@ impl Engine<'_> {
         if Safeguard::KeepSharedResources.is_on()
             && !self.other_entries_for(&physical.identity, recorded).is_empty()
         {
-            return Ok(Box::pin(self.leave_to_other_users(recorded, physical, request))
-                .await?
-                .did(Work::Note));
+            let end = Box::pin(self.leave_to_other_users(recorded, physical, request)).await?;
+            return Ok(end.did(Work::Note));
         }
 
         if !stack_plan::is_deleting(policy, state.type_name()) {
@@ -316,13 +311,16 @@ impl Engine<'_> {
         // stack's.
         let is_id_generated = has_generated_id(state);
         let is_unproven_taint = taint == Some(Taint::Unproven);
-        let needs_more_than_record =
-            is_unproven_taint || !is_id_generated && (taint.is_some() || state.is_doubtful());
+        let is_tainted_or_doubtful = taint.is_some() || state.is_doubtful();
+        let name_may_be_taken_over = is_tainted_or_doubtful && !is_id_generated;
+        let needs_more_than_record = is_unproven_taint || name_may_be_taken_over;
 
         let schema = schema::lookup(&physical.type_name).unwrap_or_default();
         let has_marks = can_be_marked(&schema, state.properties()) && state.token().is_some();
+        let has_marked_name = has_marks && !is_id_generated;
+        let is_worth_reading = needs_more_than_record || has_marked_name;
 
-        if schema.provisionable() && (needs_more_than_record || has_marks && !is_id_generated) {
+        if schema.provisionable() && is_worth_reading {
             match self.read(state, &physical.type_name, &physical.identifier).await {
                 Ok(Some(live)) => {
                     if let Some(ownership) =
@@ -343,7 +341,8 @@ impl Engine<'_> {
         if is_unproven_taint {
             return Ok(Ownership::Foreign("there is no proof that this stack created it".to_owned()));
         }
-        if !needs_more_than_record && (is_id_generated || has_marks) {
+        let is_identified_by_record = is_id_generated || has_marks;
+        if is_identified_by_record && !needs_more_than_record {
             return Ok(Ownership::Own);
         }
         self.ownership_by_records(state, physical).await
@@ -355,16 +354,9 @@ impl Engine<'_> {
         state: &ResourceState,
         physical: &PhysicalResource,
     ) -> Result<Ownership> {
-        let is_parent = |address: &ResourceAddress| {
-            self.resources_of(address).iter().any(|recorded| physical.identity.belongs_to(&recorded.state))
-        };
-
         // Two concurrent runs may both have written a setting of a resource that belongs to neither stack, such as the
         // policy of an external bucket. For that, and for a doubtful resource, all stacks are searched, not only those of this run.
-        let is_setting_of_external_resource = physical.identity.is_attachment()
-            && direct_calls::has_existence_check(&physical.type_name)
-            && !state.depends_on().any(is_parent);
-        let reach = if is_setting_of_external_resource || state.is_doubtful() {
+        let reach = if self.is_setting_of_external_resource(state, physical) || state.is_doubtful() {
             Reach::StackCatalog
         } else {
             Reach::Run
@@ -374,6 +366,17 @@ impl Engine<'_> {
             Some(owner) => Ok(Ownership::Foreign(format!("{owner} manages it"))),
             None => Ok(Ownership::Own),
         }
+    }
+
+    /// Whether a physical resource is an attachment that a create overwrites, and belongs to none of the resources on
+    /// which it depends in this stack.
+    fn is_setting_of_external_resource(&self, state: &ResourceState, physical: &PhysicalResource) -> bool {
+        if !physical.identity.is_attachment() || !direct_calls::has_existence_check(&physical.type_name) {
+            return false;
+        }
+
+        let mut dependencies = state.depends_on().flat_map(|address| self.resources_of(address));
+        !dependencies.any(|dependency| physical.identity.belongs_to(&dependency.state))
     }
 
     /// Adds to the request of a delete what its provider needs, and sends it.
@@ -428,7 +431,8 @@ impl Engine<'_> {
             return Box::pin(self.delete_in_stack(state, request, &delete)).await;
         }
 
-        match self.call(request.clone(), is_for_whole_resource.then_some(state)).await {
+        let changed_state = if is_for_whole_resource { Some(state) } else { None };
+        match self.call(request.clone(), changed_state).await {
             Err(error) => match DeleteWithTemplate::after_refusal(state, error.message()) {
                 Some(delete) => Box::pin(self.delete_in_stack(state, request, &delete)).await,
                 None => Err(error),

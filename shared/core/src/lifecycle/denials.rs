@@ -33,10 +33,18 @@ impl Engine<'_> {
         state: Option<&ResourceState>,
         error: &Error,
     ) -> bool {
-        provider == ProviderKind::Service
-            && self.is_denial(error)
-            && !self.has_open_call(&request.address)
-            && self.provider_for(request, state) == ProviderKind::CloudControl
+        let is_denied_direct_call = provider == ProviderKind::Service && self.is_denial(error);
+        if !is_denied_direct_call {
+            return false;
+        }
+
+        // A call without an outcome may have changed something.
+        if self.has_open_call(&request.address) {
+            return false;
+        }
+
+        // The routing has changed if `note_denial` has allowed the fallback.
+        self.provider_for(request, state) == ProviderKind::CloudControl
     }
 
     /// Whether an error says that the acting role lacks a permission.
@@ -49,8 +57,12 @@ impl Engine<'_> {
 /// Whether a direct update changes a list item by item. Cloud Control would write the whole list, and so remove items
 /// that the plan has not named. Such an update must not fall back.
 fn spares_items_of_others(intent: &Intent) -> bool {
-    let mut patched = intent.body.as_array().into_iter().flatten().filter_map(schema::patched);
-    intent.operation == Operation::Update && patched.any(|list| is_updated_by_item(&intent.type_name, &list))
+    if intent.operation != Operation::Update {
+        return false;
+    }
+
+    let Some(patch) = intent.body.as_array() else { return false };
+    patch.iter().filter_map(schema::patched).any(|property| is_updated_by_item(&intent.type_name, &property))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ impl Engine<'_> {
     pub async fn destroy(&self, deletes: Vec<Step>) -> Result<Worked> {
         let retained_by_input: Vec<ResourceAddress> = deletes
             .iter()
-            .filter(|step| !step.is_pending_delete() && step.retains() && !self.is_retained_by_policy(step))
+            .filter(|step| self.is_retained_only_by_input(step))
             .map(|step| step.id.clone())
             .collect();
 
@@ -31,8 +31,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Lets the destroy that a hint names retain what this destroy was told to retain, and has not reached yet.
-    /// Otherwise the hinted command would delete those resources.
+    /// Adds the `retained` resources that are still on record to the destroy command in the hint of an error. This
+    /// destroy was told to retain them, and the hinted command would otherwise delete them.
     fn retain_in_hint(&self, error: Error, retained: &[ResourceAddress]) -> Error {
         let Some(hint) = error.hint_text() else { return error };
 
@@ -59,7 +59,7 @@ impl Engine<'_> {
         if has_delete && !retained.is_empty() {
             let delete_others = async |step: &Step| {
                 if retained.contains(&step.id) {
-                    self.hold_back(step).await
+                    self.keep_for_second_pass(step).await
                 } else {
                     self.delete_or_abandon(step).await
                 }
@@ -73,24 +73,32 @@ impl Engine<'_> {
         self.delete_all(deletes, async |step| self.delete_or_abandon(step).await).await
     }
 
-    /// Whether the deletion policy of a step's resource, or of a nested stack around it, retains it. A resource that
-    /// only the input of this destroy retains does not qualify.
-    fn is_retained_by_policy(&self, step: &Step) -> bool {
-        let retains = |address: &ResourceAddress| {
-            self.resource(address).is_some_and(|state| !stack_plan::is_deleted(&state))
-        };
+    /// Whether a step retains its resource only because the input of this destroy says so.
+    fn is_retained_only_by_input(&self, step: &Step) -> bool {
+        !step.is_pending_delete() && step.retains() && !self.is_retained_by_policy(step)
+    }
 
-        !step.is_pending_delete() && (retains(&step.id) || step.id.ancestors().any(|stack| retains(&stack)))
+    /// Whether the deletion policy of a step's resource, or of a nested stack around it, retains it.
+    fn is_retained_by_policy(&self, step: &Step) -> bool {
+        if step.is_pending_delete() {
+            return false;
+        }
+        self.has_retaining_policy(&step.id)
+            || step.id.ancestors().any(|stack| self.has_retaining_policy(&stack))
+    }
+
+    fn has_retaining_policy(&self, address: &ResourceAddress) -> bool {
+        self.resource(address).is_some_and(|state| !stack_plan::is_deleted(&state))
     }
 
     /// Leaves a retained resource in the record for now. It may be marked as possibly gone, because AWS may delete it
     /// together with its dependencies.
-    async fn hold_back(&self, step: &Step) -> Result<StepEnd> {
+    async fn keep_for_second_pass(&self, step: &Step) -> Result<StepEnd> {
         let Some(state) = self.resource(&step.id) else { return Ok(StepEnd::Unchanged) };
 
-        let held_back = state_of_retained(&step.id, &state);
-        if held_back != state {
-            self.change_record(RecordedResource::live(&step.id, &state).changes_to_store(held_back)).await?;
+        let kept_state = state_of_retained(&step.id, &state);
+        if kept_state != state {
+            self.change_record(RecordedResource::live(&step.id, &state).changes_to_store(kept_state)).await?;
         }
         Ok(StepEnd::Unchanged)
     }

@@ -214,7 +214,8 @@ impl<'h> Engine<'h> {
     /// Stores changes of the record that need no call. A success is always [`End::Done`], so that a step can return it
     /// as its own result.
     pub(super) async fn change_record(&self, changes: Vec<Change>) -> Result<End> {
-        self.append(changes.into_iter().map(Entry::Change).collect()).await.map(|()| End::Done)
+        self.append(changes.into_iter().map(Entry::Change).collect()).await?;
+        Ok(End::Done)
     }
 
     /// Stores entries in the journal, and then applies their changes to the record in memory.
@@ -243,15 +244,7 @@ impl<'h> Engine<'h> {
 
     /// Returns the index, and builds it if this is its first use.
     fn index(&self) -> RefMut<'_, HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>> {
-        RefMut::map(self.index.borrow_mut(), |index| {
-            index.get_or_insert_with(|| {
-                let mut index = HashMap::new();
-                for recorded in all_recorded(&self.record()) {
-                    add_to_index(&mut index, &recorded.address, &recorded.state);
-                }
-                index
-            })
-        })
+        RefMut::map(self.index.borrow_mut(), |index| index.get_or_insert_with(|| build_index(&self.record())))
     }
 
     /// Adds a resource state to the index, because a rollback may write it to the record again.
@@ -267,20 +260,21 @@ impl<'h> Engine<'h> {
         excluded: &RecordedResource,
     ) -> Vec<RecordedResource> {
         let index = self.index();
-        let is_other_entry = |recorded: &RecordedResource| {
-            !recorded.is(excluded)
-                && recorded.taint().is_none()
-                && recorded.state.destination().is_none()
-                && identity::identities(&recorded.address, &recorded.state).contains(identity)
-        };
+        let Some(addresses) = index.get(identity) else { return Vec::new() };
 
-        index
-            .get(identity)
-            .into_iter()
-            .flatten()
-            .flat_map(|id| self.resources_of(id))
-            .filter(is_other_entry)
-            .collect()
+        let mut entries = Vec::new();
+        for recorded in addresses.iter().flat_map(|address| self.resources_of(address)) {
+            let is_tainted_or_moved = recorded.taint().is_some() || recorded.state.destination().is_some();
+            if recorded.is(excluded) || is_tainted_or_moved {
+                continue;
+            }
+
+            // The index also has the logical ids that no longer refer to the physical resource.
+            if identity::identities(&recorded.address, &recorded.state).contains(identity) {
+                entries.push(recorded);
+            }
+        }
+        entries
     }
 
     /// Returns another stack that has a physical resource on record.
@@ -294,22 +288,19 @@ impl<'h> Engine<'h> {
             return Ok(owner_by_identity.get(identity).cloned());
         }
 
-        let mut owner_by_identity = BTreeMap::new();
+        let mut owner_by_identity: BTreeMap<ResourceIdentity, RecordKey> = BTreeMap::new();
         let mut visit = |key: &RecordKey, record: &Record| {
-            let certain_entries = all_recorded(record)
-                .into_iter()
-                .filter(|recorded| !recorded.state.is_doubtful() && recorded.taint().is_none());
-            let owned =
-                certain_entries.flat_map(|recorded| identity::identities(&recorded.address, &recorded.state));
-            owner_by_identity.extend(
-                owned
-                    .filter(|identity| identity.is_global() || key.region == self.key().region)
-                    .map(|identity| (identity, key.clone())),
-            );
+            for physical in certainly_owned_identities(record) {
+                if physical.is_global() || key.region == self.key().region {
+                    owner_by_identity.insert(physical, key.clone());
+                }
+            }
         };
 
         self.host.other_stacks(reach, &mut visit).await?;
-        Ok(cache.entry(reach).or_insert(owner_by_identity).get(identity).cloned())
+        let owner = owner_by_identity.get(identity).cloned();
+        cache.insert(reach, owner_by_identity);
+        Ok(owner)
     }
 
     /// Waits until no other step works on these physical resources. The locks are taken in sorted order, which prevents
@@ -340,6 +331,25 @@ impl<'h> Engine<'h> {
         }
         identities
     }
+}
+
+/// Returns the physical resources of a record, without those that may be gone and the remains of failed creates.
+fn certainly_owned_identities(record: &Record) -> Vec<ResourceIdentity> {
+    let mut identities = Vec::new();
+    for recorded in all_recorded(record) {
+        if !recorded.state.is_doubtful() && recorded.taint().is_none() {
+            identities.extend(identity::identities(&recorded.address, &recorded.state));
+        }
+    }
+    identities
+}
+
+fn build_index(record: &Record) -> HashMap<ResourceIdentity, BTreeSet<ResourceAddress>> {
+    let mut index = HashMap::new();
+    for recorded in all_recorded(record) {
+        add_to_index(&mut index, &recorded.address, &recorded.state);
+    }
+    index
 }
 
 fn add_to_index(

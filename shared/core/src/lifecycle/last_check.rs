@@ -34,19 +34,27 @@ pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {
 /// Whether a call with this body would make a provider write a placeholder.
 fn writes_placeholder(provider: ProviderKind, operation: Operation, body: &Node) -> bool {
     if provider == ProviderKind::TemporaryStack {
-        // The template that imports the resource into the temporary stack may be written to AWS, even for a delete.
-        // That template has the recorded properties (`Before`), in which a secret is only the text of its reference. `lift` parses
-        // these references, and `fits_template` says whether CloudFormation would resolve them to the right values.
-        let imported = body.pointer("/Before").map(Node::preview).unwrap_or_default();
-        let desired = body.pointer("/Desired");
-        return !fits_template(&lift(&imported, None))
-            || desired.is_some_and(|desired| contains_placeholder(desired, provider));
+        return writes_placeholder_to_temporary_stack(body);
     }
 
     // Any other delete writes nothing, and has to work whatever the record contains. Of the request for a custom resource, only the
     // new properties are checked, because the old ones come from the record too.
     let written = body.pointer("/ResourceProperties").unwrap_or(body);
     operation != Operation::Delete && contains_placeholder(written, provider)
+}
+
+/// Whether one of the two templates of a temporary stack would have a placeholder.
+fn writes_placeholder_to_temporary_stack(body: &Node) -> bool {
+    // The template that imports the resource may be written to AWS, even for a delete. It has the recorded properties
+    // (`Before`), in which a secret is only the text of its reference. `lift` parses these references, and
+    // `fits_template` says whether CloudFormation would resolve them to the right values.
+    let imported = body.pointer("/Before").map(Node::preview).unwrap_or_default();
+    if !fits_template(&lift(&imported, None)) {
+        return true;
+    }
+
+    let Some(desired) = body.pointer("/Desired") else { return false };
+    contains_placeholder(desired, ProviderKind::TemporaryStack)
 }
 
 /// Whether a value has a placeholder that nothing will replace: in a key, in plain text, or for an unknown value.

@@ -25,6 +25,14 @@ use crate::stack_plan::changes::snapshots::keep_snapshots_current;
 use crate::stack_plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
 use crate::state::{Change, ResourceState};
 
+/// The JSON pointers of masked values, by whether the value has changed.
+#[derive(Default)]
+struct ComparedPointers {
+    same: Vec<String>,
+    different: Vec<String>,
+    unknown: Vec<String>,
+}
+
 impl Deploy<'_> {
     /// Respells the recorded values that stand for the same value as in the target.
     ///
@@ -32,10 +40,8 @@ impl Deploy<'_> {
     pub(super) async fn compare_masked_values(&self, step: &Step, target: &Target<'_>) -> Result<()> {
         let engine = self.engine;
         let Some(mut state) = engine.resource(target.address) else { return Ok(()) };
-        if state.type_name() != target.type_name()
-            || step.operation == Operation::Adopt
-            || step.restores.is_some()
-        {
+        let adopts_or_restores = step.operation == Operation::Adopt || step.restores.is_some();
+        if adopts_or_restores || state.type_name() != target.type_name() {
             return Ok(());
         }
         let undecided = undecided_values(&state, target);
@@ -52,38 +58,13 @@ impl Deploy<'_> {
         };
         // A provider that `can_import` is Cloud Control or direct calls. Only with these is the value in AWS compared too.
         let can_read = choose(Subject::Existing(&state)).can_import();
-        let comparisons = engine
-            .host
-            .compare_live_forms(can_read.then_some(live_address), &target.desired, &undecided)
-            .await?;
+        let address_to_read = if can_read { Some(live_address) } else { None };
+        let comparisons =
+            engine.host.compare_live_forms(address_to_read, &target.desired, &undecided).await?;
 
-        // The JSON pointers of the values, by the result of their comparison. `SameToday` means that a reference
-        // resolves to the same value now, which says nothing about the time of the last deploy.
-        let mut same_pointers = Vec::new();
-        let mut different_pointers = Vec::new();
-        let mut unknown_pointers = Vec::new();
-        for (value, comparison) in undecided.into_iter().zip(comparisons) {
-            match comparison {
-                // The template no longer has a reference that the record has (`drops_reference`), and the last deploy has sent that
-                // reference. A handler got it as text, and any other resource got a possibly older value of the secret.
-                Comparison::SameToday
-                    if value.drops_reference() && !state.cdkd_metadata().references_are_sent.is_absent() =>
-                {
-                    unknown_pointers.push(value.pointer);
-                }
-                // Here a scrub may have written the reference in place of a plaintext, so the value is assumed to be unchanged.
-                Comparison::SameToday if value.drops_reference() => {
-                    engine.log.warn(target.address, warning_of_assumption(target.address, &value.pointer));
-                    same_pointers.push(value.pointer);
-                }
-                Comparison::Same | Comparison::SameToday => same_pointers.push(value.pointer),
-                Comparison::Different => different_pointers.push(value.pointer),
-                Comparison::Unknown => unknown_pointers.push(value.pointer),
-            }
-        }
-
-        if !same_pointers.is_empty() {
-            state.respell(&target.desired_node(), &same_pointers, engine.nonce_of_run());
+        let pointers = self.group_by_comparison(target.address, &state, undecided, comparisons);
+        if !pointers.same.is_empty() {
+            state.respell(&target.desired_node(), &pointers.same, engine.nonce_of_run());
             let is_wanted = |address: &ResourceAddress| stack_plan::is_wanted_in(self.tree, address);
             engine.change_record(engine.put_with_snapshots(target.address, &state, &is_wanted)).await?;
             engine.repair_attributes_from_aws(target.address).await?;
@@ -97,7 +78,7 @@ impl Deploy<'_> {
             step,
             target,
             &state,
-            &unknown_pointers,
+            &pointers.unknown,
             "cdkd cannot determine whether it has changed",
         )?;
         if !step.may_replace {
@@ -105,11 +86,44 @@ impl Deploy<'_> {
                 step,
                 target,
                 &state,
-                &different_pointers,
+                &pointers.different,
                 "it has changed, which the plan could not show",
             )?;
         }
         Ok(())
+    }
+
+    /// Sorts masked values by the results of their comparisons, and warns of each that is only assumed to be unchanged.
+    /// `SameToday` means that a reference resolves to the same value now, which says nothing about the time of the last
+    /// deploy.
+    fn group_by_comparison(
+        &self,
+        address: &ResourceAddress,
+        state: &ResourceState,
+        undecided: Vec<UndecidedValue>,
+        comparisons: Vec<Comparison>,
+    ) -> ComparedPointers {
+        let were_references_sent = !state.cdkd_metadata().references_are_sent.is_absent();
+
+        let mut pointers = ComparedPointers::default();
+        for (value, comparison) in undecided.into_iter().zip(comparisons) {
+            match comparison {
+                // The template no longer has a reference that the record has (`drops_reference`), and the last deploy has sent that
+                // reference. A handler got it as text, and any other resource got a possibly older value of the secret.
+                Comparison::SameToday if value.drops_reference() && were_references_sent => {
+                    pointers.unknown.push(value.pointer);
+                }
+                // Here a scrub may have written the reference in place of a plaintext, so the value is assumed to be unchanged.
+                Comparison::SameToday if value.drops_reference() => {
+                    self.engine.log.warn(address, warning_of_assumption(address, &value.pointer));
+                    pointers.same.push(value.pointer);
+                }
+                Comparison::Same | Comparison::SameToday => pointers.same.push(value.pointer),
+                Comparison::Different => pointers.different.push(value.pointer),
+                Comparison::Unknown => pointers.unknown.push(value.pointer),
+            }
+        }
+        pointers
     }
 }
 
@@ -145,8 +159,9 @@ impl Engine<'_> {
             let (Some(before), Some(respelled)) = (&step.before, respelled_step.before) else { continue };
             let mut after_rollback = respelled.clone();
 
-            let current_state = self.resource(&step.id);
-            if let Some(state) = current_state.and_then(|state| state.with_plain_texts_from(before, nonce)) {
+            if let Some(current) = self.resource(&step.id)
+                && let Some(state) = current.with_plain_texts_from(before, nonce)
+            {
                 changes.push(put(&step.id, state));
                 after_rollback = respelled.with_plain_texts_from(before, nonce).unwrap_or(after_rollback);
             }
@@ -262,17 +277,12 @@ fn refuse_if_only_cause_of_loss(
     why: &str,
 ) -> Result<()> {
     let desired = &target.desired;
-    let loss_when_changed_from = |before: &Value| {
-        let change = PropertyChange { provider: step.provisioner, schema: &target.schema, before, desired };
-        if matches!(change.required(), RequiredChange::Replace { .. }) {
-            return Some("replace the resource");
-        }
-        stack_plan::changed_generator(target.type_name(), before, desired).map(|_| "generate a new secret")
-    };
 
     let before = target.comparable_properties(state);
-    let Some(loss) = loss_when_changed_from(&before) else { return Ok(()) };
-    if loss_when_changed_from(&assume_same(&before, desired, pointers)).is_some() {
+    let Some(loss) = loss_from_change(step, target, &before) else { return Ok(()) };
+
+    let has_other_cause = loss_from_change(step, target, &assume_same(&before, desired, pointers)).is_some();
+    if has_other_cause {
         return Ok(());
     }
 
@@ -288,4 +298,18 @@ fn refuse_if_only_cause_of_loss(
          secret or a custom resource. To allow the replacement, add `--recreate {id}`"
     );
     Err(Error::new(Code::ProvisioningFailed, message).hint(hint).detail("logicalId", id))
+}
+
+/// Returns the harm that a change from `before` to the target would do, in words that follow "A change would".
+fn loss_from_change(step: &Step, target: &Target<'_>, before: &Value) -> Option<&'static str> {
+    let desired = &target.desired;
+    let change = PropertyChange { provider: step.provisioner, schema: &target.schema, before, desired };
+
+    if matches!(change.required(), RequiredChange::Replace { .. }) {
+        Some("replace the resource")
+    } else if stack_plan::changed_generator(target.type_name(), before, desired).is_some() {
+        Some("generate a new secret")
+    } else {
+        None
+    }
 }

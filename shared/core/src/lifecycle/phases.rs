@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::adoption::record::Adoption;
 use super::apply::Deploy;
 use super::between_stacks::offers::Offers;
-use super::engine::Engine;
+use super::engine::{Engine, return_if_unfinished};
 use super::rollback::{Rollback, RollbackExtent, is_slow_create};
 use super::steps::StepEnd;
 use crate::address::{ResourceAddress, StackPath};
@@ -27,6 +27,7 @@ use crate::run::stack::references::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, ends_invocation};
 use crate::safeguard::Safeguard;
+use crate::schedule::Needs;
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Plan, Step};
 use crate::state::tree::unfinished_resources;
@@ -164,8 +165,8 @@ impl Engine<'_> {
 
         // A cancellation during the steps makes the apply fail, whatever they have returned.
         if let Some(noticed_at) = self.giving_up.interrupted_at.get() {
-            applied =
-                Err(cancellation::with_time(applied.err().unwrap_or_else(cancellation::error), noticed_at));
+            let error = applied.err().unwrap_or_else(cancellation::error);
+            applied = Err(cancellation::with_time(error, noticed_at));
         }
 
         match applied {
@@ -257,7 +258,8 @@ impl Engine<'_> {
             Err(rollback_error) if ends_invocation(&rollback_error) => return Err(rollback_error),
             // The rest of the rollback tries again what has failed, and reports it.
             _ if extent == RollbackExtent::Restore => return Ok(Worked::Restored(error)),
-            end => end.err(),
+            Ok(End::Done) => None,
+            Err(rollback_error) => Some(rollback_error),
         };
         Box::pin(self.restore_stored_forms(plan)).await?;
 
@@ -282,25 +284,12 @@ impl Engine<'_> {
         // For each step, the steps that it has to wait for, in the order of `plan.applies`.
         let needs_by_step = stack_plan::early_needs(&plan.applies, |address| tree.depends_on(address));
 
-        // Unless the run waits for everything, some resources may still be stabilizing when it ends.
-        let mut stabilize_later = BTreeSet::new();
-        if options.wait != Wait::Settled {
-            // An importing cdkd stack waits for a resource by itself. A CloudFormation stack cannot: it reads the
-            // exports from a proxy stack. So with a proxy, this run waits for the exported resources.
-            let root = tree.stack(&StackPath::ROOT)?;
-            let awaited = if plan.proxy.is_some() {
-                exported_resources(&root.template, &root.conditions)
-            } else {
-                BTreeSet::new()
-            };
-            stabilize_later = stack_plan::stabilize_later(&plan.applies, &needs_by_step, &awaited);
-        }
+        let stabilize_later = resources_to_stabilize_later(tree, plan, options, &needs_by_step)?;
         let deploy = Deploy { stabilize_later, ..Deploy::new(self, tree, plan, options)? };
 
         self.host.check_alarms().await?;
-        if self.wait_for_imports(&plan.imports).await? == End::Unfinished {
-            return Ok(End::Unfinished);
-        }
+        return_if_unfinished!(self.wait_for_imports(&plan.imports).await?);
+
         // Before any step, the record gets the attributes that were masked by coincidence, and the missing digests of snapshots.
         Box::pin(self.repair_masked_attributes(plan)).await?;
         deploy.complete_snapshots().await?;
@@ -314,9 +303,9 @@ impl Engine<'_> {
             let step = plan.step(address)?;
 
             let (path, _) = step.address.parts();
-            if deploy.confirm_macros(&path, expansions.get(&path), options.macro_check).await?
-                == End::Unfinished
-            {
+            let confirmation =
+                deploy.confirm_macros(&path, expansions.get(&path), options.macro_check).await?;
+            if confirmation == End::Unfinished {
                 return Ok(StepEnd::Unfinished);
             }
 
@@ -326,18 +315,14 @@ impl Engine<'_> {
         };
         let steps =
             plan.applies.iter().zip(needs_by_step).map(|(step, needs)| (step.id.clone(), needs, step.weight));
-        if self.run_steps(OtherSteps::Stop, steps, apply_step).await? == End::Unfinished {
-            return Ok(End::Unfinished);
-        }
+        return_if_unfinished!(self.run_steps(OtherSteps::Stop, steps, apply_step).await?);
 
         for (path, _) in tree.stacks() {
             // A template without steps was not checked above, and its macros may give another result with the real
             // values.
-            if deploy.confirm_macros(path, expansions.get(&path), options.macro_check).await?
-                == End::Unfinished
-            {
-                return Ok(End::Unfinished);
-            }
+            return_if_unfinished!(
+                deploy.confirm_macros(path, expansions.get(&path), options.macro_check).await?
+            );
 
             // This checks that the outputs can be published, and reads attributes that only they use.
             deploy.evaluate(|sources| tree.outputs(path, sources)).await?;
@@ -369,4 +354,26 @@ impl Engine<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the new resources on which AWS may still work when the run ends.
+fn resources_to_stabilize_later(
+    tree: &StackTree<'_>,
+    plan: &Plan,
+    options: &DeployOptions<'_>,
+    needs_by_step: &[Needs],
+) -> Result<BTreeSet<ResourceAddress>> {
+    if options.wait == Wait::Settled {
+        return Ok(BTreeSet::new());
+    }
+
+    // An importing cdkd stack waits for a resource by itself. A CloudFormation stack cannot: it reads the exports from
+    // a proxy stack. So with a proxy, this run waits for the exported resources.
+    let root = tree.stack(&StackPath::ROOT)?;
+    let awaited = if plan.proxy.is_some() {
+        exported_resources(&root.template, &root.conditions)
+    } else {
+        BTreeSet::new()
+    };
+    Ok(stack_plan::stabilize_later(&plan.applies, needs_by_step, &awaited))
 }

@@ -61,29 +61,25 @@ impl StepLog {
         let now = engine.host.now();
         let started = self.running.borrow_mut().remove(id).unwrap_or(now);
         let planned = self.planned.borrow().get(id).cloned();
+        let planned_work = planned.as_ref().map(|step| step.operation);
 
         // A deleted or retained resource has left the record, so only the plan knows its type and its physical id.
-        let state = if matches!(did, Some(Work::Delete | Work::Retain)) {
-            None
-        } else {
-            engine.resource(&id.without_number())
+        let has_left_record = matches!(did, Some(Work::Delete | Work::Retain));
+        let state = if has_left_record { None } else { engine.resource(&id.without_number()) };
+        let (type_name, physical_id) = match (state, planned) {
+            (Some(state), _) => (Some(state.type_name().to_owned()), Some(state.id().to_owned())),
+            (None, Some(planned)) if did == Some(Work::Retain) => {
+                (Some(planned.type_name), planned.physical_id)
+            }
+            (None, Some(planned)) => (Some(planned.type_name), None),
+            (None, None) => (None, None),
         };
-        let retained_physical_id = if did == Some(Work::Retain) {
-            planned.as_ref().and_then(|step| step.physical_id.clone())
-        } else {
-            None
-        };
-        let type_name = state.as_ref().map(|state| state.type_name().to_owned());
 
         let step = DoneStep {
             logical_id: id.without_number().into(),
-            operation: did.or(planned.as_ref().map(|step| step.operation)).unwrap_or(Work::Recover),
-            type_name: type_name.or(planned.map(|step| step.type_name)).map(String::from),
-            physical_id: state
-                .as_ref()
-                .map(|state| state.id().to_owned())
-                .or(retained_physical_id)
-                .map(String::from),
+            operation: did.or(planned_work).unwrap_or(Work::Recover),
+            type_name: type_name.map(String::from),
+            physical_id: physical_id.map(String::from),
             started: started.as_millis(),
             milliseconds: millis(now.since(started)),
             waited_for: self.schedule.borrow().waited_for(id).map(|id| id.without_number().into()),
@@ -131,7 +127,9 @@ impl StepLog {
         match warnings.get_mut(address) {
             Some(existing) if existing.contains(&warning) => {}
             Some(existing) => existing.extend(["; ", &warning]),
-            None => drop(warnings.insert(address.to_owned(), warning)),
+            None => {
+                warnings.insert(address.to_owned(), warning);
+            }
         }
     }
 

@@ -54,8 +54,9 @@ pub(crate) struct Target<'a> {
     pub new_ids: Vec<PhysicalId>,
     /// See [`Request::wait`].
     pub wait: Wait,
-    /// Whether other stacks may import an export that names the resource. A replacement then needs a check first.
-    pub may_be_imported: bool,
+    /// Whether a provider may replace the resource only after a check, because other stacks may import an export that
+    /// names the resource, or because its data is protected.
+    pub replacement_needs_consent: bool,
     /// The recorded state from which `from_state` has built the target, as for a rollback. A target from a template has none.
     pub restores: Option<&'a ResourceState>,
     /// Whether a replaced resource stays in AWS, whatever the template says.
@@ -105,7 +106,7 @@ impl<'a> Target<'a> {
             has_new_dependencies: false,
             new_ids: Vec::new(),
             wait: Wait::Settled,
-            may_be_imported: true,
+            replacement_needs_consent: true,
             restores: Some(state),
             keeps_old: false,
             goes_back: true,

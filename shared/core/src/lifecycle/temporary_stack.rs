@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::engine::Engine;
 use super::target::Target;
+use crate::address::ResourceAddress;
 use crate::direct_calls::Operation;
 use crate::error::{Error, Result};
 use crate::protocol::call::{End, Request, failed_call};
@@ -85,8 +86,15 @@ impl Engine<'_> {
 
         // The temporary stack was only the first choice. A patch makes the update too, but cannot remove every
         // setting.
+        self.warn_of_kept_settings(target, &before, &reason);
+        self.send_patch(update, has_fallback).await.map_err(|error| explain_impossible_import(error, &reason))
+    }
+
+    /// Warns of the settings that only a temporary stack could have removed. `reason` says why there is none.
+    fn warn_of_kept_settings(&self, target: &Target<'_>, before: &Value, reason: &str) {
+        let id = target.address;
         let kept_settings =
-            update_route::removed_by_stack(&target.schema, &before, &target.desired).join(", ");
+            update_route::removed_by_stack(&target.schema, before, &target.desired).join(", ");
         if !kept_settings.is_empty() {
             self.log.warn(
                 id,
@@ -98,23 +106,24 @@ impl Engine<'_> {
                 ),
             );
         }
-        self.send_patch(update, has_fallback).await.map_err(|error| explain_impossible_import(error, &reason))
     }
 
     /// Sends the patch, and falls back to a temporary stack if Cloud Control refuses it in a way that CloudFormation
     /// may not.
     async fn patch_first(&self, update: &Update<'_>) -> Result<End> {
         let has_fallback = update_route::may_be_imported(update.target.type_name());
-        let take_refusal = || self.refused_patches.borrow_mut().remove(update.target.address);
+        let address = update.target.address;
 
         // `note_refused_patch` stores a refusal when the outcome of the patch is written. One is there already if this
         // invocation has recovered a patch that an earlier one has sent.
-        let refusal = match take_refusal() {
-            Some(refusal) => refusal,
-            None => match (self.send_patch(update, has_fallback).await, take_refusal()) {
+        let refusal = if let Some(recovered_refusal) = self.take_refused_patch(address) {
+            recovered_refusal
+        } else {
+            let end = self.send_patch(update, has_fallback).await;
+            match (end, self.take_refused_patch(address)) {
                 (Err(error), Some(refusal)) if error.code() == refusal.code() => error,
                 (end, _) => return end,
-            },
+            }
         };
 
         match Box::pin(self.update_in_stack(update)).await? {
@@ -123,18 +132,23 @@ impl Engine<'_> {
         }
     }
 
+    fn take_refused_patch(&self, address: &ResourceAddress) -> Option<Error> {
+        self.refused_patches.borrow_mut().remove(address)
+    }
+
     /// Remembers the error of a refused patch if a temporary stack is to try the update next.
     pub(super) fn note_refused_patch(&self, intent: &Intent, outcome: &Outcome) {
         let Intent { address: logical_id, type_name, .. } = intent;
         let mut refused = self.refused_patches.borrow_mut();
 
-        match outcome {
-            Outcome::Failed { code, message } if falls_back(intent, code, message) => {
-                let error = failed_call(self.key(), Operation::Update, logical_id, type_name, code, message);
-                refused.insert(logical_id.clone(), error)
-            }
-            _ => refused.remove(logical_id),
-        };
+        if let Outcome::Failed { code, message } = outcome
+            && falls_back(intent, code, message)
+        {
+            let error = failed_call(self.key(), Operation::Update, logical_id, type_name, code, message);
+            refused.insert(logical_id.clone(), error);
+        } else {
+            refused.remove(logical_id);
+        }
     }
 
     /// Imports the resource into a temporary stack, and updates it there.

@@ -26,7 +26,6 @@ use crate::resource_types::{IntermediateState, facts};
 use crate::safeguard::Safeguard;
 use crate::stack_plan::rollback::irreversible;
 use crate::state::{Change, ResourceState};
-use crate::value::GeneratedSecret;
 use crate::{schema, stack_plan};
 
 /// The time between two reads of the status of a table's indexes.
@@ -36,10 +35,8 @@ impl Target<'_> {
     /// Returns the rule for intermediate states, if a property changes that may need several updates.
     fn intermediate_state_rule(&self, state: &ResourceState) -> Option<IntermediateState> {
         let rule = facts(self.type_name()).update.intermediate_state?;
-        schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired)
-            .iter()
-            .any(|name| name == rule.property)
-            .then_some(rule)
+        let changed = schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired);
+        if changed.iter().any(|name| name == rule.property) { Some(rule) } else { None }
     }
 
     /// Returns the patch for a resource on record, with placeholders for secrets.
@@ -65,16 +62,23 @@ impl Target<'_> {
     /// knows. The resource has it already (requirement S18).
     fn drop_unknown_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
         let changed = schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired);
-        // `minted` names the resource that has generated a secret.
-        let is_generated_by_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
         patch.retain(|operation| {
-            let value = self.placeholders.node(&operation["value"]);
-            changed.contains(&schema::patched(operation).unwrap_or_default())
-                || !value
-                    .secrets()
-                    .iter()
-                    .any(|secret| secret.minted.as_ref().is_some_and(is_generated_by_handler))
+            let name = schema::patched(operation).unwrap_or_default();
+            changed.contains(&name) || !self.has_secret_of_handler(&operation["value"])
         });
+    }
+
+    /// Whether a value has a secret that the handler of a custom resource has generated.
+    fn has_secret_of_handler(&self, value: &Value) -> bool {
+        let node = self.placeholders.node(value);
+        for secret in node.secrets() {
+            if let Some(generator) = &secret.minted
+                && schema::is_custom(&generator.type_name)
+            {
+                return true;
+            }
+        }
+        false
     }
 }
 
@@ -91,6 +95,21 @@ fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
         || stack_plan::has_refused_echoes(target.type_name())
         || irreversible::sets_any(target.type_name(), patch)
         || stack_plan::depends_on_model(&target.schema, patch)
+}
+
+/// Whether the update of a custom resource needs a call, and not only a change of the record.
+fn needs_handler(target: &Target<'_>, state: &ResourceState) -> bool {
+    let changed = schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
+
+    // If the resource has stayed in a CloudFormation stack, that stack's template gets every change. Otherwise
+    // CloudFormation would call the handler when the stack is released to it.
+    if state.stack().is_some() {
+        return !changed.is_empty();
+    }
+
+    // Another handler or a longer time limit is no change of the resource. Some handlers would answer with another
+    // physical id, and then delete the resource that is still in use.
+    changed.iter().any(|name| !["ServiceTimeout", "ServiceToken"].contains(&name.as_str()))
 }
 
 impl Engine<'_> {
@@ -160,7 +179,8 @@ impl Engine<'_> {
         let Some(body) = (rule.next)(&live, state.properties(), &target.body) else { return Ok(None) };
         let next = Target { desired: target.placeholders.stored(&body), body, ..target.clone() };
         // If AWS does not show the last update yet, the same one would follow again and again.
-        Ok((!next.patch(state).is_empty()).then_some(next))
+        let is_progress = !next.patch(state).is_empty();
+        Ok(if is_progress { Some(next) } else { None })
     }
 
     /// Builds the request for a patch. `then` are the changes of the record if the call succeeds.
@@ -171,12 +191,13 @@ impl Engine<'_> {
         patch: &[Value],
         then: &[Change],
     ) -> Request {
+        // CloudFormation must not replace a resource that other stacks may import. But a rollback may undo a
+        // replacement with another one, because the importing stacks were checked before the first.
+        let undoes_replacement = target.restores.is_some_and(|before| !before.has_same_id(state));
+
         Request {
             identifier: Some(self.identifier(state)),
-            // CloudFormation must not replace a resource that other stacks may import. But a rollback may undo a replacement with
-            // another one, because the importing stacks were checked before the first.
-            denies_replacement: target.may_be_imported
-                && target.restores.is_none_or(|before| before.has_same_id(state)),
+            denies_replacement: target.replacement_needs_consent && !undoes_replacement,
             ..target.request(Operation::Update, patch.into(), then.to_vec())
         }
     }
@@ -277,15 +298,15 @@ impl Engine<'_> {
         patch: &mut Vec<Value>,
     ) {
         let id = target.address;
-        let may_stay = |name: &String| {
-            target.goes_back || schema::loosely_equal(&state.properties()[name], &target.desired[name])
-        };
 
         patch.retain(|operation| {
-            let Some(name) = irreversible::lowered(target.type_name(), live, operation).filter(may_stay)
-            else {
+            let Some(name) = irreversible::lowered(target.type_name(), live, operation) else { return true };
+            let is_newly_requested = !target.goes_back
+                && !schema::loosely_equal(&state.properties()[&name], &target.desired[&name]);
+            if is_newly_requested {
                 return true;
-            };
+            }
+
             self.log.warn(
                 id,
                 format!(
@@ -301,14 +322,7 @@ impl Engine<'_> {
     /// Updates a custom resource by calling its handler, directly or through CloudFormation.
     async fn update_custom(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         let after = target.state_after(state);
-        // Another handler or a longer time limit is no change of the resource. Some handlers would answer with another physical id,
-        // and then delete the resource that is still in use.
-        let is_handler_setting = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
-        let changed =
-            schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
-        // If the resource has stayed in a CloudFormation stack, that stack's template is updated even then. Otherwise
-        // CloudFormation would call the handler when the stack is released to it.
-        if changed.is_empty() || changed.iter().all(is_handler_setting) && state.stack().is_none() {
+        if !needs_handler(target, state) {
             return self.change_record(vec![put(target.address, after)]).await;
         }
 
