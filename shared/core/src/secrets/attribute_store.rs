@@ -92,8 +92,11 @@ pub fn is_kept_credential(secret: &Secret) -> bool {
 
 /// Returns the delimiters at which the kept parts of an attribute were split.
 pub(crate) fn delimiters_of(attribute: &str) -> BTreeSet<String> {
-    let encoded = store_and_key(attribute).into_iter().flat_map(|(_, key)| key.split('-').skip(2));
-    encoded.filter_map(|delimiter| String::from_utf8(hex::decode(delimiter).ok()?).ok()).collect()
+    let Some((_, key)) = store_and_key(attribute) else { return BTreeSet::new() };
+
+    // The delimiters follow the number and the label.
+    let in_hexadecimal = key.split('-').skip(2);
+    in_hexadecimal.filter_map(|delimiter| String::from_utf8(hex::decode(delimiter).ok()?).ok()).collect()
 }
 
 /// The location of a kept response with `NoEcho`. The record has it as `{call}@{store}`.
@@ -157,29 +160,44 @@ impl AttributeStore {
 
     /// Keeps a value, and returns the reference to it. The same value gets the same reference, so its users do not change.
     fn keep(&mut self, value: &str, label: &str) -> String {
-        let has_label = |key: &str| key.split_once('-').is_some_and(|(_, key_label)| key_label == label);
-        let existing_key = self
-            .fields
-            .iter()
-            .find(|(key, kept)| *kept == value && has_label(key))
-            .map(|(key, _)| key.clone());
-        self.has_changed |= existing_key.is_none();
-
-        let key = existing_key.unwrap_or_else(|| {
-            let numbers = self.fields.keys().filter_map(|key| key.split('-').next()?.parse::<u64>().ok());
-            format!("{}-{label}", numbers.max().unwrap_or(0) + 1)
-        });
+        let key = if let Some(key) = self.existing_key(value, label) {
+            key
+        } else {
+            self.has_changed = true;
+            format!("{}-{label}", self.highest_number() + 1)
+        };
 
         // The field moves to the end, because the oldest fields are dropped when the store is full.
         self.fields.shift_remove(&key);
         self.fields.insert(key.clone(), value.into());
+        self.drop_fields_over_size_limit();
 
+        format!("{HEAD}secretsmanager:{}:SecretString:{key}::{TAIL}", self.name)
+    }
+
+    /// Returns the key of the field that has this value and this label.
+    fn existing_key(&self, value: &str, label: &str) -> Option<String> {
+        for (key, kept) in &self.fields {
+            let has_label = key.split_once('-').is_some_and(|(_, key_label)| key_label == label);
+            if has_label && kept.as_str() == Some(value) {
+                return Some(key.clone());
+            }
+        }
+        None
+    }
+
+    /// Returns the highest number with which a key begins, or 0 for an empty store.
+    fn highest_number(&self) -> u64 {
+        let numbers = self.fields.keys().filter_map(|key| key.split('-').next()?.parse::<u64>().ok());
+        numbers.max().unwrap_or(0)
+    }
+
+    fn drop_fields_over_size_limit(&mut self) {
         while self.new_content().is_some_and(|content| content.len() > MAX_STORE_BYTES)
             && let Some(oldest) = self.fields.keys().next().cloned()
         {
             self.fields.shift_remove(&oldest);
         }
-        format!("{HEAD}secretsmanager:{}:SecretString:{key}::{TAIL}", self.name)
     }
 
     /// Splits a text at the `delimiters`, and replaces each part with a reference unless it `is_visible` anyway. The delimiters
@@ -207,8 +225,10 @@ impl AttributeStore {
     /// Returns the execution and the JSON of a response that was kept.
     pub fn response(&self, call: &str) -> Option<(&str, &str)> {
         let key_ending = format!("-{RESPONSE_LABEL}-{call}");
+        let (_, response) = self.fields.iter().rfind(|(key, _)| key.ends_with(&key_ending))?;
+
         // `keep_response` has put a space between the execution and the JSON.
-        self.fields.iter().rfind(|(key, _)| key.ends_with(&key_ending))?.1.as_str()?.split_once(' ')
+        response.as_str()?.split_once(' ')
     }
 
     /// Splits a text recursively, at the longest delimiter first, and keeps each part that is not visible anyway. Returns the
@@ -268,23 +288,25 @@ impl AttributeStore {
             Value::Number(number) if redactor.is_plaintext(&number.to_string()) => {
                 self.keep(&number.to_string(), REPEATED_SECRET_LABEL).into()
             }
-            Value::String(text) => {
-                let mut concealed = text.clone();
-
-                // Replace from the end, so that the ranges of earlier matches stay valid.
-                for found in redactor.find(text).into_iter().rev() {
-                    let part = text.get(found.range.clone()).unwrap_or_default();
-                    let reference = if found.may_be_credential() {
-                        self.keep(part, REPEATED_SECRET_LABEL)
-                    } else {
-                        self.conceal_setting(part)
-                    };
-                    concealed.replace_range(found.range, &reference);
-                }
-                concealed.into()
-            }
+            Value::String(text) => self.conceal_in_text(text, redactor).into(),
             other => other.clone(),
         }
+    }
+
+    fn conceal_in_text(&mut self, text: &str, redactor: &Redactor) -> String {
+        let mut concealed = text.to_owned();
+
+        // Replace from the end, so that the ranges of earlier matches stay valid.
+        for found in redactor.find(text).into_iter().rev() {
+            let part = text.get(found.range.clone()).unwrap_or_default();
+            let reference = if found.may_be_credential() {
+                self.keep(part, REPEATED_SECRET_LABEL)
+            } else {
+                self.conceal_setting(part)
+            };
+            concealed.replace_range(found.range, &reference);
+        }
+        concealed
     }
 }
 

@@ -81,8 +81,9 @@ pub(crate) fn is_common(text: &str) -> bool {
         [first, rest @ ..] => first.is_ascii_alphabetic() && rest.iter().all(u8::is_ascii_lowercase),
         [] => true,
     };
-    text.len() <= LONGEST_BY_CHANCE
-        && (is_word || text.iter().all(u8::is_ascii_uppercase) || text.iter().all(u8::is_ascii_digit))
+    let is_in_capitals = text.iter().all(u8::is_ascii_uppercase);
+    let is_number = text.iter().all(u8::is_ascii_digit);
+    text.len() <= LONGEST_BY_CHANCE && (is_word || is_in_capitals || is_number)
 }
 
 /// Whether a part of a text has letters next to it, as `prod` has in `products`.
@@ -190,74 +191,96 @@ pub(crate) fn names_credential(name: &str) -> bool {
     });
     // Such tokens are published in DNS.
     let is_public = joined.contains("dkimtoken") || joined == "verificationtoken";
-    has_credential_word
-        && !describes_credential
-        && !is_public
-        && !is_in_word_list("clienttoken nexttoken servicetoken", &joined)
+    let is_api_parameter = is_in_word_list("clienttoken nexttoken servicetoken", &joined);
+    let is_exempt = describes_credential || is_public || is_api_parameter;
+    has_credential_word && !is_exempt
 }
 
 /// Whether a text consists of words and numbers, such as a region, a version or a path.
 fn is_name(text: &str) -> bool {
-    const MAX_WORD_LENGTH: usize = 20;
-    let is_word = |part: &str| {
-        // A short code, such as a zone (`1a`), an instance family (`t4g`) or a number with its unit (`512mb`).
-        let unit = part.trim_start_matches(|letter: char| letter.is_ascii_digit());
-        let is_code = part.len() <= 3 || unit.len() <= 2 && part.len() <= 8 || unit == "xlarge";
-        if is_code && part.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit()) {
-            return true;
-        }
+    text.split(['-', '_', '.', '/']).all(|part| is_short_code(part) || is_word_or_number(part))
+}
 
-        let letters = part.trim_end_matches(|letter: char| letter.is_ascii_digit());
-        let has_few_digits = letters.is_empty() || part.len() - letters.len() <= 2;
-        part.len() <= MAX_WORD_LENGTH
-            && has_few_digits
-            && letters.chars().all(char::is_alphabetic)
-            && !looks_generated(letters)
-    };
-    text.split(['-', '_', '.', '/']).all(is_word)
+/// Whether a part of a name is a code such as a zone (`1a`), an instance family (`t4g`) or a number with its unit (`512mb`).
+fn is_short_code(part: &str) -> bool {
+    if !part.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit()) {
+        return false;
+    }
+
+    let unit = part.trim_start_matches(|letter: char| letter.is_ascii_digit());
+    let is_number_with_unit = unit.len() <= 2 && part.len() <= 8;
+    part.len() <= 3 || is_number_with_unit || unit == "xlarge"
+}
+
+/// Whether a part of a name is a number, or a word that ends in at most two digits.
+fn is_word_or_number(part: &str) -> bool {
+    const MAX_WORD_LENGTH: usize = 20;
+
+    if part.len() > MAX_WORD_LENGTH {
+        return false;
+    }
+    let letters = part.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    if letters.is_empty() {
+        return true;
+    }
+
+    let has_few_digits = part.len() - letters.len() <= 2;
+    has_few_digits && letters.chars().all(char::is_alphabetic) && !looks_generated(letters)
 }
 
 /// Whether a value only says where something is: an ARN, an id of EC2, a network, a host, or a URL without a password or a token.
 pub(crate) fn is_address(value: &str) -> bool {
-    let (scheme, rest) = value.split_once("://").unwrap_or(("", value));
-    let is_simple_option = |option: &str| {
-        option.split_once('=').is_some_and(|(_, value)| {
-            value.len() <= 2 || ["disable", "false", "require", "true"].contains(&value)
-        })
-    };
-
-    // A query that has only simple options, such as `?sslmode=require`, is ignored.
-    let rest = match rest.split_once('?') {
-        Some((without_query, query)) if query.split('&').all(is_simple_option) => without_query,
-        _ => rest,
-    };
-
-    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     if is_arn(value) || is_id_of_ec2(value) {
         return true;
     }
 
-    let host = match authority.rsplit_once(':') {
-        Some((host, port)) if port.parse::<u16>().is_ok() => host,
-        _ => authority,
-    };
+    let (scheme, rest) = value.split_once("://").unwrap_or(("", value));
+    let rest = without_simple_query(rest);
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let host = without_port(authority);
+
+    // The end of an IPv6 address may look like a port, so the whole authority is tried too.
     let is_ip_address = [authority, host].iter().any(|text| text.parse::<IpAddr>().is_ok());
-    let has_host_characters = host
-        .chars()
-        .all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-".contains(letter));
-    let has_domain = host.rsplit_once('.').is_some_and(|(_, top_level_domain)| {
-        "app aws cloud com dev internal io local net org tech"
-            .split(' ')
-            .any(|known| known == top_level_domain)
-            || top_level_domain.len() == 2 && top_level_domain.chars().all(char::is_alphabetic)
-    });
-    let is_host = is_ip_address || has_host_characters && (has_domain || !scheme.is_empty());
+    let is_host_name = has_only_host_characters(host) && (has_top_level_domain(host) || !scheme.is_empty());
+    if !is_ip_address && !is_host_name {
+        return false;
+    }
 
     // A URL of AWS may have ids in its path, as those of token issuers and queues do. In other URLs, such a part may be the token
     // of a webhook.
     let is_of_aws = host.ends_with(".amazonaws.com")
         && path.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
-    is_host && scheme.split([':', '+']).all(is_name) && (is_name(path) || is_of_aws)
+    scheme.split([':', '+']).all(is_name) && (is_name(path) || is_of_aws)
+}
+
+/// Removes the query of a URL if it has only simple options, such as `?sslmode=require`.
+fn without_simple_query(url: &str) -> &str {
+    match url.split_once('?') {
+        Some((without_query, query)) if query.split('&').all(is_simple_option) => without_query,
+        _ => url,
+    }
+}
+
+fn is_simple_option(option: &str) -> bool {
+    let Some((_, value)) = option.split_once('=') else { return false };
+    value.len() <= 2 || ["disable", "false", "require", "true"].contains(&value)
+}
+
+fn without_port(authority: &str) -> &str {
+    match authority.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        _ => authority,
+    }
+}
+
+fn has_only_host_characters(host: &str) -> bool {
+    host.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-".contains(letter))
+}
+
+fn has_top_level_domain(host: &str) -> bool {
+    let Some((_, ending)) = host.rsplit_once('.') else { return false };
+    let is_country_code = ending.len() == 2 && ending.chars().all(char::is_alphabetic);
+    is_country_code || is_in_word_list("app aws cloud com dev internal io local net org tech", ending)
 }
 
 /// Whether a long word switches between lower case and other characters more often than a name does.

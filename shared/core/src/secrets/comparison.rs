@@ -5,6 +5,7 @@
 //! in.
 
 use serde_json::Value;
+use zeroize::Zeroizing;
 
 use super::attribute_store::is_kept;
 use super::pattern::Pattern;
@@ -55,35 +56,26 @@ impl UndecidedValue {
             return Comparison::Different;
         }
 
-        let aws_has = |test: &dyn Fn(&str) -> bool| {
-            in_aws
-                .iter()
-                .filter_map(|value| json::scalar(value).map(zeroize::Zeroizing::new))
-                .any(|text| test(&text))
-        };
+        let texts_in_aws: Vec<Zeroizing<String>> =
+            in_aws.iter().filter_map(|value| json::scalar(value).map(Zeroizing::new)).collect();
+        let aws_has_recorded_form = texts_in_aws.iter().any(|text| pattern.matches(text));
 
-        // AWS still has the old value.
-        if !live_forms_are_equal && aws_has(&|text| Some(text) == recorded_live) {
+        if live_forms_are_equal {
+            if texts_in_aws.iter().any(|text| is_spelling_of(text, desired_live)) {
+                return Comparison::Same;
+            }
+            // AWS has another value of the recorded form, or returns nothing useful.
+            return if aws_has_recorded_form { Comparison::Unknown } else { Comparison::SameToday };
+        }
+
+        let aws_has_old_value = texts_in_aws.iter().any(|text| Some(text.as_str()) == recorded_live);
+        if aws_has_old_value {
             return Comparison::Different;
         }
-        // AWS returns some names in lower case, and some ids as ARNs.
-        let is_respelled = |text: &str| {
-            text.eq_ignore_ascii_case(desired_live)
-                || text.starts_with("arn:") && text.ends_with(desired_live)
-        };
-        if aws_has(&|text| text == desired_live || live_forms_are_equal && is_respelled(text)) {
+        if texts_in_aws.iter().any(|text| text.as_str() == desired_live) {
             return Comparison::Same;
         }
-
-        // AWS does not have the desired value. It may have another value of the recorded form, or return nothing useful.
-        let aws_has_other_value = aws_has(&|text| pattern.matches(text));
-        if live_forms_are_equal && !aws_has_other_value {
-            Comparison::SameToday
-        } else if !live_forms_are_equal && aws_has_other_value {
-            Comparison::Different
-        } else {
-            Comparison::Unknown
-        }
+        if aws_has_recorded_form { Comparison::Different } else { Comparison::Unknown }
     }
 
     /// Returns the values at this text's pointer in `model`, the properties that AWS has returned. `properties` are the desired
@@ -112,6 +104,12 @@ impl UndecidedValue {
     }
 }
 
+/// Whether a text that AWS has returned stands for the `sent` one. AWS returns some names in lower case, and some ids as ARNs.
+fn is_spelling_of(returned: &str, sent: &str) -> bool {
+    let is_arn_of_sent = returned.starts_with("arn:") && returned.ends_with(sent);
+    returned.eq_ignore_ascii_case(sent) || is_arn_of_sent
+}
+
 /// Whether a text has a mask (`***`) without a note that says which secret it hides.
 pub fn has_bare_mask(text: &Text) -> bool {
     text.pieces().iter().any(|piece| matches!(piece, Piece::Plain(plain) if plain.contains(MASK)))
@@ -119,8 +117,9 @@ pub fn has_bare_mask(text: &Text) -> bool {
 
 /// Whether two list items differ in the member that names them, such as `Name` or `Key`.
 fn has_other_name(item: &Value, desired_item: &Value) -> bool {
-    let mut members = desired_item.as_object().into_iter().flatten();
-    members.find(|(key, _)| is_name_key(key)).is_some_and(|(key, name)| item[key] != *name)
+    let Some(members) = desired_item.as_object() else { return false };
+    let Some((key, desired_name)) = members.iter().find(|(key, _)| is_name_key(key)) else { return false };
+    item[key] != *desired_name
 }
 
 #[cfg(test)]

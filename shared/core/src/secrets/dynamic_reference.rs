@@ -90,10 +90,13 @@ fn token_at(text: &str, start: usize) -> Option<DynamicReference<'_>> {
     let rest = text.get(start + HEAD.len()..)?;
     let (body, _) = rest.split_at(rest.find(['{', '}'])?);
     let end = start + HEAD.len() + body.len() + TAIL.len();
-    let whole = text.get(start..end).filter(|whole| whole.ends_with(TAIL))?;
+    let whole = text.get(start..end)?;
+
     let (service, reference) = body.split_once(':')?;
-    let service = service.parse().ok()?;
-    (!reference.is_empty()).then_some(DynamicReference { range: start..end, text: whole, service, reference })
+    if !whole.ends_with(TAIL) || reference.is_empty() {
+        return None;
+    }
+    Some(DynamicReference { range: start..end, text: whole, service: service.parse().ok()?, reference })
 }
 
 /// Splits a string of a record into pieces. Every dynamic reference in it is a secret, also one to `ssm`,

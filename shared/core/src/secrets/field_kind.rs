@@ -104,7 +104,7 @@ impl FieldKind {
         if let Some((_, url)) = item.split_once("://") {
             return Self::classify_url(key, url, is_address(item));
         }
-        if is_address(item) || !looks_random(item) && !looks_like_password(item) {
+        if is_address(item) || !may_be_generated(item) {
             return Self::Setting;
         }
 
@@ -127,8 +127,7 @@ impl FieldKind {
         if is_webhook && looks_random(path) {
             return Self::Credential;
         }
-        let is_random =
-            |segment: &str| !is_uuid(segment) && (looks_random(segment) || looks_like_password(segment));
+        let is_random = |segment: &str| !is_uuid(segment) && may_be_generated(segment);
         if path.split(['/', '?', '&']).any(is_random) { Self::Random } else { Self::Setting }
     }
 }
@@ -139,15 +138,20 @@ fn has_password_before_host(text: &str) -> bool {
     let Some((login, host)) = after_scheme.unwrap_or(text).rsplit_once('@') else { return false };
     let Some((user, password)) = login.split_once(':') else { return false };
 
-    // A path may have an `@` too.
+    if password.is_empty() || is_address(text) {
+        return false;
+    }
+
+    // The `@` may also be in a path, as in `example.com:8443/users/@me`, or before the digest of an image.
     let is_port = password.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
-    if password.is_empty() || is_port || user.contains('/') || is_address(text) || host.starts_with("sha256:")
-    {
+    let is_in_path = is_port || user.contains('/');
+    if is_in_path || host.starts_with("sha256:") {
         return false;
     }
 
     // Without a scheme, `owner:ops@example.com` may as well be a label and a mail address.
-    let is_for_driver = user == "jdbc" && password.contains('/') || host.starts_with("tcp(");
+    let is_oracle_login = user == "jdbc" && password.contains('/');
+    let is_for_driver = is_oracle_login || host.starts_with("tcp(");
     let is_generated =
         password.contains(char::is_alphabetic) && password.contains(char::is_numeric) && password.len() >= 8;
     after_scheme.is_some() || is_for_driver || is_generated
@@ -165,19 +169,32 @@ fn assigns_credential(text: &str) -> bool {
     })
 }
 
+fn may_be_generated(text: &str) -> bool {
+    looks_random(text) || looks_like_password(text)
+}
+
 /// Whether a text has letters, digits and a special character. Password rules ask for such a character, and names have none.
 fn looks_like_password(text: &str) -> bool {
     const MIN_PASSWORD_LENGTH: usize = 8;
 
     let is_regular_expression = text.starts_with('^') && text.ends_with('$');
-    let is_mail_address = text.rsplit_once('@').is_some_and(|(_, host)| host.contains('.'));
-    let has_special_character = text.contains(['!', '$', '^', '~', '&'])
-        || text.trim_start_matches(['#', '@']).contains(['#', '@']) && !is_mail_address;
-    text.len() >= MIN_PASSWORD_LENGTH
-        && has_special_character
-        && !is_regular_expression
+    if text.len() < MIN_PASSWORD_LENGTH || is_regular_expression {
+        return false;
+    }
+
+    has_special_character(text)
         && text.contains(char::is_alphabetic)
         && text.contains(|letter: char| letter.is_ascii_digit())
+}
+
+fn has_special_character(text: &str) -> bool {
+    if text.contains(['!', '$', '^', '~', '&']) {
+        return true;
+    }
+
+    // `#` and `@` are ordinary in a mail address, and at the start of a name such as `#deploys`.
+    let is_mail_address = text.rsplit_once('@').is_some_and(|(_, host)| host.contains('.'));
+    !is_mail_address && text.trim_start_matches(['#', '@']).contains(['#', '@'])
 }
 
 /// Whether a text has enough letters and digits that read as neither words nor numbers.
@@ -193,12 +210,19 @@ fn is_readable(part: &str) -> bool {
     const LONGEST_CODE: usize = 3;
     const LONGEST_NUMBER: usize = 14;
 
+    if part.len() <= LONGEST_CODE {
+        return true;
+    }
+
     let word_pieces = word_pieces(part);
     let is_number = |piece: &str| piece.starts_with(|letter: char| letter.is_ascii_digit());
     let count_of_numbers = word_pieces.iter().filter(|piece| is_number(piece)).count();
 
     let has_short_pieces = word_pieces.len() > 3 && part.len() < word_pieces.len() * 4;
     let is_one_long_word = part.len() > LONGEST_WORD && !part.contains(char::is_uppercase);
+    if count_of_numbers > 2 || has_short_pieces || is_one_long_word {
+        return false;
+    }
 
     // Count the characters in words and in a single number. They have to be three quarters of the part.
     let mut readable_characters = 0;
@@ -208,11 +232,7 @@ fn is_readable(part: &str) -> bool {
             readable_characters += piece.len();
         }
     }
-    part.len() <= LONGEST_CODE
-        || count_of_numbers <= 2
-            && !has_short_pieces
-            && !is_one_long_word
-            && readable_characters * 4 >= part.len() * 3
+    readable_characters * 4 >= part.len() * 3
 }
 
 /// Splits a text such as `OrderAPIs2` between letters and digits, and before a capital that follows a small letter.

@@ -73,6 +73,10 @@ impl<'t> Haystack<'t> {
     pub fn new(text: &'t str) -> Self {
         Self { text, lower_case: OnceCell::new(), unescaped: OnceCell::new() }
     }
+
+    fn in_lower_case(&self) -> &str {
+        self.lower_case.get_or_init(|| Zeroizing::new(self.text.to_ascii_lowercase())).as_str()
+    }
 }
 
 /// The forms of one plaintext.
@@ -131,29 +135,32 @@ impl Form {
             return;
         }
 
-        let lower_case = || Zeroizing::new(haystack.text.to_ascii_lowercase());
-        let text =
-            if self.ignores_case { haystack.lower_case.get_or_init(lower_case) } else { haystack.text };
+        let text = if self.ignores_case { haystack.in_lower_case() } else { haystack.text };
         for start in occurrences(text, &self.text) {
             let end = start + self.text.len();
             let before = haystack.text.get(..start).and_then(|before| before.chars().next_back());
             let after = haystack.text.get(end..).and_then(|after| after.chars().next());
-            let is_letter_or_digit = |letter: Option<char>| letter.is_some_and(char::is_alphanumeric);
-            if self.whole_word && (is_letter_or_digit(before) || is_letter_or_digit(after)) {
+            let is_inside_word =
+                before.is_some_and(char::is_alphanumeric) || after.is_some_and(char::is_alphanumeric);
+            if self.whole_word && is_inside_word {
                 continue;
             }
 
             // Widen the match by the Base64 characters that share bits with the plaintext.
-            let is_base64 = |letter: &char| letter.is_ascii_alphanumeric() || "+/-_".contains(*letter);
-            let extra_length = |overhangs: bool, letter: Option<char>| {
-                usize::from(overhangs && letter.as_ref().is_some_and(is_base64))
-            };
-            found.push(
-                start - extra_length(self.overhang.left, before)
-                    ..end + extra_length(self.overhang.right, after),
-            );
+            let mut range = start..end;
+            if self.overhang.left && before.is_some_and(is_base64_character) {
+                range.start -= 1;
+            }
+            if self.overhang.right && after.is_some_and(is_base64_character) {
+                range.end += 1;
+            }
+            found.push(range);
         }
     }
+}
+
+fn is_base64_character(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || "+/-_".contains(letter)
 }
 
 impl Forms {
@@ -161,24 +168,8 @@ impl Forms {
         let length = plain.chars().count();
         let head_bytes = plain.char_indices().nth(MIN_DISTINCTIVE_LENGTH).map(|(position, _)| position);
 
-        let mut forms = Vec::new();
-        if length > MAX_SHORT_LENGTH {
-            forms.push(Form::exact(plain));
-            let trimmed = plain.trim_end();
-            if trimmed != plain && trimmed.chars().count() > MAX_SHORT_LENGTH {
-                forms.push(Form::exact(trimmed));
-            }
-            if plain.bytes().any(|byte| byte.is_ascii_alphabetic()) {
-                forms.push(Form::ignoring_case(trimmed));
-            }
-            // In the data of an HTML form (WHATWG URL Standard), a plus sign stands for a space.
-            if trimmed.contains(' ') {
-                forms.push(Form::exact(trimmed.replace(' ', "+")));
-            }
-            forms.extend(in_json(plain).map(Form::exact));
-            forms.extend(in_base64(plain));
-        }
-        Self { plain: Zeroizing::new(plain.to_owned()), spellings: forms, length, head_bytes }
+        let spellings = if length > MAX_SHORT_LENGTH { spellings_of(plain) } else { Vec::new() };
+        Self { plain: Zeroizing::new(plain.to_owned()), spellings, length, head_bytes }
     }
 
     pub fn plain(&self) -> &str {
@@ -231,6 +222,26 @@ impl Forms {
             }
         }
     }
+}
+
+/// Returns the plaintext itself, and the other forms in which AWS may repeat it.
+fn spellings_of(plain: &str) -> Vec<Form> {
+    let mut forms = vec![Form::exact(plain)];
+
+    let trimmed = plain.trim_end();
+    if trimmed != plain && trimmed.chars().count() > MAX_SHORT_LENGTH {
+        forms.push(Form::exact(trimmed));
+    }
+    if plain.bytes().any(|byte| byte.is_ascii_alphabetic()) {
+        forms.push(Form::ignoring_case(trimmed));
+    }
+    // In the data of an HTML form (WHATWG URL Standard), a plus sign stands for a space.
+    if trimmed.contains(' ') {
+        forms.push(Form::exact(trimmed.replace(' ', "+")));
+    }
+    forms.extend(in_json(plain).map(Form::exact));
+    forms.extend(in_base64(plain));
+    forms
 }
 
 /// Returns the positions of all occurrences, which may overlap.

@@ -50,14 +50,18 @@ impl Pattern {
             return Vec::new();
         }
 
-        let found = text.match_indices(self.prefix()).filter_map(|(start, _)| {
-            let rest = text.get(start..)?;
-            let gap = self.start_of_last_gap(rest)?;
-            let end = gap + rest.get(gap..)?.find(self.suffix())? + self.suffix().len();
-            rest.get(..end)
-        });
-        // A match that begins too early contains the beginning of the right one.
+        let starts = text.match_indices(self.prefix()).map(|(start, _)| start);
+        let found = starts.filter_map(|start| self.shortest_match_at_start(text.get(start..)?));
+
+        // A match that contains the prefix a second time has begun too early. The match from that second place is the right one.
         found.filter(|part| part.rfind(self.prefix()) == Some(0)).collect()
+    }
+
+    /// Returns the shortest beginning of a text that matches.
+    fn shortest_match_at_start<'t>(&self, text: &'t str) -> Option<&'t str> {
+        let gap_start = self.start_of_last_gap(text)?;
+        let gap_length = text.get(gap_start..)?.find(self.suffix())?;
+        text.get(..gap_start + gap_length + self.suffix().len())
     }
 
     /// Matches the pattern up to its last gap against the start of a text, and returns the position at which that gap begins.

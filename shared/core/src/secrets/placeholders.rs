@@ -78,16 +78,22 @@ impl SecretPlaceholders {
                 // `OPEN` is escaped as a placeholder with `=` in place of a number, which `restore_text` turns back into `OPEN`.
                 Piece::Plain(plain) => out.push_str(&plain.replace(OPEN, &format!("{OPEN}={CLOSE}"))),
                 Piece::Secret(secret) => {
-                    let number = self.0.iter().position(|known| known == secret).unwrap_or_else(|| {
-                        self.0.push(secret.clone());
-                        self.0.len() - 1
-                    });
+                    let number = self.register(secret);
                     let _ = write!(out, "{OPEN}{number}{CLOSE}");
                 }
                 Piece::Unknown(reason) => return Err(reason.clone()),
             }
         }
         Ok(out)
+    }
+
+    /// Adds a secret unless it has a placeholder already, and returns its number.
+    fn register(&mut self, secret: &Secret) -> usize {
+        if let Some(number) = self.0.iter().position(|registered| registered == secret) {
+            return number;
+        }
+        self.0.push(secret.clone());
+        self.0.len() - 1
     }
 
     /// Puts the secrets back into a string with placeholders.
@@ -217,11 +223,14 @@ fn lift_at(stored: &Value, pointer: &str, notes: Option<&Value>) -> Node {
 
 /// Restores the secrets in a string by the first note that fits it, if there is one.
 fn lift_text<'n>(text: &str, notes: impl IntoIterator<Item = &'n Value>) -> Node {
-    let fitting = notes.into_iter().find_map(|note| match Node::from_document(note) {
-        Ok(Node::Text(pieces)) if pieces.stored().as_deref() == Some(text) => Some(pieces),
-        _ => None,
-    });
-    Node::Text(fitting.unwrap_or_else(|| dynamic_reference::stored_pieces(text)))
+    for note in notes {
+        if let Ok(Node::Text(pieces)) = Node::from_document(note)
+            && pieces.stored().as_deref() == Some(text)
+        {
+            return Node::Text(pieces);
+        }
+    }
+    Node::Text(dynamic_reference::stored_pieces(text))
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use super::dynamic_reference::{HEAD, TAIL, find_all};
 use super::field_kind::FieldKind;
 use super::forms::{Forms, Haystack};
 use super::reference::{Reference, parse};
-use crate::value::{MASK, Node, Piece, Secret, Text};
+use crate::value::{MASK, Node, Piece, Secret};
 
 /// The keys in a secret of a database that say where it is and who connects to it. AWS shows their values as
 /// attributes of the database, and words such as `postgres` stand in many places by chance. So they are recognized only in
@@ -127,6 +127,18 @@ impl SearchedValue {
         }
     }
 
+    /// Whether the value is a credential, and can be neither a plain word, nor a setting among the `shown` outputs of the app, nor an
+    /// id that a handler has returned.
+    fn is_clear_credential(&self, shown: &BTreeSet<String>) -> bool {
+        let plain = self.forms.plain();
+        if self.sensitivity != Sensitivity::Credential || is_common(plain) {
+            return false;
+        }
+
+        let is_shown_setting = shown.contains(plain) && may_be_setting(&self.secret, plain);
+        !is_shown_setting && !may_be_returned_id(&self.secret, plain)
+    }
+
     /// Returns the sensitivity of one match. A match of only the beginning of the value is less serious, unless an ellipsis shows
     /// that AWS has cut the value off.
     fn sensitivity_at(&self, text: &str, range: &Range<usize>) -> Sensitivity {
@@ -146,22 +158,24 @@ impl SearchedValue {
 
 /// Returns the sensitivity of a field for a scrub. `is_referred_to` says whether a dynamic reference names it.
 fn sensitivity_of_field(key: &str, plain: &str, is_referred_to: bool) -> Sensitivity {
-    // Regions, stages, hosts, paths and names stand all over an app, also if it reads them from a secret in one place.
-    let matches_by_chance = |item: &str| {
-        let is_short_name = item.len() <= LONGEST_BY_CHANCE && !item.contains(' ');
-        is_short_name
-            || item.contains(HEAD)
-            || item.starts_with('/')
-            || item.rsplit('@').next().is_some_and(is_address)
-    };
-
     match (FieldKind::classify(key, plain), is_referred_to) {
         (FieldKind::Setting, false) => Sensitivity::OtherSetting,
-        (FieldKind::Setting, true) if plain.split([',', '|']).all(matches_by_chance) => Sensitivity::Setting,
+        (FieldKind::Setting, true) if plain.split([',', '|']).all(may_occur_by_chance) => {
+            Sensitivity::Setting
+        }
         (FieldKind::Setting | FieldKind::Random, true) if names_resource(key) => Sensitivity::Setting,
         (FieldKind::Random, false) => Sensitivity::OtherRandomField,
         _ => Sensitivity::Credential,
     }
+}
+
+/// Whether a setting is a region, a stage, a host, a path or a name. These stand all over an app, even if it reads them from a
+/// secret in one place.
+fn may_occur_by_chance(setting: &str) -> bool {
+    let is_short_name = setting.len() <= LONGEST_BY_CHANCE && !setting.contains(' ');
+    let is_reference_or_path = setting.contains(HEAD) || setting.starts_with('/');
+    let after_user = setting.rsplit('@').next().unwrap_or(setting);
+    is_short_name || is_reference_or_path || is_address(after_user)
 }
 
 /// What replaces a plaintext.
@@ -172,7 +186,13 @@ enum Replacement {
     Mask,
 }
 
-/// An occurrence of a plaintext in a text.
+/// A place at which one searched value stands in a text. It may overlap with others.
+struct Match<'r> {
+    range: Range<usize>,
+    searched: &'r SearchedValue,
+}
+
+/// An occurrence of a plaintext in a text: one match, or several that overlap.
 pub(crate) struct Found<'r> {
     pub range: Range<usize>,
     /// The secret, or `None` if several plaintexts overlap or are equal.
@@ -188,6 +208,32 @@ pub(crate) struct Found<'r> {
 impl Found<'_> {
     pub fn may_be_credential(&self) -> bool {
         self.sensitivity > Sensitivity::Setting
+    }
+
+    /// Adds a match that begins within this occurrence.
+    fn join(&mut self, other: &Match<'_>, text: &str) {
+        let other_sensitivity = other.searched.sensitivity_at(text, &other.range);
+
+        // A match inside of a longer one is a part of the longer plaintext.
+        let is_inside = other.range.end <= self.range.end && other.range != self.range;
+        if is_inside {
+            if other.searched.matters_inside_of(self.sensitivity) {
+                self.sensitivity = self.sensitivity.max(other_sensitivity);
+            }
+            return;
+        }
+
+        self.sensitivity = self.sensitivity.max(other_sensitivity);
+        if !self.numbers.contains(&other.searched.number) {
+            self.numbers.push(other.searched.number);
+        }
+
+        // No single dynamic reference can stand for two secrets, or for a text that is longer than one plaintext.
+        let reaches_further = other.range.end > self.range.end;
+        if reaches_further || self.secret != Some(&other.searched.secret) {
+            self.secret = None;
+        }
+        self.range.end = self.range.end.max(other.range.end);
     }
 }
 
@@ -220,8 +266,9 @@ impl Redactor {
             // whole secret keep their sensitivity.
             let has_own_entry =
                 secrets.get(searched.number).is_some_and(|given| *given.secret == searched.secret);
-            if let Some(key) =
-                json_key_of(&searched.secret).filter(|_| has_own_entry && !is_kept(&searched.secret))
+            if has_own_entry
+                && !is_kept(&searched.secret)
+                && let Some(key) = json_key_of(&searched.secret)
             {
                 searched.sensitivity =
                     sensitivity_of_field(key, searched.forms.plain(), referred_to.contains(&searched.secret));
@@ -240,14 +287,7 @@ impl Redactor {
             let not_given =
                 secrets.iter().copied().filter(|known| !is_given(known) && !is_kept(known.secret));
             let not_given = Self::new(not_given).secrets.into_iter();
-            redactor.secrets.extend(not_given.filter(|searched| {
-                let plain = searched.forms.plain();
-                let is_shown = flow.shown.contains(plain) && may_be_setting(&searched.secret, plain);
-                searched.sensitivity == Sensitivity::Credential
-                    && !is_common(plain)
-                    && !is_shown
-                    && !may_be_returned_id(&searched.secret, plain)
-            }));
+            redactor.secrets.extend(not_given.filter(|searched| searched.is_clear_credential(&flow.shown)));
         }
         Self { visible: Some(flow.visible.clone()), ..redactor }
     }
@@ -256,7 +296,8 @@ impl Redactor {
     fn is_harmless(&self, text: &str, range: &Range<usize>) -> bool {
         let Some(visible) = &self.visible else { return false };
         let part = text.get(range.clone()).unwrap_or_default();
-        is_arn(text) || visible.contains(part) || is_common(part) && is_inside_word(text, range)
+        let is_part_of_other_word = is_common(part) && is_inside_word(text, range);
+        is_arn(text) || visible.contains(part) || is_part_of_other_word
     }
 
     /// Whether there is no plaintext to search for.
@@ -291,36 +332,29 @@ impl Redactor {
         }
         match value {
             Value::String(text) => {
-                if let Some(Node::Text(wanted)) = desired
-                    && let Some(stored) = self.stored_form(text, wanted)
-                {
-                    return Value::String(stored);
-                }
-                Value::String(
-                    self.replace_plaintexts(text, Replacement::Mask).unwrap_or_else(|| text.clone()),
-                )
+                Value::String(self.stored_form(text, desired).unwrap_or_else(|| self.mask_plaintexts(text)))
             }
             Value::Number(number) => {
                 let text = number.to_string();
-                let stored = match desired {
-                    Some(Node::Text(wanted)) => self.stored_form(&text, wanted),
-                    _ => None,
-                };
-                let masked = || self.is_plaintext(&text).then(|| MASK.to_owned());
-                stored.or_else(masked).map_or_else(|| value.clone(), Value::String)
+                match self.stored_form(&text, desired) {
+                    Some(stored) => Value::String(stored),
+                    None if self.is_plaintext(&text) => Value::String(MASK.to_owned()),
+                    None => value.clone(),
+                }
             }
             Value::Array(items) => {
                 let wanted = if let Some(Node::List(wanted)) = desired { wanted.as_slice() } else { &[] };
-                let redact =
-                    |(index, item): (usize, &Value)| self.value(item, find_counterpart(item, index, wanted));
-                Value::Array(items.iter().enumerate().map(redact).collect())
+                let mut out = Vec::with_capacity(items.len());
+                for (index, item) in items.iter().enumerate() {
+                    out.push(self.value(item, find_counterpart(item, index, wanted)));
+                }
+                Value::Array(out)
             }
             Value::Object(map) => {
                 let mut out = Map::new();
                 for (key, item) in map {
                     let wanted = if let Some(Node::Map(wanted)) = desired { wanted.get(key) } else { None };
-                    let name = self.replace_plaintexts(key, Replacement::Mask).unwrap_or_else(|| key.clone());
-                    out.insert(name, self.value(item, wanted));
+                    out.insert(self.mask_plaintexts(key), self.value(item, wanted));
                 }
                 Value::Object(out)
             }
@@ -328,20 +362,30 @@ impl Redactor {
         }
     }
 
-    /// Returns `wanted` with dynamic references (its *stored form*), if it has secrets and `text` is the same text with their
-    /// plaintexts (its *live form*).
-    fn stored_form(&self, text: &str, wanted: &Text) -> Option<String> {
+    fn mask_plaintexts(&self, text: &str) -> String {
+        self.replace_plaintexts(text, Replacement::Mask).unwrap_or_else(|| text.to_owned())
+    }
+
+    /// Returns the `desired` text with dynamic references (its *stored form*), if it has secrets and `text` is the same text with
+    /// their plaintexts (its *live form*).
+    fn stored_form(&self, text: &str, desired: Option<&Node>) -> Option<String> {
+        let Some(Node::Text(wanted)) = desired else { return None };
         let has_secrets = wanted.secrets().next().is_some();
         if has_secrets && self.is_live_form(text, wanted.pieces()) { wanted.stored() } else { None }
     }
 
     /// Returns the plaintexts of `secret` with which `text` begins, each with its number.
     pub(crate) fn plaintexts_at_start<'t>(&self, text: &'t str, secret: &Secret) -> Vec<(&'t str, usize)> {
-        let values_of_secret = self.secrets.iter().filter(|searched| searched.secret == *secret);
-        let starts = values_of_secret
-            .filter(|&searched| text.starts_with(searched.forms.plain()))
-            .map(|searched| Some((text.get(..searched.forms.plain().len())?, searched.number)));
-        starts.flatten().collect()
+        let mut plaintexts = Vec::new();
+        for searched in self.secrets.iter().filter(|searched| searched.secret == *secret) {
+            let plain = searched.forms.plain();
+            if let Some(start) = text.get(..plain.len())
+                && start == plain
+            {
+                plaintexts.push((start, searched.number));
+            }
+        }
+        plaintexts
     }
 
     /// Returns the plaintext that has this digest.
@@ -378,51 +422,42 @@ impl Redactor {
 
     /// Finds the plaintexts in a text, in any form in which AWS repeats them (requirement S22). Overlapping matches are joined.
     pub(crate) fn find(&self, text: &str) -> Vec<Found<'_>> {
-        let haystack = Haystack::new(text);
-        let mut matches: Vec<(Range<usize>, &SearchedValue)> = Vec::new();
-        for searched in self.secrets.iter().filter(|searched| !searched.is_connection_field) {
-            matches.extend(searched.forms.find(&haystack).into_iter().map(|range| (range, searched)));
-        }
-        matches.retain(|(range, _)| !self.is_harmless(text, range));
-        matches.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
+        let mut matches = self.sorted_matches(text).into_iter().peekable();
 
-        // The matches are sorted by start, the longest first. Each round takes one match, and joins all that overlap with it.
-        let mut joined = Vec::new();
-        let mut next = 0;
-        while let Some((range, searched)) = matches.get(next) {
-            let mut end = range.end;
-            // The secret of the joined match, as long as there is only one.
-            let mut sole_secret = Some(&searched.secret);
-            let mut numbers = vec![searched.number];
-            let mut sensitivity = searched.sensitivity_at(text, range);
-            next += 1;
-
-            while let Some((other_range, other)) = matches.get(next).filter(|(later, _)| later.start < end) {
-                // A match inside of a longer one is a part of the longer plaintext.
-                let is_inside =
-                    other_range.end <= end && (other_range.start, other_range.end) != (range.start, end);
-                if !is_inside || other.matters_inside_of(sensitivity) {
-                    sensitivity = sensitivity.max(other.sensitivity_at(text, other_range));
-                }
-
-                if !is_inside && sole_secret != Some(&other.secret) {
-                    sole_secret = None;
-                }
-                if !is_inside && !numbers.contains(&other.number) {
-                    numbers.push(other.number);
-                }
-                if other_range.end > end {
-                    sole_secret = None;
-                    end = other_range.end;
-                }
-                next += 1;
+        // Each round takes one match, and joins all that overlap with it.
+        let mut occurrences = Vec::new();
+        while let Some(Match { range, searched }) = matches.next() {
+            let sensitivity = searched.sensitivity_at(text, &range);
+            let mut found = Found {
+                range,
+                secret: Some(&searched.secret),
+                exact: false,
+                sensitivity,
+                numbers: vec![searched.number],
+            };
+            while let Some(overlapping) = matches.next_if(|later| later.range.start < found.range.end) {
+                found.join(&overlapping, text);
             }
 
-            let range = range.start..end;
-            let exact = text.get(range.clone()) == Some(searched.forms.plain());
-            joined.push(Found { range, secret: sole_secret, exact, sensitivity, numbers });
+            found.exact = text.get(found.range.clone()) == Some(searched.forms.plain());
+            occurrences.push(found);
         }
-        joined
+        occurrences
+    }
+
+    /// Returns the matches that are not harmless, from left to right. Of those with the same start, the longest comes first.
+    fn sorted_matches(&self, text: &str) -> Vec<Match<'_>> {
+        let haystack = Haystack::new(text);
+        let mut matches = Vec::new();
+        for searched in self.secrets.iter().filter(|searched| !searched.is_connection_field) {
+            for range in searched.forms.find(&haystack) {
+                if !self.is_harmless(text, &range) {
+                    matches.push(Match { range, searched });
+                }
+            }
+        }
+        matches.sort_by_key(|Match { range, .. }| (range.start, std::cmp::Reverse(range.end)));
+        matches
     }
 
     /// Replaces all plaintexts in a text. Returns `None` if there are none.
@@ -479,26 +514,34 @@ fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
         return Vec::new();
     };
     let Ok(Value::Object(document)) = serde_json::from_str(plain) else { return Vec::new() };
-    let with_reference = |(key, value): (String, Value)| {
+    let stage = stage.unwrap_or_default();
+    let version = version.unwrap_or_default();
+
+    let mut found = Vec::new();
+    for (key, value) in document {
         let text = Zeroizing::new(match value {
             Value::String(text) => text,
             Value::Number(number) => number.to_string(),
-            _ => return None,
+            _ => continue,
         });
-        let stage = stage.unwrap_or_default();
-        let version = version.unwrap_or_default();
+        if CONNECTION_KEYS.contains(&key.as_str()) || text.is_empty() {
+            continue;
+        }
+
         let token = format!("{{{{resolve:secretsmanager:{id}:SecretString:{key}:{stage}:{version}{TAIL}");
-        let is_secret = !CONNECTION_KEYS.contains(&key.as_str()) && !text.is_empty();
-        is_secret.then(|| (Secret { token, ..secret.clone() }, text))
-    };
-    document.into_iter().filter_map(with_reference).collect()
+        found.push((Secret { token, ..secret.clone() }, text));
+    }
+    found
 }
 
 /// Given a reference to one field of a JSON secret, returns the fields of that secret that are not plain words. `whole_plaintext` is the
 /// text of the whole secret.
 pub fn fields_beside(field: &Secret, whole_plaintext: &str) -> Vec<(Secret, Zeroizing<String>)> {
+    if is_kept(field) {
+        return Vec::new();
+    }
     let tokens = find_all(&field.token);
-    let reference = tokens.first().and_then(|token| parse(token).ok()).filter(|_| !is_kept(field));
+    let reference = tokens.first().and_then(|token| parse(token).ok());
     let Some(Reference::SecretsManager { id, key: Some(_), .. }) = reference else { return Vec::new() };
 
     let mut found = fields(
@@ -518,23 +561,30 @@ pub(crate) fn find_counterpart<'n>(
     index: usize,
     desired_items: &'n [Node],
 ) -> Option<&'n Node> {
-    // Whether a desired element has the same name as `item`, or `None` if it has no name.
-    let has_same_name = |node: &&Node| {
-        let Node::Map(map) = node else { return None };
-        map.iter().find_map(|(key, value)| {
-            if !is_name_key(key) {
-                return None;
-            }
-            let name = value.as_plain()?;
-            Some(item.get(key).and_then(Value::as_str) == Some(name))
-        })
-    };
-
-    // `Some(None)`: there is an element at this index, and it has no name.
-    match desired_items.get(index).map(|node| has_same_name(&node)) {
-        Some(None) => desired_items.get(index),
-        _ => desired_items.iter().find(|node| has_same_name(node) == Some(true)),
+    if let Some(at_same_index) = desired_items.get(index)
+        && key_and_name(at_same_index).is_none()
+    {
+        return Some(at_same_index);
     }
+    desired_items.iter().find(|desired_item| has_same_name(item, desired_item))
+}
+
+fn has_same_name(item: &Value, desired_item: &Node) -> bool {
+    let Some((key, name)) = key_and_name(desired_item) else { return false };
+    item.get(key).and_then(Value::as_str) == Some(name)
+}
+
+/// Returns the member that names a list element, such as `("Name", "DB_HOST")`.
+fn key_and_name(element: &Node) -> Option<(&str, &str)> {
+    let Node::Map(members) = element else { return None };
+    for (key, value) in members {
+        if is_name_key(key)
+            && let Some(name) = value.as_plain()
+        {
+            return Some((key.as_str(), name));
+        }
+    }
+    None
 }
 
 /// Whether a key contains the name of a list element: `Name`, `Key`, `ParameterKey`, `Id` or `HeaderName`,

@@ -43,57 +43,57 @@ impl<'t> Reference<'t> {
     /// # Errors
     /// Returns [`Code::InvalidIntrinsic`] if it does not have the documented form.
     pub fn parse(service: Service, reference: &'t str) -> Result<Self> {
-        let invalid = |problem: &str| {
-            Err(Error::new(
+        let parsed = match service {
+            Service::SecretsManager => Self::parse_secret(reference),
+            Service::Ssm | Service::SsmSecure => Self::parse_parameter(reference),
+        };
+        parsed.map_err(|problem| {
+            Error::new(
                 Code::InvalidIntrinsic,
                 format!("the dynamic reference `{{{{resolve:{service}:{reference}}}}}` {problem}"),
             )
-            .detail("fragment", service.name()))
+            .detail("fragment", service.name())
+        })
+    }
+
+    /// Parses a reference to Secrets Manager. The error says what is wrong with it.
+    fn parse_secret(reference: &'t str) -> std::result::Result<Self, &'static str> {
+        let (id, rest) = split_id(reference);
+        let mut fields = rest.split(':');
+        let mut next_field = || fields.next().map(str::trim).filter(|field| !field.is_empty());
+        let kind = next_field();
+        let key = next_field();
+        // The guide forbids a stage beside a version, but CloudFormation accepts both (cloudformation-coverage-roadmap, 1976).
+        let stage = next_field();
+        let version = next_field();
+
+        if id.is_empty() {
+            return Err("does not name a secret");
+        }
+        if kind.is_some_and(|kind| kind != "SecretString") {
+            return Err("can only read the `SecretString` of a secret");
+        }
+        if fields.any(|field| !field.is_empty()) {
+            return Err("has more parts than secret, `SecretString`, key, version stage and version id");
+        }
+        Ok(Self::SecretsManager { id, key, stage, version })
+    }
+
+    /// Parses a reference to an SSM parameter. The error says what is wrong with it.
+    fn parse_parameter(reference: &'t str) -> std::result::Result<Self, &'static str> {
+        let (name, version) = match reference.rsplit_once(':') {
+            Some((name, version)) if is_number(version) => (name, Some(version)),
+            _ => (reference, None),
         };
 
-        match service {
-            Service::SecretsManager => {
-                let (id, rest) = split_id(reference);
-                let mut fields = (!rest.is_empty()).then(|| rest.split(':')).into_iter().flatten();
-                let mut next_field = || fields.next().map(str::trim).filter(|field| !field.is_empty());
-                let kind = next_field();
-                let key = next_field();
-                let stage = next_field();
-                let version = next_field();
-
-                if id.is_empty() {
-                    return invalid("does not name a secret");
-                }
-                if kind.is_some_and(|kind| kind != "SecretString") {
-                    return invalid("can only read the `SecretString` of a secret");
-                }
-                // The guide forbids a stage beside a version, but CloudFormation accepts both (cloudformation-coverage-roadmap, 1976).
-                if fields.any(|field| !field.is_empty()) {
-                    return invalid(
-                        "has more parts than secret, `SecretString`, key, version stage and version id",
-                    );
-                }
-                Ok(Self::SecretsManager { id, key, stage, version })
-            }
-            Service::Ssm | Service::SsmSecure => {
-                let (name, version) = match reference.rsplit_once(':') {
-                    Some((name, version))
-                        if !version.is_empty() && version.bytes().all(|b| b.is_ascii_digit()) =>
-                    {
-                        (name, Some(version))
-                    }
-                    _ => (reference, None),
-                };
-
-                if name.is_empty() {
-                    return invalid("does not name an SSM parameter");
-                }
-                if home(name).is_none() && name.contains(':') {
-                    return invalid("has a version that is not a number");
-                }
-                Ok(Self::Parameter { name, version })
-            }
+        if name.is_empty() {
+            return Err("does not name an SSM parameter");
         }
+        let is_arn = home(name).is_some();
+        if !is_arn && name.contains(':') {
+            return Err("has a version that is not a number");
+        }
+        Ok(Self::Parameter { name, version })
     }
 
     /// Returns the region and account of the secret or parameter if the reference contains an ARN (requirement S4).
@@ -117,6 +117,11 @@ fn split_id(reference: &str) -> (&str, &str) {
     }
 }
 
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns the region and account of a secret or parameter, if `id` is an ARN that has both.
 fn home(id: &str) -> Option<Home<'_>> {
     let Arn { region, account, .. } = Arn::parse(id)?;
     (!region.is_empty() && !account.is_empty()).then_some(Home { region, account })

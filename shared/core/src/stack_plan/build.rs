@@ -34,7 +34,7 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::direct_calls;
 use crate::error::{Error, Result};
 use crate::graph::reachable;
-use crate::name::LogicalId;
+use crate::name::{LogicalId, ResourceType};
 use crate::provider::{ProviderKind, Subject, choose, schema_of, single_resource_stack};
 use crate::references::unadopted::Address;
 use crate::resource_types::{facts, holds_data};
@@ -80,9 +80,6 @@ pub(crate) fn build_with_options(
     let dependencies = tree.dependencies()?;
     let needs = nested::graph(tree, &dependencies);
     let order = dependencies_first(&needs)?;
-    let weight_by_id = weights(&needs, &order, |id| {
-        tree.resource(id).map_or(1, |(_, resource)| typical_seconds(&resource.type_name))
-    });
 
     let planned_values = PlannedResources::without_steps(record);
     let imports = &planned_values.with_imports(imports);
@@ -99,59 +96,9 @@ pub(crate) fn build_with_options(
     };
 
     let key = &tree.stack(&StackPath::ROOT)?.key;
-    let mut applies: Vec<Step> = Vec::new();
-    let mut unchanged = 0;
-    let mut change_likelihoods = BTreeMap::new();
-    let mut errors = Vec::new();
-    let mut warnings = Vec::new();
-    for id in &order {
-        let Some((stack, resource)) = tree.resource(id) else { continue };
+    let PlannedApplies { steps: mut applies, unchanged, change_likelihoods, mut warnings } =
+        planner.plan_applies(&order, &dependencies, &needs)?;
 
-        if is_passed_over(resource) {
-            let reason = facts(&resource.type_name).plan.passed_over_because;
-            warnings.extend(reason.map(|reason| format!("`{id}` is left out, because {reason}")));
-            continue;
-        }
-
-        let own_dependencies = dependencies.get(id).map(Vec::as_slice).unwrap_or_default();
-
-        // A nested stack has a step if anything in it has one.
-        let step = if tree.stack(&id.nested_stack()).is_ok() {
-            planner.plan_nested_stack(
-                id,
-                resource,
-                own_dependencies,
-                applies.iter().any(|step| step.id.is_inside(id)),
-            )
-        } else {
-            planner.plan_resource(id, resource, own_dependencies, &applies)
-        };
-
-        match step {
-            Ok(Some(mut step)) => {
-                step.weight = weight_by_id.get(id).copied().unwrap_or(1);
-                step.needs = needs.get(id).cloned().unwrap_or_default();
-
-                // Later resources are evaluated with the result of this step. `likelihood` says how likely the inputs of the
-                // step are to change.
-                let likelihood = planned_values.likelihood_of_used_values.get();
-                planned_values.add_step(&step, likelihood);
-                if let Some(likelihood) = likelihood {
-                    change_likelihoods.insert(id.clone(), likelihood);
-                }
-
-                warnings.extend(warning_of_type(&step));
-                warnings.extend(super::changes::update_route::warnings(&step));
-                warnings.extend(super::changes::rotation::warning_about_new_value(&step));
-                warnings.extend(super::adoption::release_warnings::for_step(&step, record));
-                applies.push(step);
-            }
-            Ok(None) => unchanged += 1,
-            Err(error) => errors.push(error.location(&location(&stack.key, &id.logical_id()))),
-        }
-    }
-
-    Error::all(errors)?;
     warnings.extend(planner.warnings.take());
     warnings.extend(record.warnings_of_unanswered_creates());
     warnings.extend(super::adoption::release_warnings::for_moves(tree, record));
@@ -223,6 +170,25 @@ pub(super) struct Planner<'p> {
     warnings: RefCell<Vec<String>>,
 }
 
+/// What the planner has decided for the resources of the templates. The fields end up in the [`Plan`].
+#[derive(Default)]
+struct PlannedApplies {
+    steps: Vec<Step>,
+    unchanged: usize,
+    change_likelihoods: BTreeMap<ResourceAddress, ChangeLikelihood>,
+    warnings: Vec<String>,
+}
+
+/// The recorded and the desired properties of a resource, in the same form.
+struct ComparableProperties<'r> {
+    /// The recorded properties, or null for a new resource.
+    before: Cow<'r, Value>,
+    /// The record has a mask (`***`) in place of some secrets. If such a value may differ, this is `before` with the desired value
+    /// in its place: the plan assumes that the value is the same, and the update compares it.
+    assumed_before: Option<Value>,
+    desired: Value,
+}
+
 /// What a step does, and why.
 pub(super) struct Action {
     pub provider: ProviderKind,
@@ -238,10 +204,13 @@ pub(crate) fn is_wanted_in(tree: &StackTree<'_>, address: &ResourceAddress) -> b
 
 /// Whether a resource stays on record: the template has it, and its condition is true (requirement T6).
 pub fn is_wanted(template: &Template, conditions: &IndexMap<String, bool>, logical_id: &LogicalId) -> bool {
-    template.resources.get(logical_id).is_some_and(|resource| {
-        !is_passed_over(resource)
-            && resource.condition.as_ref().is_none_or(|name| conditions.get(name).copied().unwrap_or(false))
-    })
+    let Some(resource) = template.resources.get(logical_id) else { return false };
+    if is_passed_over(resource) {
+        return false;
+    }
+
+    let Some(condition) = &resource.condition else { return true };
+    conditions.get(condition).copied().unwrap_or(false)
 }
 
 /// Whether cdkd skips a resource, so that it is neither deployed nor recorded. Examples are the metadata of CDK, and a resource
@@ -258,15 +227,14 @@ fn warning_of_type(step: &Step) -> Option<String> {
 /// Warns that a step may reuse a resource that an earlier deploy failed to delete. `delete` is the delete step of that resource.
 fn warning_about_revival(delete: &Step, applies: &[Step]) -> Option<String> {
     let state = delete.before.as_ref()?;
-    // An address can have several pending deletes, so the id of such a step is the address with a number.
-    let is_pending_delete = delete.id != delete.address;
-    if !is_pending_delete || Taint::from_state(state).is_some() {
+    if !delete.is_pending_delete() || Taint::from_state(state).is_some() {
         return None;
     }
 
     let step = applies.iter().find(|step| step.id == delete.address && step.type_name == delete.type_name)?;
     let needs_resource = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
-    if !needs_resource || step.is_forced() || step.restores.is_some() || !step.provisioner.can_import() {
+    let may_reuse_leftover = !step.is_forced() && step.restores.is_none() && step.provisioner.can_import();
+    if !needs_resource || !may_reuse_leftover {
         return None;
     }
 
@@ -285,6 +253,69 @@ impl Planner<'_> {
         ValueSources { resources: self.planned_values, imports: self.imports }
     }
 
+    /// Plans the resources of the templates in the given `order`. `dependencies` has the edges within each stack, and `needs` also
+    /// those into and out of nested stacks. The error has the errors of all resources.
+    fn plan_applies(
+        &self,
+        order: &[ResourceAddress],
+        dependencies: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+        needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+    ) -> Result<PlannedApplies> {
+        let weight_by_id = weights(needs, order, |id| {
+            self.tree.resource(id).map_or(1, |(_, resource)| typical_seconds(&resource.type_name))
+        });
+
+        let mut planned = PlannedApplies::default();
+        let mut errors = Vec::new();
+        for id in order {
+            let Some((stack, resource)) = self.tree.resource(id) else { continue };
+
+            if is_passed_over(resource) {
+                let reason = facts(&resource.type_name).plan.passed_over_because;
+                planned.warnings.extend(reason.map(|reason| format!("`{id}` is left out, because {reason}")));
+                continue;
+            }
+
+            let own_dependencies = dependencies.get(id).map(Vec::as_slice).unwrap_or_default();
+            let is_nested_stack = self.tree.stack(&id.nested_stack()).is_ok();
+            let step = if is_nested_stack {
+                let has_steps_inside = planned.steps.iter().any(|step| step.id.is_inside(id));
+                self.plan_nested_stack(id, resource, own_dependencies, has_steps_inside)
+            } else {
+                self.plan_resource(id, resource, own_dependencies, &planned.steps)
+            };
+
+            match step {
+                Ok(Some(mut step)) => {
+                    step.weight = weight_by_id.get(id).copied().unwrap_or(1);
+                    step.needs = needs.get(id).cloned().unwrap_or_default();
+                    self.add_step(step, &mut planned);
+                }
+                Ok(None) => planned.unchanged += 1,
+                Err(error) => errors.push(error.location(&location(&stack.key, &id.logical_id()))),
+            }
+        }
+
+        Error::all(errors)?;
+        Ok(planned)
+    }
+
+    /// Adds the step that was just planned, with its warnings. Later resources are evaluated with its result.
+    fn add_step(&self, step: Step, planned: &mut PlannedApplies) {
+        // This says how likely the inputs of the step are to change.
+        let likelihood = self.planned_values.likelihood_of_used_values.get();
+        self.planned_values.add_step(&step, likelihood);
+        if let Some(likelihood) = likelihood {
+            planned.change_likelihoods.insert(step.id.clone(), likelihood);
+        }
+
+        planned.warnings.extend(warning_of_type(&step));
+        planned.warnings.extend(super::changes::update_route::warnings(&step));
+        planned.warnings.extend(super::changes::rotation::warning_about_new_value(&step));
+        planned.warnings.extend(super::adoption::release_warnings::for_step(&step, self.record));
+        planned.steps.push(step);
+    }
+
     /// Plans the step of a resource, if it needs one. `dependencies` are all in the resource's own stack.
     fn plan_resource(
         &self,
@@ -299,7 +330,7 @@ impl Planner<'_> {
         let state_of_same_type = self.record.view(address).filter(|state| state.type_name() == type_name);
         let provider = choose(Subject::Planned { type_name, properties, state: state_of_same_type });
         // The likelihood is reset here. The evaluation of the properties sets it if they use a value that an earlier step may change,
-        // and `build_with_options` reads it after this function has returned.
+        // and `add_step` reads it after this function has returned.
         self.planned_values.likelihood_of_used_values.set(None);
         let desired = self.desired_properties(address, schema)?;
 
@@ -312,42 +343,14 @@ impl Planner<'_> {
         let check_for_new_resource = check_service_only(type_name, &desired, self.is_adoption);
         let uses_changing_value = self.planned_values.likelihood_of_used_values.get().is_some();
 
-        // The record and the template are brought into the same form, so that they can be compared.
         let tags = self.tree.tags(&address.stack(), self.value_sources())?;
         let state = self.record.view(address);
-        let with_unread_attributes = self.properties_with_unread_attributes(&desired);
         let are_all_values_known = desired.unknown().is_none();
 
-        // `in_recorded_form` turns unknown parts into plain text, so keep a copy that still tells them apart.
-        let desired_with_unknowns = (!are_all_values_known).then(|| desired.clone());
-        // The record may keep the properties of an update to which the handler of a custom resource has not responded, so that they
-        // are set back. A rollback ignores them: it often follows a cancellation at once, while the handler is still working. The
-        // next deploy sets them back instead.
-        let without_unanswered_update =
-            self.rollback_resources.and(state).and_then(ResourceState::without_unanswered_update);
-        let before = without_unanswered_update
-            .as_ref()
-            .or(state)
-            .map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
-        let mut desired = in_recorded_form(schema, desired, &tags);
-
-        // A property that uses an attribute which cdkd has yet to read is treated as unchanged.
-        for name in with_unread_attributes {
-            if let Some(value) = before.get(&name) {
-                desired[name.as_str()] = value.clone();
-            }
-        }
-
-        // The record has a mask (`***`) in place of some secrets. The plan assumes that such a value is the same, and the update
-        // compares it.
-        let mut undecided_pointers = masked::undecided_pointers(&before, &desired);
-        if let Some(unflattened) = &desired_with_unknowns {
-            undecided_pointers.retain(|pointer| {
-                unflattened.pointer(pointer).is_some_and(|value| value.unknown().is_none())
-            });
-        }
-        let assumed_before = (!undecided_pointers.is_empty())
-            .then(|| masked::assume_same(&before, &desired, &undecided_pointers));
+        let state_for_rollback = self.state_for_rollback(state);
+        let compared_state = state_for_rollback.as_ref().or(state);
+        let ComparableProperties { before, assumed_before, desired } =
+            self.comparable_properties(schema, compared_state, desired, &tags);
 
         // `as_stored` compares with the record as it is, and `change` treats the masked values as unchanged.
         let as_stored = PropertyChange { provider, schema, before: &before, desired: &desired };
@@ -358,10 +361,7 @@ impl Planner<'_> {
         }
 
         // The plan points out a resource that changes only because its assets have moved to another bucket or repository.
-        let repoints = state.is_some()
-            && self.tree.assets().repointed(&before).is_some_and(|with_moved_assets| {
-                PropertyChange { before: &with_moved_assets, ..change }.required() == RequiredChange::Same
-            });
+        let repoints = state.is_some() && self.is_same_apart_from_asset_storage(&before, change);
 
         // `--recreate` replaces an unchanged resource. So does a change of a resource that it is a snapshot of (see `freshness`).
         let is_forced = self.recreate.iter().any(|forced| forced == address);
@@ -424,6 +424,64 @@ impl Planner<'_> {
         Ok(Some(Step { repoints, may_replace, ..step }))
     }
 
+    /// Returns the state with which a rollback compares the template, if that is not the recorded one.
+    ///
+    /// The record may keep the properties of an update to which the handler of a custom resource has not responded, so that they are
+    /// set back. A rollback ignores them: it often follows a cancellation at once, while the handler is still working. The next deploy
+    /// sets them back instead.
+    fn state_for_rollback(&self, recorded: Option<&ResourceState>) -> Option<ResourceState> {
+        let is_rollback = self.rollback_resources.is_some();
+        if is_rollback { recorded?.without_unanswered_update() } else { None }
+    }
+
+    /// Brings the recorded and the `evaluated` properties into the same form. `tags` are those of the stack.
+    fn comparable_properties<'r>(
+        &self,
+        schema: &TypeSchema,
+        state: Option<&'r ResourceState>,
+        evaluated: Node,
+        tags: &Map<String, Value>,
+    ) -> ComparableProperties<'r> {
+        let with_unread_attributes = self.properties_with_unread_attributes(&evaluated);
+        let before = match state {
+            Some(state) => comparable(state, &evaluated),
+            None => Cow::Owned(Value::Null),
+        };
+
+        // `in_recorded_form` turns unknown parts into plain text, so keep a copy that still tells them apart.
+        let has_unknowns = evaluated.unknown().is_some();
+        let with_unknowns = if has_unknowns { Some(evaluated.clone()) } else { None };
+        let mut desired = in_recorded_form(schema, evaluated, tags);
+
+        // A property that uses an attribute which cdkd has yet to read is treated as unchanged.
+        for name in with_unread_attributes {
+            if let Some(value) = before.get(&name) {
+                desired[name.as_str()] = value.clone();
+            }
+        }
+
+        // A masked value is assumed to be the same only if the desired value is known.
+        let mut undecided_pointers = masked::undecided_pointers(&before, &desired);
+        if let Some(with_unknowns) = &with_unknowns {
+            undecided_pointers.retain(|pointer| {
+                with_unknowns.pointer(pointer).is_some_and(|value| value.unknown().is_none())
+            });
+        }
+        let assumed_before = if undecided_pointers.is_empty() {
+            None
+        } else {
+            Some(masked::assume_same(&before, &desired, &undecided_pointers))
+        };
+        ComparableProperties { before, assumed_before, desired }
+    }
+
+    /// Whether the `recorded` properties name assets that have moved, and nothing else in them changes.
+    fn is_same_apart_from_asset_storage(&self, recorded: &Value, change: PropertyChange<'_>) -> bool {
+        let Some(with_moved_assets) = self.tree.assets().repointed(recorded) else { return false };
+        let remaining_change = PropertyChange { before: &with_moved_assets, ..change };
+        remaining_change.required() == RequiredChange::Same
+    }
+
     /// Whether a resource may need a replacement if every value changes that earlier steps or stacks could change.
     fn may_replace_if_inputs_change(
         &self,
@@ -452,14 +510,7 @@ impl Planner<'_> {
         let mut desired = evaluate();
 
         let needs_new_response = match &desired {
-            Ok(desired) => {
-                check_names(schema, desired).is_err()
-                    && desired
-                        .secrets()
-                        .into_iter()
-                        .all(|secret| is_kept_on_suspicion(secret) || is_kept_credential(secret))
-            }
-
+            Ok(desired) => check_names(schema, desired).is_err() && are_all_secrets_attributes(desired),
             // The error of an `Fn::Split` that is applied to a secret has this detail.
             Err(error) => error.details().contains_key("delimiter"),
         };
@@ -468,7 +519,8 @@ impl Planner<'_> {
         }
 
         let desired = desired?;
-        check_names(schema, &desired).map(|()| desired)
+        check_names(schema, &desired)?;
+        Ok(desired)
     }
 
     /// In a rollback, returns the earlier resource that the logical id gets back, if that resource exists and fits the template.
@@ -633,18 +685,9 @@ impl Planner<'_> {
             single_resource_stack::check_limits(&resource.type_name, &desired)?;
         }
 
-        // Cloud Control limits the length of a document.
-        // Types that cdkd creates through their services have no such limit.
+        // Cloud Control limits the length of a document. Types that cdkd creates through their services have no such limit.
         if provider.patches_live_model() && !direct_calls::knows(&resource.type_name) {
-            let schema = &*schema_of(&resource.type_name)?;
-            let length_of_request_document = match (&state, operation) {
-                (_, Operation::Create | Operation::Replace) => desired.to_string().chars().count(),
-                (Some(state), Operation::Update) => {
-                    Value::from(patch(schema, state.properties(), &desired)).to_string().chars().count()
-                }
-                _ => 0,
-            };
-            check_length(&resource.type_name, length_of_request_document)?;
+            check_request_length(&resource.type_name, operation, state.as_ref(), &desired)?;
         }
 
         let policy = match &state {
@@ -668,6 +711,29 @@ impl Planner<'_> {
             ..Step::new(stack, address.to_owned(), resource.type_name.clone(), operation, provider)
         })
     }
+}
+
+/// Checks the length of the document that Cloud Control gets: all properties for a new resource, and a patch for an update.
+fn check_request_length(
+    type_name: &ResourceType,
+    operation: Operation,
+    state: Option<&ResourceState>,
+    desired: &Value,
+) -> Result<()> {
+    let schema = &*schema_of(type_name)?;
+    let length = match (state, operation) {
+        (_, Operation::Create | Operation::Replace) => desired.to_string().chars().count(),
+        (Some(state), Operation::Update) => {
+            Value::from(patch(schema, state.properties(), desired)).to_string().chars().count()
+        }
+        _ => 0,
+    };
+    check_length(type_name, length)
+}
+
+/// Whether every secret in the properties is an attribute of a resource that cdkd keeps in Secrets Manager.
+fn are_all_secrets_attributes(properties: &Node) -> bool {
+    properties.secrets().into_iter().all(|secret| is_kept_on_suspicion(secret) || is_kept_credential(secret))
 }
 
 /// Adds the tags of the stack to evaluated properties, and gives the values the types of the schema, as in the record.

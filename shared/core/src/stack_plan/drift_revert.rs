@@ -25,24 +25,35 @@ pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
 
     // After a failed update, and for the replacement of a resource with data, every change counts as more than a revert.
     let has_failed_update = state.attempted().next().is_some();
-    if has_failed_update || step.operation == Operation::Replace && holds_data(&step.type_name) {
+    let replaces_data = step.operation == Operation::Replace && holds_data(&step.type_name);
+    if has_failed_update || replaces_data {
         return Some(step.why.join(", "));
     }
 
-    // Ignore the differences that are not real: other spellings, masked secrets, and values that are not known yet.
-    let mut deployed = Cow::Borrowed(state.properties());
-    take_spelling(&step.type_name, &mut deployed, || step.desired.clone());
-    let undecided = masked::undecided_pointers(&deployed, &step.desired);
-    let mut deployed = masked::assume_same(&deployed, &step.desired, &undecided);
-    assume_unknowns(&mut deployed, &step.desired);
-
-    // Items that were added by hand are put on record, so that the update removes them.
-    let has_accepted_items =
-        |name: &str| deployed[name].is_array() && state.changed_by_hand().any(|drifted| drifted == name);
+    let deployed = without_apparent_differences(state.properties(), step);
     let mut changed = schema::changed(&step.type_name, &deployed, &step.desired);
-    changed.retain(|name| step.why.iter().any(|path| path.starts_with(name)) && !has_accepted_items(name));
 
-    (!changed.is_empty()).then(|| changed.join(", "))
+    // Only the properties that the step names as its reason count.
+    changed.retain(|name| step.why.iter().any(|path| path.starts_with(name)));
+
+    // List items that were added by hand are put on record, so that the update removes them. That is a part of the revert.
+    let is_drifted_list =
+        |name: &str| deployed[name].is_array() && state.changed_by_hand().any(|drifted| drifted == name);
+    changed.retain(|name| !is_drifted_list(name));
+
+    if changed.is_empty() { None } else { Some(changed.join(", ")) }
+}
+
+/// Returns the `recorded` properties with the desired values of the step wherever the two only seem to differ: in other spellings,
+/// masked secrets, and values that are not known yet.
+fn without_apparent_differences(recorded: &Value, step: &Step) -> Value {
+    let mut respelled = Cow::Borrowed(recorded);
+    take_spelling(&step.type_name, &mut respelled, || step.desired.clone());
+
+    let undecided = masked::undecided_pointers(&respelled, &step.desired);
+    let mut deployed = masked::assume_same(&respelled, &step.desired, &undecided);
+    assume_unknowns(&mut deployed, &step.desired);
+    deployed
 }
 
 /// Copies a desired value into `deployed` if the two differ only in parts that are not known yet. Such parts come from resources

@@ -20,10 +20,8 @@ pub(crate) fn is_usable_early(type_name: &ResourceType) -> bool {
 /// Whether a resource of the type `dependent` can use one of the type `needed` on which AWS still works.
 pub fn can_use_early(dependent: &ResourceType, needed: &ResourceType) -> bool {
     // The facts list the types that can use this one early. A type that only stores names can use any such resource early.
-    let early_user_types = facts(needed).timing.usable_early_by;
-    early_user_types.is_some_and(|early_user_types| {
-        early_user_types.contains(&dependent.as_str()) || facts(dependent).timing.only_stores_names
-    })
+    let Some(early_user_types) = facts(needed).timing.usable_early_by else { return false };
+    early_user_types.contains(&dependent.as_str()) || facts(dependent).timing.only_stores_names
 }
 
 /// Returns what each step of a plan waits for, in the order of the steps. `applies` has dependencies first. `depends_on` returns
@@ -46,11 +44,10 @@ pub(crate) fn early_needs(
         let reads_new_queue =
             reads_new_queue(step, referred_to.filter_map(|need| steps_by_id.get(need).copied()));
         let may_use_early = |address: &ResourceAddress| {
-            !serves_live_requests
-                && steps_by_id
-                    .get(address)
-                    .is_some_and(|needed| can_use_early(&step.type_name, &needed.type_name))
-                && !in_depends_on.contains(address)
+            if serves_live_requests || in_depends_on.contains(address) {
+                return false;
+            }
+            steps_by_id.get(address).is_some_and(|needed| can_use_early(&step.type_name, &needed.type_name))
         };
 
         // The step waits until the resources in `done` are finished, and until those in `usable` can be used. `not_awaited` has
@@ -93,8 +90,9 @@ pub(crate) fn early_needs(
 /// done first, or the requests would fail.
 fn serves_live_requests(step: &Step) -> bool {
     let facts = facts(&step.type_name);
-    let takes_stage = facts.update.served_stage.is_some() && step.desired.get("StageName").is_some();
-    takes_stage || step.operation != Operation::Create && facts.timing.passes_on_requests
+    let deploys_to_stage = facts.update.served_stage.is_some() && step.desired.get("StageName").is_some();
+    let may_have_callers = step.operation != Operation::Create && facts.timing.passes_on_requests;
+    deploys_to_stage || may_have_callers
 }
 
 /// Whether a step connects a function with a queue that the same plan creates. It need not wait for the dependencies of the

@@ -47,22 +47,12 @@ impl ResourceIdentity {
         properties: &Value,
     ) -> Option<Self> {
         let facts = facts(type_name);
-        // A mask or a dynamic reference does not tell whether two values are the same.
-        let is_plain = |value: &String| !value.contains(MASK) && !value.contains("{{resolve:");
-
-        // This is `None` if any identifying property is missing or hidden.
-        let identifying_values: Option<Vec<String>> = facts
-            .identity
-            .identified_by
-            .iter()
-            .map(|name| json::scalar(&properties[name]).filter(is_plain))
-            .collect();
 
         // Some types are identified by their properties. All others are identified by their physical id.
-        let mut name = identifying_values
-            .filter(|identifying_values| !identifying_values.is_empty())
-            .map(|identifying_values| identifying_values.join("|"))
-            .or(identifier.cloned().map(String::from))?;
+        let mut name = match name_from_properties(type_name, properties) {
+            Some(name) => name,
+            None => String::from(identifier?.clone()),
+        };
 
         // Some identifiers lack the parent within which they are unique, such as the group of a schedule.
         if let Some(scope) = facts.hidden_scope(properties) {
@@ -91,6 +81,22 @@ impl ResourceIdentity {
     pub fn is_attachment(&self) -> bool {
         facts(&self.kind).identity.is_attachment
     }
+}
+
+/// Joins the values of the properties that identify a resource. Returns `None` if the type has no such properties, or if one of them
+/// is missing or hidden.
+fn name_from_properties(type_name: &ResourceType, properties: &Value) -> Option<String> {
+    let mut values = Vec::new();
+    for name in facts(type_name).identity.identified_by {
+        let value = json::scalar(&properties[name])?;
+
+        // A mask or a dynamic reference does not tell whether two values are the same.
+        if value.contains(MASK) || value.contains("{{resolve:") {
+            return None;
+        }
+        values.push(value);
+    }
+    if values.is_empty() { None } else { Some(values.join("|")) }
 }
 
 /// An existing physical resource. cdkd deletes it with one call when its entry leaves the record.
@@ -159,15 +165,16 @@ pub fn described(type_name: &ResourceType, properties: &Value) -> Vec<Described>
 /// Returns the attachments that are declared as list items in these `properties` of a resource, such as the `Policies` of a role.
 pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
     let Some(embedding) = &facts(state.type_name()).identity.embedded else { return Vec::new() };
-    let items = properties[embedding.list].as_array().into_iter().flatten().filter(|item| item.is_object());
-    let describe = |item: &Value| {
-        let mut item = item.clone();
+    let Some(items) = properties[embedding.list].as_array() else { return Vec::new() };
 
+    let mut attachments = Vec::new();
+    for item in items.iter().filter(|item| item.is_object()) {
         // With the name of its parent, the item has the properties of the equivalent separate resource.
+        let mut item = item.clone();
         item[embedding.parent] = json!(state.id());
-        Described::from_properties(&embedding.type_name.into(), item)
-    };
-    items.filter_map(describe).collect()
+        attachments.extend(Described::from_properties(&embedding.type_name.into(), item));
+    }
+    attachments
 }
 
 /// Returns all physical resources that a resource state stands for, also those that a failed update may have

@@ -43,16 +43,24 @@ fn has_placeholder(node: &Node, template_properties: &Value) -> bool {
         Node::Map(members) => members.values().any(|member| has_placeholder(member, template_properties)),
         Node::List(items) => items.iter().any(|item| has_placeholder(item, template_properties)),
         Node::Text(text) => text.pieces().iter().any(|piece| match piece {
-            Piece::Plain(plain) => {
-                plain.contains(HEAD)
-                    || plain.contains(MASK)
-                        && !strings(template_properties).any(|template_text| template_text.contains(MASK))
-            }
+            Piece::Plain(plain) => plain.contains(HEAD) || has_mask(plain, template_properties),
             Piece::Secret(secret) => secret.token.contains(MASK) || *secret != Secret::own(&secret.token),
             Piece::Unknown(_) => true,
         }),
         _ => false,
     }
+}
+
+/// Whether a recorded text has asterisks that the app has not written.
+fn has_mask(text: &str, template_properties: &Value) -> bool {
+    text.contains(MASK) && !strings(template_properties).any(|template_text| template_text.contains(MASK))
+}
+
+/// Why a property in AWS may differ from the record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Deviation {
+    Drift,
+    FailedUpdate,
 }
 
 /// Returns the properties with which a resource is imported before an update to the `desired` ones. `live` is what Cloud Control
@@ -77,14 +85,16 @@ pub(crate) fn before_update(
 
     // The update has to set drifted properties again, and those that a failed update has tried to set. CloudFormation does so
     // only if the template of the import differs from the desired one, so the import gets the live value.
-    // The flag beside each name becomes `was_attempted`.
-    let drifted = state.changed_by_hand().map(|name| (name, false));
-    for (name, was_attempted) in drifted.chain(state.attempted().map(|(name, _)| (name, true))) {
+    let drifted = state.changed_by_hand().map(|name| (name, Deviation::Drift));
+    let attempted = state.attempted().map(|(name, _)| (name, Deviation::FailedUpdate));
+    for (name, deviation) in drifted.chain(attempted) {
+        let was_attempted = deviation == Deviation::FailedUpdate;
+
         // The template changes this property anyway.
         if !has_desired_value(name, state.properties()) {
             continue;
         }
-        if was_attempted && schema.write_only.iter().any(|path| path.top() == name) {
+        if was_attempted && is_write_only(schema, name) {
             return Err(format!(
                 "the import needs the current value of {name}. An earlier failed update may have \
                  changed it, and AWS does not return it. Give {name} a new value in the app, so that \
@@ -111,12 +121,10 @@ pub(crate) fn before_update(
             continue;
         }
 
-        let is_write_only = schema.write_only.iter().any(|path| path.top() == name);
-
         // Use the live value, or leave the property out if AWS has none.
         if live.get(name).is_some() {
             import.properties[name] = model.whole_value(name).ok_or_else(|| why_withheld(name))?;
-        } else if is_write_only || schema.required.iter().any(|required| required == name) {
+        } else if is_write_only(schema, name) || schema.required.iter().any(|required| required == name) {
             return Err(format!(
                 "the import needs the current value of {name}. It may differ from the template, and AWS \
                  does not return it. Give {name} a new value in the app, so that the update sets it in \
@@ -127,6 +135,11 @@ pub(crate) fn before_update(
         }
     }
     Ok(import)
+}
+
+/// Whether AWS does not return a top-level property, or a part of it.
+fn is_write_only(schema: &TypeSchema, name: &str) -> bool {
+    schema.write_only.iter().any(|path| path.top() == name)
 }
 
 /// Returns the properties with which a resource is imported before its delete. `needed_by_delete` names the properties that the delete

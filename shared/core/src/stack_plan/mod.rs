@@ -328,7 +328,7 @@ impl Plan {
             ..Counts::default()
         };
         for (step, operation) in steps {
-            *match operation {
+            let count = match operation {
                 None if self.moved_resources.contains(&step.id) => continue,
                 None => &mut counts.unchanged,
                 Some(Operation::Create) => &mut counts.create,
@@ -339,7 +339,8 @@ impl Plan {
                 Some(Operation::Note) => &mut counts.note,
                 Some(Operation::Delete) => &mut counts.delete,
                 Some(Operation::Retain) => &mut counts.retain,
-            } += 1;
+            };
+            *count += 1;
         }
         counts
     }
@@ -414,19 +415,18 @@ impl Step {
 
     /// Whether the step may delete its resource before the clean-up, to make room for the replacement. No type with data needs that.
     pub(crate) fn deletes_early(&self) -> bool {
-        let is_first = |old| is_deleted_first(self.policy, old, &self.type_name);
-        self.removes() && self.before.as_ref().is_some_and(is_first)
+        let Some(old) = &self.before else { return false };
+        self.removes() && is_deleted_first(self.policy, old, &self.type_name)
     }
 
     /// Whether the resource from before the step is still recorded: as a resource of `record`, or among the pending deletes
     /// `waiting`.
     pub(crate) fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {
-        self.pending().is_some_and(|pending| {
-            waiting.iter().any(|known| known.is_same_resource(&pending))
-                || record
-                    .resource(&pending.logical_id)
-                    .is_some_and(|state| state.is_same_resource(&pending.state))
-        })
+        let Some(old) = self.pending() else { return false };
+        if waiting.iter().any(|pending_delete| pending_delete.is_same_resource(&old)) {
+            return true;
+        }
+        record.resource(&old.logical_id).is_some_and(|state| state.is_same_resource(&old.state))
     }
 
     /// Returns the physical id of the resource that exists before the step.
@@ -446,13 +446,15 @@ impl Step {
 
     /// Whether the step deletes, retains or replaces its resource, or may replace it.
     pub fn removes(&self) -> bool {
-        self.may_replace && !self.refuses_replacement
+        let may_be_replaced = self.may_replace && !self.refuses_replacement;
+        may_be_replaced
             || matches!(self.operation, Operation::Delete | Operation::Replace | Operation::Retain)
     }
 
     /// Whether the deploy has to check that no other stack uses the resource, before the step replaces it.
     pub fn may_be_held(&self) -> bool {
-        self.may_replace && self.is_exposed || !self.exports.is_empty()
+        let may_replace_exposed_resource = self.may_replace && self.is_exposed;
+        may_replace_exposed_resource || !self.exports.is_empty()
     }
 
     /// Whether the step only removes the record entry of a resource that has moved to another stack.

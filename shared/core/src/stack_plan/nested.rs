@@ -58,7 +58,8 @@ pub(super) fn check_type(before: &ResourceType, after: &ResourceType) -> Result<
     // A custom resource may not change its type either, as in CloudFormation. Its handler may respond with the same physical id,
     // and the delete of the old resource would then remove what is still in use.
     let are_both_custom = crate::schema::is_custom(before) && crate::schema::is_custom(after);
-    if (before == NESTED) == (after == NESTED) && !are_both_custom {
+    let is_only_one_nested = (before == NESTED) != (after == NESTED);
+    if !is_only_one_nested && !are_both_custom {
         return Ok(());
     }
     let message = format!("the type of a resource cannot change from {before} to {after}");
@@ -124,14 +125,8 @@ impl Planner<'_> {
             }
         };
 
-        self.new_step(
-            address,
-            resource,
-            Action { provider: ProviderKind::Nested, operation, why },
-            desired,
-            state,
-        )
-        .map(Some)
+        let action = Action { provider: ProviderKind::Nested, operation, why };
+        self.new_step(address, resource, action, desired, state).map(Some)
     }
 }
 
@@ -157,9 +152,8 @@ pub(super) fn before_delete(
 ) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
     let add_dependency = |dependency: ResourceAddress, deleted_later: &mut Vec<ResourceAddress>| {
         for (step_id, (address, _)) in resources_to_delete {
-            if address.is_inside(&dependency)
-                || replaced == ReplacedResources::Included && address == dependency
-            {
+            let is_replaced_dependency = replaced == ReplacedResources::Included && address == dependency;
+            if address.is_inside(&dependency) || is_replaced_dependency {
                 deleted_later.push(step_id.clone());
             }
         }

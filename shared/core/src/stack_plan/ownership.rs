@@ -135,13 +135,16 @@ fn repeats_property(lowercase_id: &str, properties: &Value) -> bool {
 
 /// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would choose it.
 pub(crate) fn has_generated_id(state: &ResourceState) -> bool {
-    let is_named_by_cdkd = state.generated_name().is_some_and(|name| state.id().contains(&name));
-    if is_named_by_cdkd {
+    if is_named_by_cdkd(state) {
         return true;
     }
 
     let Some(schema) = schema::lookup(state.type_name()) else { return false };
     schema.provisionable() && is_generated(&schema, state.id(), state.properties())
+}
+
+fn is_named_by_cdkd(state: &ResourceState) -> bool {
+    state.generated_name().is_some_and(|name| state.id().contains(&name))
 }
 
 /// Whether the create of a resource can set the [tags that prove its owner](stack_plan::mark).
@@ -212,8 +215,7 @@ pub(crate) fn is_provably_same(state: &ResourceState, live: &Value, stack_id: &s
     }
 
     // Otherwise only an id that AWS has generated is proof. A name that cdkd has generated is not.
-    state.generated_name().is_none_or(|name| !state.id().contains(&name))
-        && is_generated(&schema, state.id(), state.properties())
+    !is_named_by_cdkd(state) && is_generated(&schema, state.id(), state.properties())
 }
 
 fn created_by_stack(owner: &str) -> Ownership {

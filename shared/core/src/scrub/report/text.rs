@@ -36,30 +36,9 @@ impl Report {
         let secrets = self.secrets();
         let uploads_with_secret =
             self.all_warnings().iter().filter(|warning| warning.starts_with(SECRET_IN_UPLOAD)).count();
-        let heading = match secrets.len() {
-            0 if uploads_with_secret > 0 => {
-                "No secret in plain text was found in cdkd's own files, but an upload still has one."
-                    .to_owned()
-            }
-            0 => "No secret in plain text was found.".to_owned(),
-            number => format!("{} in cdkd's own files.", Self::summary(number)),
-        };
-        wrap(&mut out, 0, &heading);
-        if let Some(command) = self.command_to_deliver() {
-            wrap(
-                &mut out,
-                0,
-                &format!(
-                    "Rotate each secret that has not been rotated yet, and give the resources the new \
-                     values with {command}."
-                ),
-            );
-        } else if !secrets.is_empty() {
-            wrap(&mut out, 0, "Rotate each secret that has not been rotated yet.");
-        }
-
+        self.add_summary(&mut out, &secrets, uploads_with_secret);
         for secret in &secrets {
-            add_heading(&mut out, secret);
+            add_secret_heading(&mut out, secret);
             match detail {
                 Detail::EveryObject => add_objects(&mut out, secret),
                 Detail::Brief => self.add_stacks(&mut out, secret),
@@ -82,6 +61,31 @@ impl Report {
         out
     }
 
+    /// Writes how many secrets were found, and asks the user to rotate them.
+    fn add_summary(&self, out: &mut String, secrets: &[FoundSecret], uploads_with_secret: usize) {
+        let heading = match secrets.len() {
+            0 if uploads_with_secret > 0 => {
+                "No secret in plain text was found in cdkd's own files, but an upload still has one."
+                    .to_owned()
+            }
+            0 => "No secret in plain text was found.".to_owned(),
+            number => format!("{} in cdkd's own files.", Self::summary(number)),
+        };
+        wrap(out, 0, &heading);
+        if let Some(command) = self.command_to_deliver() {
+            wrap(
+                out,
+                0,
+                &format!(
+                    "Rotate each secret that has not been rotated yet, and give the resources the new \
+                     values with {command}."
+                ),
+            );
+        } else if !secrets.is_empty() {
+            wrap(out, 0, "Rotate each secret that has not been rotated yet.");
+        }
+    }
+
     /// Writes the brief list for one secret: a line for each stack that had it, with the first paths in its state records.
     fn add_stacks(&self, out: &mut String, secret: &FoundSecret) {
         let mut named_locations = 0;
@@ -92,12 +96,7 @@ impl Report {
             };
             let Some(in_stack) = examined.secrets.iter().find(is_same) else { continue };
 
-            let in_records =
-                in_stack.locations.iter().filter(|location| location.object.ends_with("/state.json"));
-            let paths: IndexSet<String> = in_records
-                .filter(|location| !location.path.is_empty())
-                .map(|location| location.path.clone())
-                .collect();
+            let paths = paths_in_state_records(in_stack);
             named_locations += paths.len().min(MAX_NAMED_PATHS);
 
             if paths.is_empty() {
@@ -118,17 +117,7 @@ impl Report {
             );
         }
 
-        // Name each remedy once, with the first location that needs it.
-        let mut first_locations = IndexMap::<&str, &SecretLocation>::new();
-        for location in &secret.locations {
-            if let Some(remedy) = &location.remedy {
-                first_locations.entry(remedy).or_insert(location);
-            }
-        }
-        for (remedy, location) in first_locations {
-            let name = if location.path.is_empty() { &location.object } else { &location.path };
-            wrap(out, 4, &format!("not removed, for example at {name}: {remedy}"));
-        }
+        add_remedies(out, secret);
     }
 
     fn add_not_examined(&self, out: &mut String) {
@@ -179,7 +168,7 @@ impl Report {
     }
 }
 
-fn add_heading(out: &mut String, secret: &FoundSecret) {
+fn add_secret_heading(out: &mut String, secret: &FoundSecret) {
     let rotated = match secret.rotated {
         Some(true) => "rotated since",
         Some(false) => "not rotated since",
@@ -189,6 +178,32 @@ fn add_heading(out: &mut String, secret: &FoundSecret) {
     out.push('\n');
     wrap(out, 0, &secret.reference);
     wrap(out, 2, &format!("{}, in plain text since {}, {rotated}", secret.region, format_time(secret.since)));
+}
+
+/// Returns the places in state records at which a secret was found, such as `outputs.Password`.
+fn paths_in_state_records(secret: &FoundSecret) -> IndexSet<String> {
+    let mut paths = IndexSet::new();
+    for location in &secret.locations {
+        if location.object.ends_with("/state.json") && !location.path.is_empty() {
+            paths.insert(location.path.clone());
+        }
+    }
+    paths
+}
+
+/// Writes what the user can do where a secret could not be removed. Each remedy is named once, with the first location that
+/// needs it.
+fn add_remedies(out: &mut String, secret: &FoundSecret) {
+    let mut first_locations = IndexMap::<&str, &SecretLocation>::new();
+    for location in &secret.locations {
+        if let Some(remedy) = &location.remedy {
+            first_locations.entry(remedy).or_insert(location);
+        }
+    }
+    for (remedy, location) in first_locations {
+        let name = if location.path.is_empty() { &location.object } else { &location.path };
+        wrap(out, 4, &format!("not removed, for example at {name}: {remedy}"));
+    }
 }
 
 /// Writes the full list for one secret: every S3 object and path that had it.
