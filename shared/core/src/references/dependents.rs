@@ -68,7 +68,8 @@ pub struct UntracedValue {
 impl UntracedValue {
     /// Whether this entry matches a value of an export.
     pub fn is(&self, export: &ExportName, value: &Value) -> bool {
-        self.export == export && self.value.as_ref().is_none_or(|known| *known == digest(value))
+        self.export == export
+            && self.value.as_ref().is_none_or(|imported_digest| *imported_digest == digest(value))
     }
 }
 
@@ -145,10 +146,46 @@ impl StackRecord<'_> {
     fn export_names(&self) -> impl Iterator<Item = &ExportName> {
         self.record.exports.keys().chain(&self.record.withdrawing).chain(&self.record.superseded)
     }
+
+    /// Whether the record lacks a value of an export that a consumer may have imported.
+    fn lacks_imported_value(&self, export: &ExportName, imported_value: &Provenance) -> bool {
+        let current = self.current_value(export);
+        let earlier = self.earlier_values(export);
+        if imported_value.value.is_some() {
+            return !current.into_iter().chain(earlier).any(|value| may_be_value(imported_value, value));
+        }
+
+        // The consumer may have any value, so all of them are needed. But the cached extracts of earlier versions of
+        // cdkd have only the names of withdrawn and earlier values.
+        let lacks_earlier_values = self.record.superseded.contains(export) && earlier.is_empty();
+        let lacks_withdrawn_value = self.record.withdrawing.contains(export) && current.is_none();
+        lacks_earlier_values || lacks_withdrawn_value
+    }
 }
 
-/// The address of a deleted resource, and the stacks that have passed its value on.
-type HeldResource = (ResourceAddress, Vec<String>);
+/// A deleted resource that a value refers to.
+struct HeldResource {
+    address: ResourceAddress,
+    /// The stacks that have passed the value on, the nearest first.
+    chain: Vec<String>,
+}
+
+impl HeldResource {
+    fn without_chain(address: &ResourceAddress) -> Self {
+        Self { address: address.clone(), chain: Vec::new() }
+    }
+
+    /// Returns the finding that `stack` holds this resource through `export`.
+    fn into_dependent(self, stack: &RecordKey, export: &ExportName, how: How) -> DependentStack {
+        let consumer = Consumer { key: stack.clone(), export: export.clone() };
+        DependentStack { consumer, how, resource: self.address, chain: self.chain }
+    }
+}
+
+/// Whether an imported value may be `value`. It may be any value if the consumer has recorded no digest.
+fn may_be_value(imported_value: &Provenance, value: &Value) -> bool {
+    imported_value.value.as_ref().is_none_or(|imported_digest| *imported_digest == digest(value))
+}
 
 /// One search for the stacks that hold what `producer` removes.
 struct Search<'s> {
@@ -163,45 +200,59 @@ struct Search<'s> {
 
 impl<'s> Search<'s> {
     fn new(producer: &'s RecordKey, deleted: &'s DeletedResources, stacks: &'s [StackRecord<'s>]) -> Self {
-        let mut search = Self { producer, deleted, exporters: BTreeMap::new(), downstream: BTreeSet::new() };
+        let stacks_in_region: Vec<&'s StackRecord<'s>> =
+            stacks.iter().filter(|stack| stack.key.region == producer.region).collect();
 
-        let stacks_in_region = || stacks.iter().filter(|stack| stack.key.region == producer.region);
-        for stack in stacks_in_region() {
+        let mut search = Self { producer, deleted, exporters: BTreeMap::new(), downstream: BTreeSet::new() };
+        for &stack in &stacks_in_region {
             for name in stack.export_names().collect::<BTreeSet<_>>() {
                 search.exporters.entry(name).or_default().push(stack);
             }
         }
+        search.downstream = search.find_downstream(&stacks_in_region);
+        search
+    }
 
-        // For each root stack, the root stacks that import from it.
-        let mut importers: BTreeMap<RecordKey, Vec<RecordKey>> = BTreeMap::new();
-        for stack in stacks_in_region() {
-            for (export, source) in stack.imports(producer.region.as_str()) {
-                for (_, exporter) in search.possible_exporters(export, source) {
-                    importers.entry(root_stack_of(exporter.key)).or_default().push(root_stack_of(stack.key));
-                }
-            }
-        }
+    /// Returns the root stacks that may have exported a value of the deleted resources, and all stacks that import from
+    /// them, directly or through others.
+    fn find_downstream(&self, stacks_in_region: &[&StackRecord<'_>]) -> BTreeSet<RecordKey> {
+        let importers = self.importers_by_root_stack(stacks_in_region);
         let downstream_of =
             |first: Vec<RecordKey>| reachable(first, |key| importers.get(key).cloned().unwrap_or_default());
 
         // The resources may have been exported by the producer, or by a stack from which they have moved to it.
-        let mut start_stacks = vec![producer.clone()];
-        for name in &deleted.former_stacks {
-            start_stacks.push(RecordKey::new(name.clone(), producer.region.clone()));
+        let mut start_stacks = vec![self.producer.clone()];
+        for name in &self.deleted.former_stacks {
+            start_stacks.push(RecordKey::new(name.clone(), self.producer.region.clone()));
         }
 
         // A retired export, which has left the template and stays for its consumers, may pass on an import that the
         // record no longer lists. So its stack is treated as downstream, unless the producer itself imports from that
         // stack.
-        for stack in stacks_in_region().filter(|stack| !stack.record.retired.is_empty()) {
+        for stack in stacks_in_region.iter().filter(|stack| !stack.record.retired.is_empty()) {
             let root = root_stack_of(stack.key);
-            if !downstream_of(vec![root.clone()]).contains(producer) {
+            if !downstream_of(vec![root.clone()]).contains(self.producer) {
                 start_stacks.push(root);
             }
         }
 
-        search.downstream = downstream_of(start_stacks).into_iter().collect();
-        search
+        downstream_of(start_stacks).into_iter().collect()
+    }
+
+    /// Returns, for each root stack, the root stacks that import from it.
+    fn importers_by_root_stack(
+        &self,
+        stacks_in_region: &[&StackRecord<'_>],
+    ) -> BTreeMap<RecordKey, Vec<RecordKey>> {
+        let mut importers: BTreeMap<RecordKey, Vec<RecordKey>> = BTreeMap::new();
+        for stack in stacks_in_region {
+            for (export, source) in stack.imports(self.producer.region.as_str()) {
+                for (_, exporter) in self.possible_exporters(export, source) {
+                    importers.entry(root_stack_of(exporter.key)).or_default().push(root_stack_of(stack.key));
+                }
+            }
+        }
+        importers
     }
 
     /// Whether a record is that of the producer, or of a stack that is nested in it.
@@ -239,7 +290,8 @@ impl<'s> Search<'s> {
             stacks.iter().any(|stack| is_source(stack) && stack.record.exports.contains_key(export));
         for &stack in stacks {
             // `says_exports` is false for a record below version 9, which owns no names and so cannot take one over.
-            if is_source(stack) || stack.record.says_exports && !source_still_exports {
+            let has_taken_name_over = stack.record.says_exports && !source_still_exports;
+            if is_source(stack) || has_taken_name_over {
                 sources.push((name, stack));
             }
         }
@@ -252,21 +304,15 @@ impl<'s> Search<'s> {
         let any_value = [Provenance::unknown(None)];
         for (imported_name, source) in stack.imports(self.producer.region.as_str()) {
             let sources = self.possible_exporters(imported_name, source);
-            let dependent = |export: &ExportName, how, (resource, chain): HeldResource| DependentStack {
-                consumer: Consumer { key: stack.key.clone(), export: export.to_owned() },
-                how,
-                resource,
-                chain,
-            };
 
             for imported_value in stack.reads.holds.get(imported_name).map_or(&any_value[..], Vec::as_slice) {
                 // The consumer's own record may say from which resources the value comes.
-                let is_current = sources
-                    .iter()
-                    .any(|(name, exporter)| exporter.current_value(name).map(digest) == imported_value.value);
-                let how = if is_current { How::Imports } else { How::ImportedEarlier };
                 if let Some(resource) = self.deleted_in_provenance(imported_value) {
-                    found.dependents.push(dependent(imported_name, how, resource));
+                    let is_current = sources.iter().any(|(name, exporter)| {
+                        exporter.current_value(name).map(digest) == imported_value.value
+                    });
+                    let how = if is_current { How::Imports } else { How::ImportedEarlier };
+                    found.dependents.push(resource.into_dependent(stack.key, imported_name, how));
                 }
 
                 // The record of the exporter may know more.
@@ -276,34 +322,28 @@ impl<'s> Search<'s> {
                         let value = imported_value.value.clone();
                         found.untraced.insert(UntracedValue { export, value });
                     }
-                    let Some((how, (resource, mut chain))) =
-                        self.held_through(exporter, export, imported_value)
-                    else {
-                        continue;
-                    };
-                    chain.insert(0, exporter.key.stack.to_string());
-                    found.dependents.push(dependent(export, how, (resource, chain)));
+                    if let Some((how, mut resource)) =
+                        self.deleted_in_imported_value(exporter, export, imported_value)
+                    {
+                        resource.chain.insert(0, exporter.key.stack.to_string());
+                        found.dependents.push(resource.into_dependent(stack.key, export, how));
+                    }
                 }
             }
         }
     }
 
-    /// Looks up an imported value (`imported_value`) in the exporter's record. Returns a deleted resource that it refers to.
-    fn held_through(
+    /// Looks up an imported value in the exporter's record. Returns a deleted resource that the value refers to.
+    fn deleted_in_imported_value(
         &self,
         exporter: &StackRecord<'_>,
         export: &ExportName,
         imported_value: &Provenance,
     ) -> Option<(How, HeldResource)> {
-        let may_be_imported_value =
-            |value: &&Value| imported_value.value.as_ref().is_none_or(|known| *known == digest(value));
-        let current = exporter.current_value(export);
-        let earlier = exporter.earlier_values(export);
-
         // The consumer may have the current value, which may come from other resources than when it was imported.
-        if let Some(resource) = current
-            .filter(may_be_imported_value)
-            .and_then(|value| self.deleted_in_current_value(exporter, export, value))
+        if let Some(value) = exporter.current_value(export)
+            && may_be_value(imported_value, value)
+            && let Some(resource) = self.deleted_in_current_value(exporter, export, value)
         {
             return Some((How::Imports, resource));
         }
@@ -313,31 +353,24 @@ impl<'s> Search<'s> {
             return None;
         }
 
-        let is_listed = |names: &[ExportName]| names.iter().any(|name| name == export);
-        // Extracts of earlier versions of cdkd have only the names of withdrawn and earlier values.
-        let lacks_values = is_listed(&exporter.record.superseded) && earlier.is_empty()
-            || is_listed(&exporter.record.withdrawing) && current.is_none();
-
-        // The value is unknown if the exporter's record has no value with its digest.
-        let mut is_unknown = match imported_value.value {
-            Some(_) => !current.into_iter().chain(earlier).any(|value| may_be_imported_value(&value)),
-            None => lacks_values,
-        };
-
-        // Otherwise the consumer has an earlier value. It stays unknown unless the exporter has kept its provenance.
-        for value in earlier.iter().filter(may_be_imported_value) {
+        // The consumer may have an earlier value. Its resources are unknown if the exporter has not kept both the value
+        // and its provenance.
+        let mut has_unknown_resources = exporter.lacks_imported_value(export, imported_value);
+        for value in
+            exporter.earlier_values(export).iter().filter(|value| may_be_value(imported_value, value))
+        {
             if let Some(resource) = self.deleted_in_value(exporter, export, value) {
                 return Some((How::ImportedEarlier, resource));
             }
-            is_unknown |= origins::find(&exporter.record.origins, export, value).is_none();
+            has_unknown_resources |= origins::find(&exporter.record.origins, export, value).is_none();
         }
 
-        if !is_unknown || !self.is_downstream(exporter) {
+        if !has_unknown_resources || !self.is_downstream(exporter) {
             return None;
         }
         // The value may refer to any of the deleted resources. The refusal needs only one as an example.
         let example = self.deleted.addresses_of_deleted().next()?;
-        Some((How::MayHold, (example.to_owned(), Vec::new())))
+        Some((How::MayHold, HeldResource::without_chain(example)))
     }
 
     /// Returns the deleted resources that the current exports of a stack refer to.
@@ -349,10 +382,9 @@ impl<'s> Search<'s> {
 
         for export in stack.export_names() {
             let Some(value) = stack.current_value(export) else { continue };
-            let Some((resource, chain)) = self.deleted_in_value(stack, export, value) else { continue };
-
-            let consumer = Consumer { key: stack.key.clone(), export: export.clone() };
-            dependents.push(DependentStack { consumer, how: How::Exports, resource, chain });
+            if let Some(resource) = self.deleted_in_value(stack, export, value) {
+                dependents.push(resource.into_dependent(stack.key, export, How::Exports));
+            }
         }
         dependents
     }
@@ -363,7 +395,8 @@ impl<'s> Search<'s> {
 
     /// Returns a deleted resource from which a value comes according to its provenance.
     fn deleted_in_provenance(&self, provenance: &Provenance) -> Option<HeldResource> {
-        self.deleted.listed_in(provenance).next().map(|(id, chain)| (id.to_owned(), chain.to_vec()))
+        let (address, chain) = self.deleted.listed_in(provenance).next()?;
+        Some(HeldResource { address: address.clone(), chain: chain.to_vec() })
     }
 
     /// Returns a deleted resource that a value of an export refers to.
@@ -386,7 +419,7 @@ impl<'s> Search<'s> {
         if !self.is_downstream(exporter) && !exporter.earlier_values(export).contains(value) {
             return None;
         }
-        self.deleted.found_in(value).next().map(|address| (address.to_owned(), Vec::new()))
+        self.deleted.found_in(value).next().map(HeldResource::without_chain)
     }
 
     /// Like [`Self::deleted_in_value`], but for the current value of an export. The producer's plan may know more about
@@ -400,7 +433,7 @@ impl<'s> Search<'s> {
         if self.belongs_to_producer(exporter)
             && let Some(address) = self.deleted.exports.get(export)
         {
-            return Some((address.clone(), Vec::new()));
+            return Some(HeldResource::without_chain(address));
         }
         self.deleted_in_value(exporter, export, value)
     }
@@ -410,8 +443,11 @@ impl DependentStack {
     /// Returns the stacks from the producer to the dependent stack.
     fn path_from(&self, producer: &RecordKey) -> Vec<String> {
         let mut stacks: Vec<String> = self.chain.iter().rev().cloned().collect();
-        if stacks.first().is_none_or(|first| StackPath::split_stack_name(first).0 != producer.stack.as_str())
-        {
+        let starts_at_producer = stacks.first().is_some_and(|first| {
+            let (root, _) = StackPath::split_stack_name(first);
+            root == producer.stack.as_str()
+        });
+        if !starts_at_producer {
             stacks.insert(0, producer.stack.to_string());
         }
         stacks.push(self.consumer.key.stack.to_string());

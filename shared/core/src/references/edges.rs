@@ -65,7 +65,11 @@ impl Edge {
 
 /// Returns what each stack reads from other stacks. Invalid records are skipped.
 pub fn readable<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = (&'r RecordKey, &'r Reads)> {
-    records.iter().filter_map(|(key, record)| Some((*key, record.ok()?.reads.as_ref().ok()?)))
+    records.iter().filter_map(|(key, extract)| {
+        let extract = extract.ok()?;
+        let reads = extract.reads.as_ref().ok()?;
+        Some((*key, reads))
+    })
 }
 
 /// A graph of stacks, in which the edges can be looked up by their producer.

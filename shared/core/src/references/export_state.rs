@@ -61,7 +61,7 @@ pub fn withdraw<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n Exp
 
 /// Whether other stacks can import something from this one, or may still have a value that they imported.
 pub fn has_exports(record: &Record) -> bool {
-    !(record.importable().is_empty() && record.withdrawing().is_empty() && record.superseded().is_empty())
+    !record.importable().is_empty() || !record.withdrawing().is_empty() || !record.superseded().is_empty()
 }
 
 /// Withdraws everything that can be imported, for a destroy.
@@ -119,13 +119,17 @@ pub fn roll_back_intent(
     unclaim(record);
     let Some(at_start) = at_start else { return };
 
-    let export_names_of = |record: &Record| record.exported_names().into_iter().collect::<BTreeSet<_>>();
-    if export_names_of(record) == export_names_of(at_start) {
+    if are_same_names(&record.exported_names(), &at_start.exported_names()) {
         record.set_export_names(&at_start.exported_names());
     }
     if record.outputs() == at_start.outputs() {
         record.set_published(at_start.outputs());
     }
+}
+
+/// Whether two lists have the same names, in any order.
+fn are_same_names(left: &[ExportName], right: &[ExportName]) -> bool {
+    left.iter().collect::<BTreeSet<_>>() == right.iter().collect::<BTreeSet<_>>()
 }
 
 /// Keeps the export values that a deploy changes or removes in the field `superseded`, if they are `untraced`: a
@@ -135,8 +139,9 @@ pub(crate) fn remember_old_values(record: &mut Record, published: &Published, un
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
         let keeps_value = published.outputs.get(&name).is_some_and(|new| strictly_equal(new, &value));
-        if !keeps_value && untraced.iter().any(|imported| imported.is(ExportName::borrowed(&name), &value)) {
-            add_superseded(&mut superseded, ExportName::borrowed(&name), &value);
+        let export = ExportName::borrowed(&name);
+        if !keeps_value && untraced.iter().any(|imported| imported.is(export, &value)) {
+            add_superseded(&mut superseded, export, &value);
         }
     }
     record.set_superseded(superseded);
@@ -190,19 +195,21 @@ pub fn publish<'n>(
         if published.export_names.contains(name) {
             continue;
         }
-        match (importable.get(name), withdrawn.get(name)) {
-            (Some(value), _) if !published.outputs.contains_key(name) => {
+        if let Some(value) = importable.get(name) {
+            let is_key_taken = published.outputs.contains_key(name);
+            if is_key_taken {
+                add_superseded(&mut superseded, name, value);
+            } else {
                 outputs.insert(name.to_string(), value.clone());
                 export_names.push(name.to_owned());
             }
-            (Some(value), _) | (None, Some(value)) => add_superseded(&mut superseded, name, value),
-            (None, None) => {}
+        } else if let Some(value) = withdrawn.get(name) {
+            add_superseded(&mut superseded, name, value);
         }
     }
 
     // Another order of the same names is no change (requirement E6).
-    let as_set = |names: &[ExportName]| names.iter().cloned().collect::<BTreeSet<_>>();
-    if as_set(&recorded_export_names) != as_set(&export_names) {
+    if !are_same_names(&recorded_export_names, &export_names) {
         record.set_export_names(&export_names);
     }
 

@@ -126,10 +126,11 @@ impl OutputEntries {
     /// Returns the keys whose value is known here, but not in `with_unknown`. That is a listing of the same outputs in
     /// which every value that may change is treated as unknown.
     pub fn unknown_in<'r>(&'r self, with_unknown: &'r Self) -> impl Iterator<Item = &'r String> {
-        let is_known = |listing: &Self, key: &str| {
-            listing.entries.get(key).is_some_and(|entry| entry.value.stored().is_ok())
-        };
-        self.entries.keys().filter(move |key| is_known(self, key) && !is_known(with_unknown, key))
+        self.entries.keys().filter(move |key| self.has_known_value(key) && !with_unknown.has_known_value(key))
+    }
+
+    fn has_known_value(&self, key: &str) -> bool {
+        self.entries.get(key).is_some_and(|entry| entry.value.stored().is_ok())
     }
 
     /// Returns a value as a plan shows it.
@@ -146,18 +147,22 @@ impl OutputEntries {
     /// Whether the outputs or exports on record differ from these, so that they have to be published. In a
     /// record below version 9 only the outputs are compared, because others can import all of them.
     pub fn differs(&self, record: &Record) -> bool {
-        let outputs = record.outputs();
-        let matches_record =
-            |key: &String, entry: &OutputEntry| match (entry.value.stored(), outputs.get(key)) {
-                (Ok(new), Some(old)) => strictly_equal(&new, old),
-                _ => false,
-            };
-        let are_all_values_same = self.entries.len() == outputs.len()
-            && self.entries.iter().all(|(key, entry)| matches_record(key, entry));
+        if !self.has_same_values(&record.outputs()) {
+            return true;
+        }
 
         let recorded_export_names: BTreeSet<ExportName> = record.exported_names().into_iter().collect();
-        let new_export_names = self.export_names().cloned().collect();
-        !are_all_values_same || (record.says_exports() && recorded_export_names != new_export_names)
+        let new_export_names: BTreeSet<ExportName> = self.export_names().cloned().collect();
+        record.says_exports() && recorded_export_names != new_export_names
+    }
+
+    /// Whether all values are known, and `outputs` has exactly these keys and values.
+    fn has_same_values(&self, outputs: &Map<String, Value>) -> bool {
+        self.entries.len() == outputs.len()
+            && self.entries.iter().all(|(key, entry)| match (entry.value.stored(), outputs.get(key)) {
+                (Ok(new), Some(old)) => strictly_equal(&new, old),
+                _ => false,
+            })
     }
 
     /// Returns the logical ids to which the value of each key refers. `ids_by_output` has the ids for each output
@@ -302,18 +307,7 @@ pub fn difference(
     deleted: &DeletedResources,
 ) -> Difference {
     let recorded_exports = record.importable();
-    // `origins` has the provenance of each exported value: the resources that it was computed from.
-    let origins = record.origins();
-
-    // A name that an interrupted run was withdrawing is not owned. It is claimed again if the template still has it.
-    let mut owned_names: BTreeSet<ExportName> =
-        if record.says_exports() { record.exported_names().into_iter().collect() } else { BTreeSet::new() };
-    // A held export stays only until its consumers are deployed. Another stack may have taken its name, so that name is
-    // claimed again too.
-    for held in record.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
-        owned_names.remove(held.as_str());
-    }
-
+    let owned_names = owned_names(record);
     let new_export_names: IndexSet<&ExportName> = new_outputs.export_names().collect();
     let mut difference = Difference::default();
     for name in &new_export_names {
@@ -325,54 +319,107 @@ pub fn difference(
         }
     }
 
-    // Each export on record is withdrawn, demoted, changed, or stays as it is.
+    let comparison = Comparison { record, new_outputs, new_export_names, references, deleted };
     for (name, recorded_value) in &recorded_exports {
         let name = ExportName::borrowed(name);
-        let deleted_resource = deleted.referred_to_by(
-            recorded_value,
-            origins::find(origins, name, recorded_value),
-            references.named_by(name),
-        );
-        let why = if !new_export_names.contains(&name) {
-            // A record below version 9 does not say which outputs are exports, so this name may have been a plain output.
-            let stays_as_output = !record.says_exports()
-                && new_outputs.entries.contains_key(name)
-                && deleted_resource.is_none();
-            if stays_as_output {
+        match comparison.change_of(name, recorded_value) {
+            ExportChange::Unchanged => {}
+            ExportChange::Changed => difference.changed.push(name.clone()),
+            ExportChange::Demoted => {
                 difference.demoted.push(Withdrawal { name: name.clone(), why: Why::NotExported });
-                continue;
             }
-            Why::NotExported
-        } else if let Some(address) = deleted_resource {
-            Why::RefersTo(address.to_owned())
-        } else {
-            let new_value = new_outputs.entries.get(name).and_then(|entry| entry.value.stored().ok());
-            let is_same_value = new_value.is_some_and(|new_value| strictly_equal(&new_value, recorded_value));
+            ExportChange::Withdrawn(why) => difference.withdrawn.push(Withdrawal { name: name.clone(), why }),
+        }
+    }
+    difference
+}
 
-            // An earlier run may have replaced the resource, and ended before it published the new value. So a changing value without a
-            // provenance is taken to refer to an old resource that is still to be deleted, if its output names that address.
-            let replaced_by_earlier_run =
-                if is_same_value || origins::find(origins, name, recorded_value).is_some() {
-                    None
-                } else {
-                    references.named_by(name).find(|address| {
-                        deleted.addresses_of_deleted().any(|deleted_address| deleted_address == *address)
-                    })
-                };
-            let Some(address) = replaced_by_earlier_run else {
-                let is_likely_to_change =
-                    new_outputs.may_change.get(name) == Some(&ChangeLikelihood::OnUpdate);
-                if !is_same_value || is_likely_to_change {
-                    difference.changed.push(name.clone());
-                }
-                continue;
-            };
-            Why::RefersTo(address.clone())
-        };
-        difference.withdrawn.push(Withdrawal { name: name.clone(), why });
+/// Returns the export names that the stack can use without claiming them first. A name that an interrupted run was
+/// withdrawing is not among them.
+fn owned_names(record: &Record) -> BTreeSet<ExportName> {
+    if !record.says_exports() {
+        return BTreeSet::new();
     }
 
-    difference
+    let mut names: BTreeSet<ExportName> = record.exported_names().into_iter().collect();
+    // A held export stays only until its consumers are deployed. Another stack may have taken its name.
+    for held in record.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
+        names.remove(held.as_str());
+    }
+    names
+}
+
+/// What a deploy does to one export on record. The fields of [`Difference`] explain the cases.
+enum ExportChange {
+    Unchanged,
+    Changed,
+    Demoted,
+    Withdrawn(Why),
+}
+
+/// What [`difference`] needs to judge each export on record.
+struct Comparison<'c> {
+    record: &'c Record,
+    new_outputs: &'c OutputEntries,
+    new_export_names: IndexSet<&'c ExportName>,
+    references: &'c References,
+    deleted: &'c DeletedResources,
+}
+
+impl Comparison<'_> {
+    fn change_of(&self, name: &ExportName, recorded_value: &Value) -> ExportChange {
+        // The provenance lists the resources that the value was computed from.
+        let provenance = origins::find(self.record.origins(), name, recorded_value);
+        let deleted_resource =
+            self.deleted.referred_to_by(recorded_value, provenance, self.references.named_by(name));
+
+        if !self.new_export_names.contains(name) {
+            if deleted_resource.is_none() && self.may_stay_as_plain_output(name) {
+                return ExportChange::Demoted;
+            }
+            return ExportChange::Withdrawn(Why::NotExported);
+        }
+        if let Some(address) = deleted_resource {
+            return ExportChange::Withdrawn(Why::RefersTo(address.to_owned()));
+        }
+
+        if self.will_have_value(name, recorded_value) {
+            let is_likely_to_change =
+                self.new_outputs.may_change.get(name) == Some(&ChangeLikelihood::OnUpdate);
+            return if is_likely_to_change { ExportChange::Changed } else { ExportChange::Unchanged };
+        }
+
+        // An earlier run may have replaced the resource, and ended before it published the new value. Without a
+        // provenance, cdkd has to assume that the recorded value refers to the old resource.
+        if provenance.is_none()
+            && let Some(address) = self.address_with_deleted_resource(name)
+        {
+            return ExportChange::Withdrawn(Why::RefersTo(address));
+        }
+        ExportChange::Changed
+    }
+
+    /// Whether the new template has an output of this name, which may never have been an export. A record below
+    /// version 9 does not say which outputs are exports.
+    fn may_stay_as_plain_output(&self, name: &ExportName) -> bool {
+        !self.record.says_exports() && self.new_outputs.entries.contains_key(name)
+    }
+
+    /// Whether the new value of an export is already known, and equals `value`.
+    fn will_have_value(&self, name: &ExportName, value: &Value) -> bool {
+        let Some(entry) = self.new_outputs.entries.get(name) else { return false };
+        entry.value.stored().is_ok_and(|new_value| strictly_equal(&new_value, value))
+    }
+
+    /// Returns an address that the export's expression names, and at which a current or an old resource is deleted.
+    fn address_with_deleted_resource(&self, name: &ExportName) -> Option<ResourceAddress> {
+        for address in self.references.named_by(name) {
+            if self.deleted.addresses_of_deleted().any(|deleted_address| deleted_address == address) {
+                return Some(address.clone());
+            }
+        }
+        None
+    }
 }
 
 #[cfg(test)]

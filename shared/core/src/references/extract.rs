@@ -111,43 +111,33 @@ impl RecordReferences {
         let mut texts = by_export(record.output_texts());
         texts.retain(|name, _| exports.contains_key(name));
 
-        let is_listed_elsewhere = |name: &ExportName| {
-            record.says_exports() && exports.contains_key(name)
-                || withdrawing.contains(name)
-                || claims.contains(name)
-        };
-        let others = record.reserved_names().into_iter().filter(|name| !is_listed_elsewhere(name)).collect();
+        let mut others = record.reserved_names();
+        if record.says_exports() {
+            others.retain(|name| !exports.contains_key(name));
+        }
+        others.retain(|name| !withdrawing.contains(name) && !claims.contains(name));
+
+        let mut retired = record.retired_exports();
+        retired.retain(|name, _| exports.contains_key(name));
 
         let Deploy { built_on, app, expires_at, held_exports, .. } = record.deploy().unwrap_or_default();
-        let with_digest_as_text =
-            |(name, digest): (String, Value)| Some((name.into(), digest.as_str()?.to_owned()));
+        let mut held: Vec<ExportName> = held_exports.into_iter().map(ExportName::from).collect();
+        held.retain(|name| exports.contains_key(name));
 
-        let mut former_outputs = ReadValues::new();
-        for (_, state) in record.resource_states().chain(record.pending_resources()) {
-            // A resource with a destination has moved on to another stack.
-            if state.destination().is_some() {
-                continue;
-            }
-            for (id, digests) in state.former_outputs() {
-                former_outputs.entry(id).or_default().extend(digests);
+        let mut imported_digests: BTreeMap<ExportName, String> = BTreeMap::new();
+        for (name, stored_digest) in built_on {
+            if let Value::String(text) = stored_digest {
+                imported_digests.insert(name.into(), text);
             }
         }
 
         Self {
-            former_outputs,
+            former_outputs: former_outputs(record),
             says_imports: record.says_imports(),
             says_exports: record.says_exports(),
             reads: Reads::from_record(record),
-            retired: record
-                .retired_exports()
-                .into_iter()
-                .filter(|(name, _)| exports.contains_key(name))
-                .collect(),
-            held: held_exports
-                .into_iter()
-                .map(ExportName::from)
-                .filter(|name| exports.contains_key(name))
-                .collect(),
+            retired,
+            held,
             exports,
             texts,
             withdrawing,
@@ -160,7 +150,7 @@ impl RecordReferences {
             has_proxy: record.proxy().has_any(),
             app: app.map(|app| app.name),
             expires_at: expires_at.map(Timestamp::from_millis),
-            built_on: built_on.into_iter().filter_map(with_digest_as_text).collect(),
+            built_on: imported_digests,
         }
     }
 
@@ -172,9 +162,26 @@ impl RecordReferences {
     /// Whether no other stack may take a name, because this stack exports, claims or is still withdrawing it. The result agrees
     /// with [`Record::reserved_names`].
     pub fn owns(&self, name: &ExportName) -> bool {
-        self.says_exports && self.exports.contains_key(name)
-            || [&self.withdrawing, &self.claims, &self.others].into_iter().any(|names| names.contains(name))
+        if self.says_exports && self.exports.contains_key(name) {
+            return true;
+        }
+        self.withdrawing.contains(name) || self.claims.contains(name) || self.others.contains(name)
     }
+}
+
+/// Collects [`RecordReferences::former_outputs`] from the resources of a record.
+fn former_outputs(record: &Record) -> ReadValues {
+    let mut outputs = ReadValues::new();
+    for (_, state) in record.resource_states().chain(record.pending_resources()) {
+        // A resource with a destination has moved on to another stack.
+        if state.destination().is_some() {
+            continue;
+        }
+        for (id, digests) in state.former_outputs() {
+            outputs.entry(id).or_default().extend(digests);
+        }
+    }
+    outputs
 }
 
 /// The extracts of a region's records, each with the `ETag` of the record from which it was taken.
@@ -216,7 +223,8 @@ impl References {
     /// Removes the cached extract of a stack. Returns it only if it is current: if it was taken from the record with
     /// this `ETag`.
     pub fn take(&mut self, stack: &StackName, etag: &str) -> Option<RecordReferences> {
-        self.entries.remove(stack).filter(|(cached_etag, _)| cached_etag == etag).map(|(_, extract)| extract)
+        let (cached_etag, extract) = self.entries.remove(stack)?;
+        if cached_etag == etag { Some(extract) } else { None }
     }
 
     /// Sets the extract of a record and returns whether that changes anything. A record that could not be
@@ -225,12 +233,14 @@ impl References {
         if extract.reads.is_err() {
             return self.remove(&key.stack);
         }
-        let entry = self.entries.get(&key.stack);
-        let has_changed = entry.is_none_or(|(cached_etag, cached)| cached_etag != etag || cached != extract);
-        if has_changed {
-            self.entries.insert(key.stack.clone(), (etag.to_owned(), extract.clone()));
+        if let Some((cached_etag, cached_extract)) = self.entries.get(&key.stack)
+            && cached_etag == etag
+            && cached_extract == extract
+        {
+            return false;
         }
-        has_changed
+        self.entries.insert(key.stack.clone(), (etag.to_owned(), extract.clone()));
+        true
     }
 
     /// Returns the stacks that export a name which is not among the `indexed` ones.

@@ -8,7 +8,8 @@
 //! Each value is a [`Provenance`]: the digest of the value, its source resources and its users. `Provenance::unknown(None)` has
 //! no digest, and stands for any value that the export has ever had. `Provenances` lists such values by export name.
 //!
-//! A save has three steps: `with` computes the values from the old record, the lists of imports are updated, and `set` stores the values.
+//! A save has three steps: `combine` computes the values from the old record, the caller updates the lists of imports, and
+//! `set` stores the values.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +55,7 @@ fn imported_names(record: &Record) -> BTreeSet<ExportName> {
 ///
 /// `leftovers` are the resources that may still have an earlier value, and only the earlier values that they use are kept. While
 /// any resource may have one, as before the deploy is applied, `leftovers` is `None`, and all earlier values are kept.
-pub(super) fn with(
+pub(super) fn combine(
     record: &Record,
     now: &Reads,
     leftovers: Option<&BTreeSet<ResourceAddress>>,
@@ -80,9 +81,7 @@ pub(super) fn with(
                 if let Some(users) = &mut earlier_value.users {
                     users.retain(|user| leftovers.contains(user.as_str()));
                 }
-
-                // If the users of a value are unknown, any leftover resource may still have it.
-                if earlier_value.users.as_ref().map_or(leftovers.is_empty(), BTreeSet::is_empty) {
+                if !may_have_users(&earlier_value, leftovers) {
                     continue;
                 }
             }
@@ -93,12 +92,7 @@ pub(super) fn with(
                 combined_values.push(earlier_value);
                 continue;
             };
-
-            // `None` stands for unknown users, so the union is known only if both sets are.
-            same_value.users = match (same_value.users.take(), earlier_value.users) {
-                (Some(current_users), Some(earlier_users)) => Some(&current_users | &earlier_users),
-                _ => None,
-            };
+            same_value.users = union_of_users(same_value.users.take(), earlier_value.users);
 
             // Until the deploy is applied, the value also keeps the source resources that it had before.
             if leftovers.is_none() {
@@ -109,6 +103,24 @@ pub(super) fn with(
         }
     }
     combined
+}
+
+/// Whether a resource may still have an earlier value. If its users are unknown, any of the `leftovers` may.
+fn may_have_users(earlier_value: &Provenance, leftovers: &BTreeSet<ResourceAddress>) -> bool {
+    match &earlier_value.users {
+        Some(users) => !users.is_empty(),
+        None => !leftovers.is_empty(),
+    }
+}
+
+/// `None` stands for unknown users, so the union is known only if both sets are.
+fn union_of_users(
+    current_users: Option<BTreeSet<String>>,
+    earlier_users: Option<BTreeSet<String>>,
+) -> Option<BTreeSet<String>> {
+    let mut users = current_users?;
+    users.extend(earlier_users?);
+    Some(users)
 }
 
 /// Stores the held values. Call it after the imports are added to the record.
@@ -123,9 +135,8 @@ pub(super) fn set(record: &mut Record, mut holds: Provenances) {
     if let Some(mut deploy) = record.deploy() {
         let count_before = deploy.built_on.len();
         deploy.built_on.retain(|name, digest| {
-            holds
-                .get(name)
-                .is_some_and(|values| values.iter().any(|held| held.value.as_deref() == digest.as_str()))
+            let Some(values) = holds.get(name) else { return false };
+            values.iter().any(|held| held.value.as_deref() == digest.as_str())
         });
         if deploy.built_on.len() < count_before {
             record.set_deploy(&deploy);
@@ -163,7 +174,7 @@ mod tests {
         for (holds, leftovers, expected) in table {
             let before = record("C", json!({"imports": imports, "holds": holds}));
             let left = leftovers.map(|ids| ids.iter().map(|id| ResourceAddress::from(*id)).collect());
-            assert_eq!(json!(with(&before, &now, left.as_ref())["X"]), expected, "{holds} {leftovers:?}");
+            assert_eq!(json!(combine(&before, &now, left.as_ref())["X"]), expected, "{holds} {leftovers:?}");
         }
     }
 }

@@ -17,17 +17,19 @@ use crate::state::{Record, ResourceState};
 
 /// The physical ids and ARNs of the resources that stay, each with its logical id.
 #[derive(Debug, Default)]
-pub(super) struct KeptResources(Vec<(ResourceAddress, String)>);
+pub(super) struct KeptResources {
+    ids: Vec<(ResourceAddress, String)>,
+}
 
 impl KeptResources {
     /// Collects the ids of the resources in `record` that are not removed.
     pub fn new(record: &Record, is_removed: impl Fn(&ResourceAddress) -> bool) -> Self {
         let mut kept_ids = Vec::new();
-        // Custom resources are skipped, because a handler may respond with the id of any other resource.
-        for (address, state) in record
-            .resource_states()
-            .filter(|(address, state)| !is_removed(address) && !schema::is_custom(state.type_name()))
-        {
+        for (address, state) in record.resource_states() {
+            // Custom resources are skipped, because a handler may respond with the id of any other resource.
+            if is_removed(address) || schema::is_custom(state.type_name()) {
+                continue;
+            }
             let arn = state.stored_attributes().and_then(|attributes| attributes["Arn"].as_str());
             for text in [state.id().as_str()].into_iter().chain(arn) {
                 if !is_borrowed_text(state, text) {
@@ -35,7 +37,7 @@ impl KeptResources {
                 }
             }
         }
-        Self(kept_ids)
+        Self { ids: kept_ids }
     }
 
     /// Returns the texts that identify a deleted resource and no other: its physical id, the ids of its parts, and its
@@ -72,7 +74,7 @@ impl KeptResources {
 
     /// Returns the kept resources that have this text as their physical id or ARN.
     fn identified_by(&self, text: &str) -> Vec<&ResourceAddress> {
-        self.0.iter().filter(|(_, kept_text)| kept_text == text).map(|(address, _)| address).collect()
+        self.ids.iter().filter(|(_, kept_text)| kept_text == text).map(|(address, _)| address).collect()
     }
 
     /// Whether a text identifies a kept resource that `state` depends on.
@@ -92,9 +94,16 @@ fn is_distinctive(text: &str) -> bool {
 /// `Bucket` of a bucket policy is such a text.
 fn is_borrowed_text(state: &ResourceState, text: &str) -> bool {
     let properties = state.properties().as_object().into_iter().flatten();
-    let mut properties_with_text = properties.filter(|(_, value)| has_text(value, text)).peekable();
-    properties_with_text.peek().is_some()
-        && properties_with_text.all(|(property, _)| !is_own_name(state.type_name(), property))
+    let mut occurs = false;
+    for (property, value) in properties {
+        if has_text(value, text) {
+            if is_own_name(state.type_name(), property) {
+                return false;
+            }
+            occurs = true;
+        }
+    }
+    occurs
 }
 
 fn has_text(value: &Value, text: &str) -> bool {
@@ -110,7 +119,8 @@ fn has_text(value: &Value, text: &str) -> bool {
 /// an ending such as `Name` is removed.
 fn is_own_name(type_name: &ResourceType, property: &str) -> bool {
     let endings = ["Name", "Identifier", "Id", "Input"];
-    type_name.ends_with(endings.iter().find_map(|ending| property.strip_suffix(ending)).unwrap_or(property))
+    let stem = endings.iter().find_map(|ending| property.strip_suffix(ending)).unwrap_or(property);
+    type_name.ends_with(stem)
 }
 
 /// Whether `text` contains `name`, but not as a part of a longer name: `jobs` is not in `jobs-dead`.

@@ -59,37 +59,38 @@ impl Imports for Imported {
         if let Some(foreign) = self.foreign_exports.get(export) {
             return Ok(Node::text(foreign.value.as_str()));
         }
-        match self.exports.get(export) {
+        if let Some(found) = self.exports.get(export) {
             // `node` turns the stored value into a value of the evaluator, with its secrets marked.
-            Some(found) => found.node(export),
-            None => match self.later_exports.get(export) {
-                Some(producer) => Ok(value_after_deploy_of(producer, export)),
-                None => Err(Error::new(
-                    Code::InternalError,
-                    format!("cdkd did not look up the export `{export}` before it needed the value"),
-                )),
-            },
+            return found.node(export);
         }
+        if let Some(producer) = self.later_exports.get(export) {
+            return Ok(value_after_deploy_of(producer, export));
+        }
+        Err(Error::new(
+            Code::InternalError,
+            format!("cdkd did not look up the export `{export}` before it needed the value"),
+        ))
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
         if let Some(value) = self.foreign_outputs.get(read) {
             return Ok(Node::text(value.as_str()));
         }
-        match self.outputs.get(read) {
-            Some(found) => found.node(&read.output),
-            None => match self.later_outputs.get(read) {
-                Some(producer) => Ok(value_after_deploy_of(producer, &read.output)),
-                None => Err(Error::new(
-                    Code::InternalError,
-                    format!("cdkd did not look up the {read} before it needed the value"),
-                )),
-            },
+        if let Some(found) = self.outputs.get(read) {
+            return found.node(&read.output);
         }
+        if let Some(producer) = self.later_outputs.get(read) {
+            return Ok(value_after_deploy_of(producer, &read.output));
+        }
+        Err(Error::new(
+            Code::InternalError,
+            format!("cdkd did not look up the {read} before it needed the value"),
+        ))
     }
 
     fn export_change_likelihood(&self, export: &ExportName) -> Option<ChangeLikelihood> {
-        self.may_change.get(&(self.exports.get(export)?.producer.clone(), export.to_string())).copied()
+        let found = self.exports.get(export)?;
+        self.may_change.get(&(found.producer.clone(), export.to_string())).copied()
     }
 
     fn output_change_likelihood(&self, read: &OutputRead) -> Option<ChangeLikelihood> {
@@ -149,60 +150,43 @@ impl Imported {
     /// tree of stacks, and `template_reads` says which of them this template uses. Outputs of accounts other than `account` are not
     /// recorded (requirement G7).
     pub fn reads_to_record(&self, template_reads: &template::Reads, account: &str) -> Reads {
-        // For each import: where its value comes from, and which resources use it.
-        let mut holds = BTreeMap::new();
-        for (name, locations) in &template_reads.exports {
-            if let Some(provenance) = self.provenance(name) {
-                holds.insert(
-                    name.to_string(),
-                    vec![Provenance { users: resources_using(locations), ..provenance }],
-                );
+        let mut reads = Reads::default();
+        self.add_used_imports(&mut reads, template_reads);
+
+        for (output, found) in &self.outputs {
+            if let Some(entry) = entry_to_record(output, template_reads, account) {
+                add_output_read(&mut reads, entry, &found.value);
+            }
+        }
+        for (output, value) in &self.foreign_outputs {
+            if let Some(entry) = entry_to_record(output, template_reads, account) {
+                reads.cfn_output_reads.insert(CfnOutputRead(entry.clone()));
+                add_output_read(&mut reads, entry, &Value::from(value.as_str()));
+            }
+        }
+        reads
+    }
+
+    /// Adds to `reads` the imports that a template uses.
+    fn add_used_imports(&self, reads: &mut Reads, template_reads: &template::Reads) {
+        for (name, found) in &self.exports {
+            if template_reads.exports.contains_key(name) {
+                reads.imports.insert(found.import(name));
+            }
+        }
+        for (name, foreign) in &self.foreign_exports {
+            if template_reads.exports.contains_key(name) {
+                let source_region = foreign.region.to_string();
+                reads.cfn_imports.insert(CfnImport { export_name: name.to_string(), source_region });
             }
         }
 
-        let used_exports = self.exports.iter().filter(|(name, _)| template_reads.exports.contains_key(*name));
-        let used_foreign_exports =
-            self.foreign_exports.iter().filter(|(name, _)| template_reads.exports.contains_key(*name));
-
-        // For each output that is read: its entry in the record, with the digest of its value. `crate::state::OutputRead` is the form
-        // in the record, which has no role.
-        let entry_to_record = |output: &OutputRead| {
-            let is_recorded =
-                template_reads.outputs.contains_key(output) && output.other_account(account).is_none();
-            is_recorded.then(|| crate::state::OutputRead {
-                source_stack: output.source.stack.to_string(),
-                source_region: output.source.region.to_string(),
-                output_name: output.output.clone(),
-            })
-        };
-        let cdkd_digests = self.outputs.iter().map(|(output, found)| (output, digest(&found.value)));
-        let foreign_digests =
-            self.foreign_outputs.iter().map(|(output, value)| (output, digest(&value.as_str().into())));
-        let digest_by_entry: BTreeMap<_, _> = cdkd_digests
-            .chain(foreign_digests)
-            .filter_map(|(output, value)| Some((entry_to_record(output)?, value)))
-            .collect();
-        Reads {
-            holds,
-            imports: used_exports.map(|(name, found)| found.import(name)).collect(),
-            read_values: digest_by_entry
-                .iter()
-                .map(|(read, value)| (read.id(), [value.clone()].into()))
-                .collect(),
-            output_reads: digest_by_entry.into_keys().collect(),
-            cfn_output_reads: self
-                .foreign_outputs
-                .keys()
-                .filter_map(entry_to_record)
-                .map(CfnOutputRead)
-                .collect(),
-            depends_on: BTreeSet::new(),
-            cfn_imports: used_foreign_exports
-                .map(|(name, foreign)| CfnImport {
-                    export_name: name.to_string(),
-                    source_region: foreign.region.to_string(),
-                })
-                .collect(),
+        // `holds` says for each import where its value comes from, and which resources use it.
+        for (name, locations) in &template_reads.exports {
+            if let Some(provenance) = self.provenance(name) {
+                let held_value = Provenance { users: resources_using(locations), ..provenance };
+                reads.holds.insert(name.to_string(), vec![held_value]);
+            }
         }
     }
 
@@ -234,25 +218,52 @@ impl Imported {
     /// Returns the record's field `builtOn`: the digest of the imported value for each export that the record lists as an import.
     pub fn built_on(&self, record: &Record) -> Map<String, Value> {
         let imports = record.reads::<Import>().unwrap_or_default();
-        let digests = imports.into_iter().filter_map(|import| {
-            let found = self.exports.get(import.export())?;
-            Some((import.export_name, digest(&found.value).into()))
-        });
-        digests.collect()
+        let mut digests = Map::new();
+        for import in imports {
+            if let Some(found) = self.exports.get(import.export()) {
+                digests.insert(import.export_name, digest(&found.value).into());
+            }
+        }
+        digests
     }
+}
+
+/// Returns a read in the form that a record stores, which has no role. Returns `None` if the read is not recorded,
+/// because the template does not use it, or the output is in another account.
+fn entry_to_record(
+    output: &OutputRead,
+    template_reads: &template::Reads,
+    account: &str,
+) -> Option<crate::state::OutputRead> {
+    if !template_reads.outputs.contains_key(output) || output.other_account(account).is_some() {
+        return None;
+    }
+    Some(crate::state::OutputRead {
+        source_stack: output.source.stack.to_string(),
+        source_region: output.source.region.to_string(),
+        output_name: output.output.clone(),
+    })
+}
+
+/// Adds the read of an output, with the digest of its value.
+fn add_output_read(reads: &mut Reads, entry: crate::state::OutputRead, value: &Value) {
+    reads.read_values.insert(entry.id(), BTreeSet::from([digest(value)]));
+    reads.output_reads.insert(entry);
 }
 
 /// Returns the logical ids of the resources that use a value at these locations of the templates. Returns `None` if an
 /// output of a nested stack passes the value on, because any resource may then have it.
 fn resources_using(locations: &[TemplateLocation]) -> Option<BTreeSet<String>> {
-    let is_passed_on = |location: &TemplateLocation| {
-        location.logical_id.is_none()
-            && location.stack.as_ref().is_some_and(|stack| split_parent(stack).is_some())
-    };
-    if locations.iter().any(is_passed_on) {
+    if locations.iter().any(is_output_of_nested_stack) {
         return None;
     }
     Some(locations.iter().filter_map(|location| location.logical_id.clone()).collect())
+}
+
+/// Whether a location is in a nested stack, and outside of its resources.
+fn is_output_of_nested_stack(location: &TemplateLocation) -> bool {
+    let Some(stack) = &location.stack else { return false };
+    location.logical_id.is_none() && split_parent(stack).is_some()
 }
 
 /// The serialized form: `{exports, outputs, cloudFormation?}`. Values are in stored form.

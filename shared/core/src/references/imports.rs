@@ -53,9 +53,9 @@ impl Reads {
         let mut cfn_output_reads: BTreeSet<CfnOutputRead> =
             record.reads().unwrap_or_default().into_iter().collect();
 
-        // Add the reads from CloudFormation to `output_reads`. If a read was there already, `insert` returns `false`, and the
-        // read counts as one from a stack of cdkd.
-        cfn_output_reads.retain(|read| output_reads.insert(read.0.clone()));
+        // A read that is in both lists of the record counts as one from a stack of cdkd.
+        cfn_output_reads.retain(|CfnOutputRead(read)| !output_reads.contains(read));
+        output_reads.extend(cfn_output_reads.iter().map(|CfnOutputRead(read)| read.clone()));
 
         Ok(Self {
             imports: record.reads()?.into_iter().collect(),
@@ -70,7 +70,7 @@ impl Reads {
     }
 
     pub fn is_from_cloudformation(&self, read: &OutputRead) -> bool {
-        self.cfn_output_reads.iter().any(|foreign| foreign.0 == *read)
+        self.cfn_output_reads.iter().any(|CfnOutputRead(cfn_read)| cfn_read == read)
     }
 }
 
@@ -136,24 +136,29 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
             read_values::set(record, now.read_values.clone());
         }
         Save::Applied { leftovers } => update_lists(record, now, Some(leftovers), OldEntries::Keep),
-        Save::Success { wanted } => {
-            // Old entries can go only if no resource of an earlier template is left that may use them. As in CloudFormation, a
-            // custom resource whose handler has refused the delete (a custom leftover) does not count.
-            let nothing_left = record.pending_resources().all(|(_, state)| state.is_custom_leftover())
-                && record
-                    .resource_states()
-                    .all(|(id, state)| wanted.contains(id) || state.is_custom_leftover())
-                && !passes_on_through_retired_export(record);
-
-            if nothing_left {
-                update_lists(record, now, Some(&BTreeSet::new()), OldEntries::Remove);
-            } else {
-                update_lists(record, now, None, OldEntries::Keep);
-            }
+        Save::Success { wanted } if may_use_old_entries(record, wanted) => {
+            update_lists(record, now, None, OldEntries::Keep);
+        }
+        Save::Success { .. } => {
+            let no_leftovers = BTreeSet::new();
+            update_lists(record, now, Some(&no_leftovers), OldEntries::Remove);
         }
         Save::Captured { users } => keep_captured(record, now, users),
     }
     RecordAction::Save
+}
+
+/// Whether something of an earlier template is left that may use the old entries of the lists. As in CloudFormation, a
+/// custom resource whose handler has refused the delete (a *custom leftover*) does not count.
+fn may_use_old_entries(record: &Record, wanted: &BTreeSet<ResourceAddress>) -> bool {
+    let has_pending_delete = record.pending_resources().any(|(_, state)| !state.is_custom_leftover());
+    if has_pending_delete {
+        return true;
+    }
+
+    let has_unwanted_resource =
+        record.resource_states().any(|(id, state)| !wanted.contains(id) && !state.is_custom_leftover());
+    has_unwanted_resource || passes_on_through_retired_export(record)
 }
 
 /// Whether a retired export has a value from another stack. Its import has to stay, so that the producer keeps that value too. An
@@ -177,8 +182,9 @@ fn update_lists(
 ) {
     // The values are computed before the lists change, because they depend on which entries were there
     // before.
-    let imported_values = holds::with(record, now, leftovers);
-    let output_values = read_values::with(record, now, leftovers.is_some());
+    let imported_values = holds::combine(record, now, leftovers);
+    let is_applied = leftovers.is_some();
+    let output_values = read_values::combine(record, now, is_applied);
 
     merge_lists(record, now, old_entries);
 
@@ -189,7 +195,7 @@ fn update_lists(
 /// Lists what the stack reads now, and of its earlier imports only those whose values these `users` were given. For example, a
 /// function no longer imports the name of a table, but its published version still has that name in its environment.
 fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddress>) {
-    let imported_values = holds::with(record, now, Some(users));
+    let imported_values = holds::combine(record, now, Some(users));
 
     let is_only_captured = |name: &ExportName| {
         let is_imported = now.imports.iter().any(|import| import.export_name == *name)
@@ -235,10 +241,10 @@ fn merge_list<E: Entry>(record: &mut Record, now: &BTreeSet<E>, old_entries: Old
 
     // Keep the entries that are still wanted. Afterwards, `not_yet_listed` has only the entries that the list lacks.
     list.retain(|stored_entry| match E::from_value(stored_entry) {
-        // An entry that is listed twice is kept once.
-        Some(entry) => not_yet_listed.remove(&entry) || (keeps_old && !now.contains(&entry)),
-        // The entry has an unknown form, but a resource may still use what it names.
-        None => keeps_old,
+        // `remove` returns `true` only the first time, so an entry that is listed twice is kept once.
+        Some(entry) if now.contains(&entry) => not_yet_listed.remove(&entry),
+        // The entry is old, or has an unknown form. A resource may still use what it names.
+        _ => keeps_old,
     });
 
     list.extend(not_yet_listed.into_iter().map(Entry::to_value));

@@ -81,35 +81,25 @@ impl Index {
         if version.as_u64() != Some(INDEX_VERSION) {
             // Every greater number is a newer version, however it is written. Anything else never was one.
             if version.as_f64().is_some_and(|version| version > 1.0) {
-                let message = format!(
-                    "cdkd's index of the exports in {region} has version {version}; this cdkd reads {INDEX_VERSION}"
-                );
-                return Err(Error::new(Code::UnsupportedIndexVersion, message)
-                    .hint(format!(
-                        "a newer version wrote it: upgrade cdkd with {}; the index was not changed",
-                        NextCommand::upgrade()
-                    ))
-                    .detail("region", region.as_str()));
+                return Err(newer_version_error(version, region));
             }
+            return Ok(ParsedIndex::Corrupt);
+        }
+
+        if document.get("region").is_some_and(|stored_region| stored_region.as_str() != Some(region.as_str()))
+        {
             return Ok(ParsedIndex::Corrupt);
         }
 
         let Some(entries) = document.get_mut("exports").and_then(Value::as_object_mut) else {
             return Ok(ParsedIndex::Corrupt);
         };
-        let exports: Option<IndexMap<_, _>> = std::mem::take(entries)
-            .into_iter()
-            .map(|(name, entry)| Some((name.into(), Arc::new(StoredEntry::parse(entry)?))))
-            .collect();
-        let is_for_region = document
-            .get("region")
-            .is_none_or(|stored_region| stored_region.as_str() == Some(region.as_str()));
-        Ok(match exports {
-            Some(exports) if is_for_region => {
-                ParsedIndex::Index(Self { region: region.clone(), document, exports })
-            }
-            _ => ParsedIndex::Corrupt,
-        })
+        let mut exports: IndexMap<ExportName, Arc<StoredEntry>> = IndexMap::with_capacity(entries.len());
+        for (name, entry) in std::mem::take(entries) {
+            let Some(entry) = StoredEntry::parse(entry) else { return Ok(ParsedIndex::Corrupt) };
+            exports.insert(name.into(), Arc::new(entry));
+        }
+        Ok(ParsedIndex::Index(Self { region: region.clone(), document, exports }))
     }
 
     /// Creates the index of a region from its records, each with its `ETag` if that is known. Their order does not
@@ -124,18 +114,18 @@ impl Index {
                 continue;
             }
             for (name, value) in &extract.exports {
-                candidates.push((precedence(key, extract, name), key, name, value, etag));
+                candidates.push(Candidate { rank: precedence(key, extract, name), name, value, etag });
             }
         }
-        candidates.sort_by_key(|(rank, ..)| *rank);
+        candidates.sort_by_key(|candidate| candidate.rank);
 
         let mut index = Self::new(region);
 
         // The first record in the order of precedence gets the name.
-        for (_, key, name, value, etag) in candidates {
+        for Candidate { rank, name, value, etag } in candidates {
             if index.lookup(name).is_none() {
                 let etag = etag.map(str::to_owned);
-                index.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag });
+                index.patch(name, &IndexEntry { value: value.clone(), producer: rank.key.clone(), etag });
             }
         }
         index.exports.sort_keys();
@@ -154,7 +144,7 @@ impl Index {
     pub fn lookup(&self, name: &ExportName) -> Option<IndexEntry> {
         let entry = &self.exports.get(name)?.parsed;
         // An import looks only at its own region (requirement E32), so an entry of another region does not count.
-        (entry.producer.region == self.region).then(|| entry.clone())
+        if entry.producer.region == self.region { Some(entry.clone()) } else { None }
     }
 
     /// Returns the exported names in the order of the document.
@@ -168,9 +158,10 @@ impl Index {
     pub fn update(&mut self, stacks: &[(&RecordKey, Option<&RecordReferences>)]) {
         let stacks = stacks.iter().copied().filter(|(key, _)| key.region == self.region);
         let stacks: IndexMap<_, _> = stacks.collect();
-        self.exports.retain(|name, entry| match stacks.get(&entry.parsed.producer) {
-            Some(extract) => extract.is_some_and(|extract| extract.exports.contains_key(name)),
-            None => true,
+        self.exports.retain(|name, entry| {
+            // The entries of all other stacks stay.
+            let Some(extract) = stacks.get(&entry.parsed.producer) else { return true };
+            extract.is_some_and(|extract| extract.exports.contains_key(name))
         });
         for (key, extract) in stacks {
             if let Some(extract) = extract {
@@ -196,8 +187,10 @@ impl Index {
 
     /// Sets one entry. If its producer stays the same, its unknown fields are kept.
     pub fn patch(&mut self, name: &ExportName, entry: &IndexEntry) {
-        let earlier = self.exports.get(name).filter(|earlier| earlier.parsed.producer == entry.producer);
-        let unknown_fields = earlier.map(|earlier| earlier.unknown_fields.clone()).unwrap_or_default();
+        let unknown_fields = match self.exports.get(name) {
+            Some(earlier) if earlier.parsed.producer == entry.producer => earlier.unknown_fields.clone(),
+            _ => Vec::new(),
+        };
         self.exports.insert(name.to_owned(), Arc::new(StoredEntry { parsed: entry.clone(), unknown_fields }));
     }
 
@@ -209,21 +202,35 @@ impl Index {
     /// Whether both indexes say the same, whatever the order of keys and the time of the last write. Then
     /// nothing is written (requirement E6).
     pub fn says_the_same(&self, other: &Self) -> bool {
-        let header_without_time = |index: &Self| {
-            let mut document = index.document.clone();
-            document.shift_remove("lastModified");
-            Value::Object(document)
-        };
-        let is_in_other = |(name, entry): (&ExportName, &Arc<StoredEntry>)| {
-            other
-                .exports
-                .get(name)
-                .is_some_and(|other| other == entry || strictly_equal(&json!(**other), &json!(**entry)))
-        };
-        strictly_equal(&header_without_time(self), &header_without_time(other))
+        strictly_equal(&self.header_without_time(), &other.header_without_time())
             && self.exports.len() == other.exports.len()
-            && self.exports.iter().all(is_in_other)
+            && self.exports.iter().all(|(name, entry)| other.has_entry(name, entry))
     }
+
+    fn header_without_time(&self) -> Value {
+        let mut document = self.document.clone();
+        document.shift_remove("lastModified");
+        Value::Object(document)
+    }
+
+    /// Whether the index has this entry for a name, whatever the order of its unknown fields.
+    fn has_entry(&self, name: &ExportName, entry: &StoredEntry) -> bool {
+        let Some(own_entry) = self.exports.get(name) else { return false };
+        let own_entry: &StoredEntry = own_entry;
+        own_entry == entry || strictly_equal(&json!(own_entry), &json!(entry))
+    }
+}
+
+fn newer_version_error(version: &Value, region: &Region) -> Error {
+    let message = format!(
+        "cdkd's index of the exports in {region} has version {version}; this cdkd reads {INDEX_VERSION}"
+    );
+    Error::new(Code::UnsupportedIndexVersion, message)
+        .hint(format!(
+            "a newer version wrote it: upgrade cdkd with {}; the index was not changed",
+            NextCommand::upgrade()
+        ))
+        .detail("region", region.as_str())
 }
 
 impl Serialize for Index {
@@ -245,11 +252,24 @@ impl Serialize for Index {
 /// of version 9, which own their names, come before older ones. A record that only holds the export comes after its new
 /// owner. The scan for a missed import and the rebuilt index both use this key, so they agree.
 pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name: &ExportName) -> Rank<'k> {
-    (!record.says_exports, record.only_holds(name), key)
+    Rank { is_below_version_9: !record.says_exports, only_holds_export: record.only_holds(name), key }
 }
 
-/// Whether the record is below version 9, whether it only holds the export, and its key.
-pub(super) type Rank<'k> = (bool, bool, &'k RecordKey);
+/// The sort key that [`precedence`] returns. The fields are compared in this order, and `false` comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank<'k> {
+    is_below_version_9: bool,
+    only_holds_export: bool,
+    key: &'k RecordKey,
+}
+
+/// An export of a record, which may give the name its value in a rebuilt index.
+struct Candidate<'r> {
+    rank: Rank<'r>,
+    name: &'r ExportName,
+    value: &'r Value,
+    etag: Option<&'r str>,
+}
 
 /// An entry with the fields that other tools have added to it.
 #[derive(Debug, PartialEq)]

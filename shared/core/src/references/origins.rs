@@ -14,9 +14,9 @@ use crate::state::{Provenance, Provenances, Record};
 
 /// Returns the provenance of one value of an export.
 pub fn find<'p>(origins: &'p Provenances, name: &ExportName, value: &Value) -> Option<&'p Provenance> {
-    let known = origins.get(name)?;
+    let provenances = origins.get(name)?;
     let digest = Some(digest(value));
-    known.iter().find(|provenance| provenance.value == digest)
+    provenances.iter().find(|provenance| provenance.value == digest)
 }
 
 /// Returns all export values that other stacks may have imported from this one: the published values, those that a run
@@ -65,11 +65,15 @@ pub fn update(record: &mut Record, traced: &Provenances, inferred: &Provenances)
     let before = record.origins();
     let mut origins = Provenances::new();
     for (name, value) in values(record) {
-        let found = [traced, before, inferred].into_iter().find_map(|known| find(known, &name, &value));
-        if let Some(found) = found
-            && find(&origins, &name, &value).is_none()
-        {
-            origins.entry(name.into()).or_default().push(found.clone());
+        let best_provenance = find(traced, &name, &value)
+            .or_else(|| find(before, &name, &value))
+            .or_else(|| find(inferred, &name, &value));
+        let Some(provenance) = best_provenance else { continue };
+
+        // `values` may list a value twice, for example as a published and as an earlier one.
+        let is_stored = find(&origins, &name, &value).is_some();
+        if !is_stored {
+            origins.entry(name.into()).or_default().push(provenance.clone());
         }
     }
     record.set_origins(origins);

@@ -74,11 +74,12 @@ impl PlannedStacks {
         names: impl IntoIterator<Item = &'n ExportName>,
     ) {
         let names: BTreeSet<ExportName> = names.into_iter().cloned().collect();
-        // A name that the record claims was reserved by an interrupted run, and this run releases it.
-        let exported_or_claimed =
-            |record: &Record| by_export(record.importable()).into_keys().chain(record.claimed_names());
-        let names_on_record: BTreeSet<ExportName> =
-            before.into_iter().flat_map(exported_or_claimed).collect();
+        let mut names_on_record: BTreeSet<ExportName> = BTreeSet::new();
+        if let Some(record) = before {
+            names_on_record.extend(by_export(record.importable()).into_keys());
+            // A name that the record claims was reserved by an interrupted run, and this run releases it.
+            names_on_record.extend(record.claimed_names());
+        }
         let dropped = names_on_record.difference(&names).cloned().collect();
         let origins = before.map(Record::origins).cloned().unwrap_or_default();
         self.stacks.push(PlannedStack {
@@ -208,11 +209,10 @@ impl PlannedStacks {
             Progress::Failed => Some(Ahead::After(stack.key.clone())),
             Progress::Staged(published) => published_value(stack, published, name),
             Progress::Pending(offered) => Some(offered_or_later(stack, offered, name)),
-            Progress::Planned(listing) => listing
-                .entries
-                .get(name)
-                .filter(|entry| entry.export)
-                .map(|entry| planned_value(stack, name, entry)),
+            Progress::Planned(listing) => match listing.entries.get(name) {
+                Some(entry) if entry.export => Some(planned_value(stack, name, entry)),
+                _ => None,
+            },
         }
     }
 
@@ -223,7 +223,10 @@ impl PlannedStacks {
     /// Returns [`Code::OutputNotFound`] if the source will not have the output after this run. The error
     /// lists those that it will have.
     pub fn output(&self, reader: &RecordKey, source: &RecordKey, name: &str) -> Result<Option<Ahead>> {
-        let Some(stack) = self.stacks.iter().find(|stack| stack.key == *source && source != reader) else {
+        if source == reader {
+            return Ok(None);
+        }
+        let Some(stack) = self.stacks.iter().find(|stack| stack.key == *source) else {
             return Ok(None);
         };
         let (prediction, available_outputs): (_, Vec<&String>) = match &stack.progress {
@@ -238,11 +241,14 @@ impl PlannedStacks {
                 (prediction, listing.entries.keys().collect())
             }
         };
+        if prediction.is_some() {
+            return Ok(prediction);
+        }
 
         let available_outputs = available_outputs.iter().map(|name| name.as_str());
         let lead_in =
             format!(" in its new template, but `{}` reads that output. The template has", reader.stack);
-        prediction.map(Some).ok_or_else(|| missing_output(source, &name.into(), &lead_in, available_outputs))
+        Err(missing_output(source, &name.into(), &lead_in, available_outputs))
     }
 }
 

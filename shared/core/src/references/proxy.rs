@@ -225,12 +225,13 @@ impl Proxy {
 
     /// Returns the exports, each with the name of its output and its value.
     pub fn exports(&self) -> BTreeMap<&str, (&str, &str)> {
-        let outputs = self.outputs.iter();
-        outputs
-            .filter_map(|(key, output)| {
-                Some((output.export.as_deref()?, (key.as_str(), output.value.as_str())))
-            })
-            .collect()
+        let mut exports: BTreeMap<&str, (&str, &str)> = BTreeMap::new();
+        for (key, output) in &self.outputs {
+            if let Some(export) = output.export.as_deref() {
+                exports.insert(export, (key.as_str(), output.value.as_str()));
+            }
+        }
+        exports
     }
 
     /// Returns the exports that the content `next` removes or changes. CloudFormation refuses that for an imported export.
@@ -282,12 +283,27 @@ impl Proxy {
     /// that of the root stack, and the others are those of its nested stacks.
     #[must_use]
     pub fn publishing(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
-        let present_exports = self.exports();
-        let mut outputs = BTreeMap::new();
+        let mut outputs =
+            if plan.settings.exports { self.outputs_for_exports(plan, records) } else { BTreeMap::new() };
 
-        let exporting_records = if plan.settings.exports { records } else { &[] };
+        // Add the outputs that other accounts read. CDK begins their names with `READ_BY_OTHERS`.
+        if plan.settings.outputs
+            && let Some(root) = records.first()
+        {
+            for (key, value) in plain_texts(root, root.outputs()) {
+                if key.starts_with(READ_BY_OTHERS) {
+                    outputs.entry(key).or_insert(ProxyOutput { value, export: None });
+                }
+            }
+        }
+        Self { outputs, ..self.clone() }.with_read_outputs(plan, records)
+    }
+
+    /// Returns one output for each export of `records`, except secrets.
+    fn outputs_for_exports(&self, plan: &ProxyPlan, records: &[&Record]) -> BTreeMap<String, ProxyOutput> {
+        let present_exports = self.exports();
         let mut exports: Vec<_> =
-            exporting_records.iter().flat_map(|record| plain_texts(record, record.importable())).collect();
+            records.iter().flat_map(|record| plain_texts(record, record.importable())).collect();
 
         // A retired export, which has left the template, is not added: it gets no new importers, and another tool may
         // have stored its value.
@@ -299,25 +315,21 @@ impl Proxy {
         // An export that is already present may be in use, and has to keep its output name. So these exports come
         // first.
         exports.sort_by_key(|(name, _)| !present_exports.contains_key(name.as_str()));
+
+        let mut outputs: BTreeMap<String, ProxyOutput> = BTreeMap::new();
         for (name, value) in exports {
             // The output keeps its present name, or gets that of the app's template. If the name is taken, one is generated.
-            let output_name =
-                present_exports.get(name.as_str()).map(|(output_name, _)| (*output_name).to_owned());
-            let output_name = output_name
-                .or_else(|| plan.keys.get(name.as_str()).cloned())
-                .filter(|output_name| !outputs.contains_key(output_name));
-            let output_name = output_name.unwrap_or_else(|| format!("Export{}", digest(&json!(name))));
+            let preferred_name: Option<String> = match present_exports.get(name.as_str()) {
+                Some(&(present_name, _)) => Some(present_name.to_owned()),
+                None => plan.keys.get(name.as_str()).cloned(),
+            };
+            let output_name = match preferred_name {
+                Some(preferred_name) if !outputs.contains_key(&preferred_name) => preferred_name,
+                _ => format!("Export{}", digest(&json!(name))),
+            };
             outputs.insert(output_name, ProxyOutput { value, export: Some(name.into()) });
         }
-
-        // Add the outputs that other accounts read. CDK begins their names with `READ_BY_OTHERS`.
-        let root = if plan.settings.outputs { records.first() } else { None };
-        for (key, value) in root.into_iter().flat_map(|record| plain_texts(record, record.outputs())) {
-            if key.starts_with(READ_BY_OTHERS) {
-                outputs.entry(key).or_insert(ProxyOutput { value, export: None });
-            }
-        }
-        Self { outputs, ..self.clone() }.with_read_outputs(plan, records)
+        outputs
     }
 
     /// Returns the content after a rollback. Values of the records are published only if the last successful deploy has
@@ -344,7 +356,8 @@ impl Proxy {
 fn plain_texts(record: &Record, values: Map<String, Value>) -> impl Iterator<Item = (String, String)> {
     let values = values.into_iter().filter(|(name, _)| !record.is_secret_output(name));
     values.filter_map(|(name, value)| {
-        Some((name, value.as_str().filter(|text| !text.contains("{{resolve:"))?.to_owned()))
+        let text = value.as_str()?;
+        if text.contains("{{resolve:") { None } else { Some((name, text.to_owned())) }
     })
 }
 

@@ -36,10 +36,8 @@ impl Reads {
         let Some(read_digests) = self.read_values.get(&read.id()) else { return Match::Unknown };
         let current_digest = value.map(digest);
         // One known value that differs decides the matter, whatever the unknown ones are.
-        if read_digests
-            .iter()
-            .any(|value_digest| value_digest != UNKNOWN && Some(value_digest) != current_digest.as_ref())
-        {
+        let mut known_digests = read_digests.iter().filter(|read_digest| *read_digest != UNKNOWN);
+        if known_digests.any(|read_digest| Some(read_digest) != current_digest.as_ref()) {
             Match::Other
         } else if read_digests.contains(UNKNOWN) {
             Match::Unknown
@@ -48,7 +46,8 @@ impl Reads {
         }
     }
 
-    /// Whether this stack may have got one of the `sought_values` through `read`. They are digests by the id of an output read.
+    /// Whether this stack may have got one of the `sought_values` through `read`. `sought_values` maps the id of
+    /// a read ([`OutputRead::id`]) to the digests of values.
     pub fn may_have(&self, read: &OutputRead, sought_values: &ReadValues) -> bool {
         let id = read.id();
         let read_digests = self.read_values.get(&id);
@@ -64,9 +63,9 @@ impl Reads {
         }
 
         let Some(sought_digests) = sought_values.get(&id) else { return false };
-        read_digests.is_none_or(|read_digests| {
-            read_digests.contains(UNKNOWN) || !read_digests.is_disjoint(sought_digests)
-        })
+        // A value that the record does not have may be any value.
+        let Some(read_digests) = read_digests else { return true };
+        read_digests.contains(UNKNOWN) || !read_digests.is_disjoint(sought_digests)
     }
 }
 
@@ -78,7 +77,7 @@ pub(super) fn on_record(record: &Record) -> ReadValues {
 
 /// Combines the values in the record with those that this deploy reads (`now`). Once the deploy is applied, the earlier
 /// values are dropped. Call it before the new reads are added to the record.
-pub(super) fn with(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
+pub(super) fn combine(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
     let mut recorded_values = on_record(record);
     let mut combined_values = now.read_values.clone();
     for read in recorded_reads(record) {

@@ -54,8 +54,10 @@ impl<'r> Reader<'r> {
     pub fn all_of(key: &'r RecordKey, reads: &'r Reads) -> impl Iterator<Item = Self> {
         reads.output_reads.iter().filter_map(move |read| {
             let source = RecordKey::parse(&read.source_stack, &read.source_region).ok()?;
-            let reader = Self { key, output: &read.output_name, source, new_owner: None, read, reads };
-            (root_stack_of(&reader.source) != root_stack_of(key)).then_some(reader)
+            if root_stack_of(&source) == root_stack_of(key) {
+                return None;
+            }
+            Some(Self { key, output: &read.output_name, source, new_owner: None, read, reads })
         })
     }
 
@@ -205,9 +207,10 @@ impl<'r> Downstream<'r> {
                     continue;
                 }
 
-                let exporter = by_key.get(&source).and_then(|record| record.ok());
-                let current_digest =
-                    exporter.and_then(|record| record.exports.get(import.export())).map(digest);
+                let current_digest = match by_key.get(&source) {
+                    Some(Ok(exporter)) => exporter.exports.get(import.export()).map(digest),
+                    _ => None,
+                };
                 let mut held_values = reads.holds.get(import.export()).into_iter().flatten();
                 if held_values.any(|held| held.value != current_digest) {
                     importers.insert(key);

@@ -241,9 +241,10 @@ impl Resolver {
                 continue;
             }
 
+            let is_held = held_exports.iter().any(|held| held == name.as_str());
             if let Some(record) = record
                 && record.says_exports()
-                && !held_exports.iter().any(|held| held == name.as_str())
+                && !is_held
                 && let Some(value) = record.export(name)
             {
                 if record.retired_exports().contains_key(name) {
@@ -304,9 +305,14 @@ impl Resolver {
                     continue;
                 }
                 self.exported_by_others.insert(name.clone());
+                if !misses.contains(name) {
+                    continue;
+                }
 
                 let rank = precedence(key, record, name);
-                if !misses.contains(name) || best_matches.get(name).is_some_and(|(best, _)| *best <= rank) {
+                let has_better_match =
+                    best_matches.get(name).is_some_and(|(best_rank, _)| *best_rank <= rank);
+                if has_better_match {
                     continue;
                 }
 
@@ -320,9 +326,10 @@ impl Resolver {
         }
 
         for name in misses {
-            let state = best_matches
-                .remove(&name)
-                .map_or(SearchState::Absent, |(_, found)| SearchState::Found(found));
+            let state = match best_matches.remove(&name) {
+                Some((_, found)) => SearchState::Found(found),
+                None => SearchState::Absent,
+            };
             self.names.insert(name, state);
         }
         Ok(())
@@ -416,7 +423,8 @@ pub fn output(
         )
         .hint("use `Ref` or `Fn::GetAtt` inside a stack"));
     }
-    record.map(|record| output_of(source, name, record)).transpose()
+    let Some(record) = record else { return Ok(None) };
+    Ok(Some(output_of(source, name, record)?))
 }
 
 /// Finds an output in the record of a stack, which may be in any account.

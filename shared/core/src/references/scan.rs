@@ -16,8 +16,8 @@ use super::{abridged, quoted};
 use crate::error::{Code, Error, Kind, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::next_command::NextCommand;
-use crate::state::CfnImport;
 use crate::state::lock::{Lock, SKEW};
+use crate::state::{CfnImport, Import};
 use crate::timestamp::Timestamp;
 use crate::value::MASK;
 
@@ -76,17 +76,11 @@ pub fn consumers<'r>(
 
         let reads = extract.reads.as_ref().map_err(|error| incomplete(producer, key, error))?;
         for import in &reads.imports {
-            let is_from_producer = import.source_region.eq_ignore_ascii_case(producer.region.as_str())
-                && (is_within(&import.source_stack, &producer.stack) || is_redacted(&import.source_stack));
-            if !is_from_producer {
+            if !may_be_from_producer(import, producer) {
                 continue;
             }
-
-            // Without a list of exports, every import from the producer counts. A hidden name matches each listed export.
-            for name in only_exports.unwrap_or(std::slice::from_ref(import.export())) {
-                if *name == import.export_name || is_redacted(import.export()) {
-                    consumers.insert(Consumer { key: key.clone(), export: name.clone() });
-                }
+            for export in matching_exports(import, only_exports) {
+                consumers.insert(Consumer { key: key.clone(), export });
             }
         }
         cloudformation_imports.extend(reads.cfn_imports.iter().map(|import| (key, import)));
@@ -102,6 +96,21 @@ pub fn consumers<'r>(
 
     cannot_say.sort();
     Ok(Scan { consumers: consumers.into_iter().collect(), cannot_say })
+}
+
+/// Whether an import names `producer` or a stack nested in it as its source. A hidden source may be any stack.
+fn may_be_from_producer(import: &Import, producer: &RecordKey) -> bool {
+    if !import.source_region.eq_ignore_ascii_case(producer.region.as_str()) {
+        return false;
+    }
+    is_within(&import.source_stack, &producer.stack) || is_redacted(&import.source_stack)
+}
+
+/// Returns those of `only_exports` that an import may use. Without such a list, every import counts.
+fn matching_exports(import: &Import, only_exports: Option<&[ExportName]>) -> Vec<ExportName> {
+    let imported_name = import.export();
+    let Some(only_exports) = only_exports else { return vec![imported_name.clone()] };
+    only_exports.iter().filter(|name| *name == imported_name || is_redacted(imported_name)).cloned().collect()
 }
 
 /// Whether the npm tool `cdkd`, which writes the same records, has hidden a name because a secret went into it. It may then stand for
@@ -145,15 +154,17 @@ impl Scan {
 /// Returns the warning about records below version 4, if there are any. `subject` is what cdkd does not know, such as
 /// "what these stacks import".
 pub(crate) fn cannot_say(subject: &str, records: &[RecordKey]) -> Option<String> {
+    if records.is_empty() {
+        return None;
+    }
+
     let names: Vec<String> = records.iter().map(ToString::to_string).collect();
-    (!names.is_empty()).then(|| {
-        let names = abridged(&names, 20, ", ");
-        format!(
-            "cdkd does not know {subject}: {names}. They were last deployed by an old tool that did not \
-             save imports, before version 4 of the state format. Deploy them again so that cdkd knows \
-             their imports"
-        )
-    })
+    let names = abridged(&names, 20, ", ");
+    Some(format!(
+        "cdkd does not know {subject}: {names}. They were last deployed by an old tool that did not \
+         save imports, before version 4 of the state format. Deploy them again so that cdkd knows \
+         their imports"
+    ))
 }
 
 /// What a run is about to do with its exports.
@@ -198,9 +209,9 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
         if reasons.is_empty() { String::new() } else { format!(" ({})", abridged(&reasons, NAMED, "; ")) };
 
     // The consumers keep all exports, and the run refuses only to change their values (`onExportChange`).
-    if !imported_withdrawals.is_empty()
-        && imported_withdrawals.iter().all(|withdrawal| withdrawal.why == Why::Changes)
-    {
+    let only_values_change = !imported_withdrawals.is_empty()
+        && imported_withdrawals.iter().all(|withdrawal| withdrawal.why == Why::Changes);
+    if only_values_change {
         let message = format!(
             "{producer} cannot change exports that other stacks import: {import_descriptions}{reasons_in_parentheses}"
         );
@@ -297,8 +308,10 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
     if let Some(retryable) = errors.iter().find(|error| error.kind() == Kind::Retryable) {
         return Err(retryable.clone());
     }
-    if errors.len() < 2 {
-        return errors.pop().map_or(Ok(()), Err);
+    match errors.len() {
+        0 => return Ok(()),
+        1 => return Err(errors.remove(0)),
+        _ => {}
     }
 
     let first = &errors[0];
@@ -310,12 +323,8 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
         combined = if first.advises_to_destroy_consumers() {
             let errors_advising_destroy = errors.iter().filter(|error| error.advises_to_destroy_consumers());
             let command_of_first_error = commands_for_listed_consumers([first]);
-            combined.hint_to_destroy_consumers(
-                hint.replace(
-                    &command_of_first_error,
-                    &commands_for_listed_consumers(errors_advising_destroy),
-                ),
-            )
+            let command_of_all_errors = commands_for_listed_consumers(errors_advising_destroy);
+            combined.hint_to_destroy_consumers(hint.replace(&command_of_first_error, &command_of_all_errors))
         } else {
             combined.hint(hint)
         };
@@ -357,14 +366,22 @@ pub fn check_locks<'r>(
     for (key, lock) in locks {
         let lock = lock.map_err(|error| incomplete(producer, key, error))?;
 
-        // A lock with an execution belongs to a run of cdkd, which records an import before it uses the value.
-        if key == producer || lock.execution().is_some() || now > lock.expires_at() + SKEW {
+        if key == producer || !is_held_by_other_tool(lock, now) {
             continue;
         }
         let why = format!("another tool (`{}`) has locked {key}, and may be adding an import", lock.owner());
         return Err(undetermined(producer, key, &why).hint("run the command again once that tool is done"));
     }
     Ok(())
+}
+
+fn is_held_by_other_tool(lock: &Lock, now: Timestamp) -> bool {
+    // A lock with an execution belongs to a run of cdkd, which records an import before it uses the value.
+    if lock.execution().is_some() {
+        return false;
+    }
+    // `SKEW` allows for clocks that differ.
+    now <= lock.expires_at() + SKEW
 }
 
 /// Returns the error for a record or lock that cannot be read. Its `cause` knows how to repair it.

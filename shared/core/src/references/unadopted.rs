@@ -14,6 +14,7 @@
 use serde_json::{Map, Value, json};
 
 use super::extract::digest;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::schema;
 use crate::secrets::attribute_store::{self, named_in};
@@ -51,6 +52,11 @@ impl<'a> Address<'a> {
 
     pub fn from_state(state: &'a ResourceState) -> Option<Self> {
         Self::parse(state.stack()?)
+    }
+
+    /// Like [`Self::from_state`], but only for a resource in the CloudFormation stack `stack`.
+    fn in_stack(state: &'a ResourceState, stack: &str) -> Option<Self> {
+        Self::from_state(state).filter(|address| address.stack == stack)
     }
 
     /// Returns the name of the secret into which the stack writes the attributes of a custom resource, so that cdkd can
@@ -103,7 +109,7 @@ pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Op
     // Pair each secret attribute in this stack, as the record has it, with the `Fn::GetAtt` that returns it.
     let mut secret_attributes = Vec::new();
     for (_, state) in record.resource_states() {
-        let Some(source) = Address::from_state(state).filter(|source| source.stack == stack) else {
+        let Some(source) = Address::in_stack(state, stack) else {
             continue;
         };
         for (name, value) in
@@ -112,8 +118,10 @@ pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Op
             secret_attributes.push((value, json!({ "Fn::GetAtt": [source.logical_id, name] })));
         }
     }
-    Some(with_expressions(&properties.stored().ok()?, &secret_attributes))
-        .filter(|written| !refers_to_attribute_store(written))
+
+    // A reference that is left belongs to a resource outside of this stack.
+    let expression = with_expressions(&properties.stored().ok()?, &secret_attributes);
+    if refers_to_attribute_store(&expression) { None } else { Some(expression) }
 }
 
 /// Whether a value has a dynamic reference to an *attribute store*, a secret in which cdkd keeps secret attributes.
@@ -133,11 +141,16 @@ fn with_expressions(value: &Value, attributes: &[(Value, Value)]) -> Value {
         Value::Array(items) => items.iter().map(replace_in).collect(),
         Value::Object(members) => members.iter().map(|(key, member)| (key, replace_in(member))).collect(),
         Value::String(text) => {
-            let joined = attributes.iter().find_map(|(recorded, expression)| {
-                let (before, after) = text.split_once(recorded.as_str()?)?;
-                Some(json!({ "Fn::Join": ["", [replace_in(&before.into()), expression, replace_in(&after.into())]] }))
-            });
-            joined.unwrap_or_else(|| value.clone())
+            for (recorded, expression) in attributes {
+                if let Some(recorded) = recorded.as_str()
+                    && let Some((before, after)) = text.split_once(recorded)
+                {
+                    let before = replace_in(&Value::from(before));
+                    let after = replace_in(&Value::from(after));
+                    return json!({ "Fn::Join": ["", [before, expression, after]] });
+                }
+            }
+            value.clone()
         }
         _ => value.clone(),
     }
@@ -180,29 +193,9 @@ impl UnadoptedResources {
     pub fn after_adoption(stack: &str, template: &Value, record: &Record) -> Result<Self> {
         let mut unadopted = Self::default();
         for (_, state) in record.resource_states() {
-            let Some(Address { logical_id, .. }) =
-                Address::from_state(state).filter(|address| address.stack == stack)
-            else {
-                continue;
-            };
-            let custom_properties = if schema::is_custom(state.type_name()) {
-                handler_properties(&state.lifted(), stack, record)
-            } else {
-                None
-            };
-            let recorded_properties = custom_properties.as_ref().unwrap_or(state.properties());
-
-            let mut properties = Map::new();
-            let deployed_properties = template["Resources"][logical_id]["Properties"].as_object();
-            for (name, expression) in deployed_properties.into_iter().flatten() {
-                let value =
-                    if is_literal(expression) { Some(expression) } else { recorded_properties.get(name) };
-                let Some(value) = value else { continue };
-                if custom_properties.is_none() && value != expression && value.to_string().contains(MASK) {
-                    return Err(needs_secret(logical_id, name));
-                }
-                properties.insert(name.clone(), value.clone());
-            }
+            let Some(address) = Address::in_stack(state, stack) else { continue };
+            let logical_id = address.logical_id;
+            let properties = properties_after_adoption(address, state, template, record)?;
 
             let mut resource = json!({ "Type": state.type_name(), "Properties": properties });
             if let Some(policy) = state.update_replace_policy() {
@@ -227,10 +220,14 @@ impl UnadoptedResources {
     /// Removes the `Address` from each recorded resource that is said to be in the CloudFormation stack `stack_name`, but is no longer
     /// there. The resource itself stays in the record.
     pub fn correct(&self, stack_name: &str, record: &mut Record) {
-        let is_lost = |address: Address<'_>| address.stack == stack_name && !self.has(address.logical_id);
-        let lost =
-            record.resource_states().filter(|(_, state)| Address::from_state(state).is_some_and(is_lost));
-        let lost: Vec<_> = lost.map(|(id, state)| (id.to_owned(), state.clone())).collect();
+        let mut lost: Vec<(ResourceAddress, ResourceState)> = Vec::new();
+        for (id, state) in record.resource_states() {
+            if let Some(address) = Address::in_stack(state, stack_name)
+                && !self.has(address.logical_id)
+            {
+                lost.push((id.clone(), state.clone()));
+            }
+        }
         for (id, mut state) in lost {
             state.leave_stack();
             record.put_resource(&id, state);
@@ -294,10 +291,11 @@ impl UnadoptedResources {
         for (id, resource) in processed["Resources"].as_object().into_iter().flatten() {
             // Copy the unadopted resources and the nested stacks that macros have generated for them. The latter are recognized only
             // by a prefix of their logical id, so a resource that is being imported must be excluded.
-            let is_generated_for =
-                |owner: &String| self.has_macro_for(owner) && macros::is_made_for(owner, id, resource);
             let is_imported = template["Resources"].get(id).is_some() && !self.has(id);
-            if self.has(id) || !is_imported && self.resources.keys().any(is_generated_for) {
+            if is_imported {
+                continue;
+            }
+            if self.has(id) || self.is_generated_by_macro(id, resource) {
                 template["Resources"][id] = resource.clone();
             }
         }
@@ -307,6 +305,13 @@ impl UnadoptedResources {
             sections.shift_remove(TRANSFORM);
         }
         template
+    }
+
+    /// Whether a resource of the processed template is a nested stack that a macro has generated for one of these.
+    fn is_generated_by_macro(&self, id: &str, resource: &Value) -> bool {
+        self.resources
+            .keys()
+            .any(|owner| self.has_macro_for(owner) && macros::is_made_for(owner, id, resource))
     }
 
     /// Adds or replaces a resource, given the template that its single-resource stack would have. `call` identifies the
@@ -357,6 +362,37 @@ impl UnadoptedResources {
         self.resources.retain(|_, resource| resource["Metadata"][OWNER_KEY]["of"] != logical_id);
         self.outputs.retain(|name, _| !name.starts_with(&prefix));
     }
+}
+
+/// Returns the properties that a resource has in the deployed `template`, with the recorded value in place of each
+/// expression that has an intrinsic function.
+fn properties_after_adoption(
+    Address { stack, logical_id }: Address<'_>,
+    state: &ResourceState,
+    template: &Value,
+    record: &Record,
+) -> Result<Map<String, Value>> {
+    let custom_properties = if schema::is_custom(state.type_name()) {
+        handler_properties(&state.lifted(), stack, record)
+    } else {
+        None
+    };
+    let recorded_properties = custom_properties.as_ref().unwrap_or(state.properties());
+
+    let mut properties = Map::new();
+    let deployed_properties = template["Resources"][logical_id]["Properties"].as_object();
+    for (name, expression) in deployed_properties.into_iter().flatten() {
+        let value = if is_literal(expression) { Some(expression) } else { recorded_properties.get(name) };
+        let Some(value) = value else { continue };
+
+        // In `custom_properties`, the secrets are already expressions that CloudFormation can evaluate.
+        let is_from_record = custom_properties.is_none() && value != expression;
+        if is_from_record && value.to_string().contains(MASK) {
+            return Err(needs_secret(logical_id, name));
+        }
+        properties.insert(name.clone(), value.clone());
+    }
+    Ok(properties)
 }
 
 /// Returns the macro that a resource needs, as [`UnadoptedResources::insert`] has noted it.
