@@ -14,11 +14,13 @@ use flate2::Compression;
 use flate2::write::DeflateEncoder;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo::rustc-env=TYPES_LENGTH={}", compress("types")?);
-    compress("properties").map(drop)
+    let types_length = compress("types")?;
+    println!("cargo::rustc-env=TYPES_LENGTH={types_length}");
+    compress("properties")?;
+    Ok(())
 }
 
-/// Compresses a table, and returns its length.
+/// Writes a compressed table to `OUT_DIR`, and returns the length of the uncompressed table.
 fn compress(name: &str) -> Result<usize, Box<dyn std::error::Error>> {
     let path = format!("src/schema/{name}.txt");
     println!("cargo::rerun-if-changed={path}");

@@ -44,7 +44,7 @@ impl StackPath {
     /// Returns the path of a nested stack below `root`, or `None` if `key` is not nested in it.
     pub fn below(root: &RecordKey, key: &RecordKey) -> Option<Self> {
         let path = key.stack.as_str().strip_prefix(root.stack.as_str())?.strip_prefix(SEPARATOR)?;
-        (key.region == root.region).then(|| path.into())
+        if key.region == root.region { Some(path.into()) } else { None }
     }
 
     /// Splits the name of a record, such as `Web~Child`, into the name of the root and the path below it.
@@ -74,7 +74,7 @@ impl StackPath {
 
     /// Returns the stack in which this one is nested, or `None` for the root.
     pub fn parent(&self) -> Option<Self> {
-        (!self.is_root()).then(|| self.address().stack())
+        if self.is_root() { None } else { Some(self.address().stack()) }
     }
 
     /// Returns the logical ids of the nested stacks on the path, the outermost first.
@@ -110,11 +110,13 @@ impl ResourceAddress {
 
     /// Returns the path of the stack that has the resource.
     pub fn stack(&self) -> StackPath {
-        self.split_at_last_separator().0.into()
+        let (stack, _) = self.split_at_last_separator();
+        stack.into()
     }
 
     pub fn logical_id(&self) -> LogicalId {
-        LogicalId::unchecked(self.split_at_last_separator().1)
+        let (_, logical_id) = self.split_at_last_separator();
+        LogicalId::unchecked(logical_id)
     }
 
     /// Returns both the path of the stack and the logical id.
@@ -156,7 +158,10 @@ impl ResourceAddress {
     /// Returns the address without the number of a pending delete.
     #[must_use]
     pub fn without_number(&self) -> Self {
-        self.0.split_once(PENDING_DELETE).map_or(self.as_str(), |(address, _)| address).into()
+        match self.0.split_once(PENDING_DELETE) {
+            Some((address, _number)) => address.into(),
+            None => self.clone(),
+        }
     }
 
     /// Returns the address with another sign between the logical ids, for the names and tags in which AWS allows no `~`.

@@ -255,6 +255,10 @@ codes! {
 }
 
 impl Code {
+    fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|code| code.name() == name)
+    }
+
     /// Returns what to do about an error that has no hint of its own, if that is the same for all errors of this code.
     pub const fn default_hint(self) -> Option<&'static str> {
         match self {
@@ -306,6 +310,19 @@ impl TemplateLocation {
         let mut deeper = self.clone();
         deeper.path.push(segment.into());
         deeper
+    }
+
+    /// Adds the parts of the location to the details of an error, unless the error has its own details of those names.
+    fn add_to_details(&self, details: &mut Map<String, Value>) {
+        if let Some(stack) = &self.stack {
+            details.entry("stack").or_insert_with(|| json!(stack));
+        }
+        if let Some(logical_id) = &self.logical_id {
+            details.entry("logicalId").or_insert_with(|| json!(logical_id));
+        }
+        if !self.path.is_empty() {
+            details.entry("path").or_insert_with(|| json!(self.path.join(".")));
+        }
     }
 }
 
@@ -374,15 +391,7 @@ impl From<&Error> for Cause {
     fn from(error: &Error) -> Self {
         let mut details = error.0.details.clone();
         if let Some(location) = &error.0.location {
-            if let Some(stack) = &location.stack {
-                details.entry("stack").or_insert_with(|| json!(stack));
-            }
-            if let Some(logical_id) = &location.logical_id {
-                details.entry("logicalId").or_insert_with(|| json!(logical_id));
-            }
-            if !location.path.is_empty() {
-                details.entry("path").or_insert_with(|| json!(location.path.join(".")));
-            }
+            location.add_to_details(&mut details);
         }
         Self {
             code: error.0.code.name().to_owned(),
@@ -453,7 +462,7 @@ impl Error {
     /// Says where in the user's documents the error is. What an inner layer has said about the location is kept.
     #[must_use]
     pub fn location(mut self, location: &TemplateLocation) -> Self {
-        if !self.0.combined.is_empty() {
+        if self.is_combined() {
             let combined = std::mem::take(&mut self.0.combined);
             self.set_combined(combined.into_iter().map(|error| error.location(location)).collect());
         }
@@ -506,9 +515,10 @@ impl Error {
 
     /// Returns the errors that this one combines, or else this one.
     pub fn each(&self) -> &[Self] {
-        if self.0.combined.is_empty() { std::slice::from_ref(self) } else { &self.0.combined }
+        if self.is_combined() { &self.0.combined } else { std::slice::from_ref(self) }
     }
 
+    /// Returns what [`Self::location`] has set.
     pub fn where_(&self) -> Option<&TemplateLocation> {
         self.0.location.as_ref()
     }
@@ -521,21 +531,21 @@ impl Error {
     /// Reads a document that [`cause`](Self::cause) wrote. Any other value becomes a [`Code::InternalError`]
     /// that has the value in its details.
     pub fn from_cause(cause: &Value) -> Self {
-        let code = cause["code"]
-            .as_str()
-            .and_then(|name| Code::ALL.iter().find(|candidate| candidate.name() == name));
-        match (code, cause["message"].as_str()) {
-            (Some(code), Some(message)) => {
-                let mut error = Self::new(*code, message);
-                error.0.hint = cause["hint"].as_str().map(str::to_owned);
-                if let Some(details) = cause["details"].as_object() {
-                    error.0.details.clone_from(details);
-                }
-                error
-            }
-            _ => Self::new(Code::InternalError, "one of cdkd's Lambda functions failed without saying why")
-                .detail("cause", cause.clone()),
+        let code = cause["code"].as_str().and_then(Code::from_name);
+        let (Some(code), Some(message)) = (code, cause["message"].as_str()) else {
+            return Self::new(
+                Code::InternalError,
+                "one of cdkd's Lambda functions failed without saying why",
+            )
+            .detail("cause", cause.clone());
+        };
+
+        let mut error = Self::new(code, message);
+        error.0.hint = cause["hint"].as_str().map(str::to_owned);
+        if let Some(details) = cause["details"].as_object() {
+            error.0.details.clone_from(details);
         }
+        error
     }
 
     /// Combines the errors of one document into one error. It has the code, the hint and the resource of the
@@ -544,15 +554,15 @@ impl Error {
     /// Returns `Ok(())` if the list is empty.
     pub fn all(errors: Vec<Error>) -> Result<()> {
         if errors.len() < 2 {
-            return errors.into_iter().next().map_or(Ok(()), Err);
+            return fail_with_first(errors);
         }
 
         let mut single_errors = Vec::new();
         for mut error in errors {
-            if error.0.combined.is_empty() {
-                single_errors.push(error);
-            } else {
+            if error.is_combined() {
                 single_errors.append(&mut error.0.combined);
+            } else {
+                single_errors.push(error);
             }
         }
 
@@ -586,9 +596,14 @@ impl Error {
     /// Returns `Ok(())` if the list is empty.
     pub fn first(mut errors: Vec<Error>) -> Result<()> {
         errors.sort_by_key(|error| error.kind() != Kind::Retryable);
-        errors.into_iter().next().map_or(Ok(()), Err)
+        fail_with_first(errors)
     }
 
+    fn is_combined(&self) -> bool {
+        !self.0.combined.is_empty()
+    }
+
+    /// Stores the single errors, and derives the message and `details.errors` from them.
     fn set_combined(&mut self, combined: Vec<Error>) {
         let first = combined.first().map(Self::message_with_location).unwrap_or_default();
         self.0.message = format!("{first} (and {} more)", combined.len().saturating_sub(1));
@@ -601,9 +616,11 @@ impl Error {
     }
 
     fn message_with_location(&self) -> String {
+        // The message of a combined error already contains the place of its first error.
+        if self.is_combined() {
+            return self.0.message.clone();
+        }
         match &self.0.location {
-            // The message of a combined error already contains the place of its first error.
-            _ if !self.0.combined.is_empty() => self.0.message.clone(),
             Some(location) if location != &TemplateLocation::default() => {
                 format!("{} ({location})", self.0.message)
             }
@@ -624,19 +641,33 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
+fn fail_with_first(errors: Vec<Error>) -> Result<()> {
+    match errors.into_iter().next() {
+        Some(error) => Err(error),
+        None => Ok(()),
+    }
+}
+
 /// Finds the candidate that is spelled most like `wanted`, for hints such as "did you mean `Topic`?".
 pub fn nearest<'a, N: AsRef<str> + ?Sized + 'a>(
     wanted: &str,
     candidates: impl IntoIterator<Item = &'a N>,
 ) -> Option<&'a str> {
-    candidates
-        .into_iter()
-        .map(AsRef::as_ref)
-        .map(|candidate| (strsim::jaro_winkler(&wanted.to_lowercase(), &candidate.to_lowercase()), candidate))
-        // The score goes from 0 for nothing in common to 1 for equal texts.
-        .filter(|(score, _)| *score >= 0.75)
-        .max_by(|a, b| a.0.total_cmp(&b.0))
-        .map(|(_, candidate)| candidate)
+    // The score goes from 0 for nothing in common to 1 for equal texts.
+    const MIN_SCORE: f64 = 0.75;
+
+    let wanted = wanted.to_lowercase();
+    let mut best = None;
+    let mut best_score = MIN_SCORE;
+    for candidate in candidates {
+        let candidate: &'a str = candidate.as_ref();
+        let score = strsim::jaro_winkler(&wanted, &candidate.to_lowercase());
+        if score >= best_score {
+            best = Some(candidate);
+            best_score = score;
+        }
+    }
+    best
 }
 
 #[cfg(test)]

@@ -39,55 +39,81 @@ pub fn read(bytes: &[u8]) -> Result<Value, Fault> {
 /// Returns a file in UTF-8 without a byte order mark. Editors of Windows write such a mark, and the `>` of PowerShell 5 writes
 /// UTF-16.
 pub fn to_utf8(file: Vec<u8>) -> Vec<u8> {
-    let (utf16, is_big_endian) = match file.as_slice() {
-        [0xef, 0xbb, 0xbf, remaining_bytes @ ..] => return remaining_bytes.to_vec(),
-        [0xff, 0xfe, remaining_bytes @ ..] => (remaining_bytes, false),
-        [0xfe, 0xff, remaining_bytes @ ..] => (remaining_bytes, true),
+    let decoded = match file.as_slice() {
+        [0xef, 0xbb, 0xbf, after_mark @ ..] => return after_mark.to_vec(),
+        [0xff, 0xfe, after_mark @ ..] => decode_utf16(after_mark, u16::from_le_bytes),
+        [0xfe, 0xff, after_mark @ ..] => decode_utf16(after_mark, u16::from_be_bytes),
         // Without a mark, UTF-16 shows in the zero byte beside a first character that is ASCII.
-        whole_file @ [1..=0x7f, 0, ..] => (whole_file, false),
-        whole_file @ [0, 1..=0x7f, ..] => (whole_file, true),
-        _ => return file,
+        [1..=0x7f, 0, ..] => decode_utf16(&file, u16::from_le_bytes),
+        [0, 1..=0x7f, ..] => decode_utf16(&file, u16::from_be_bytes),
+        _ => None,
     };
-    let decode_unit = if is_big_endian { u16::from_be_bytes } else { u16::from_le_bytes };
-    let (utf16, remaining_bytes) = utf16.as_chunks();
-    let text = String::from_utf16(&utf16.iter().copied().map(decode_unit).collect::<Vec<_>>());
-    match text {
-        Ok(text) if remaining_bytes.is_empty() => text.into_bytes(),
-        _ => file,
+    match decoded {
+        Some(text) => text.into_bytes(),
+        None => file,
     }
+}
+
+/// Returns `None` if the bytes are not valid UTF-16. `decode_unit` sets the byte order.
+fn decode_utf16(bytes: &[u8], decode_unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let (pairs, odd_byte) = bytes.as_chunks::<2>();
+    if !odd_byte.is_empty() {
+        return None;
+    }
+    let units: Vec<u16> = pairs.iter().copied().map(decode_unit).collect();
+    String::from_utf16(&units).ok()
 }
 
 /// Replaces each comma after the last item of a list or an object by a space, so that all else keeps its line and column.
 pub(crate) fn without_trailing_commas(mut document: Vec<u8>) -> Vec<u8> {
-    let mut in_string = false;
-    let mut escaped = false;
-
-    // `follows_value` says whether a value has just ended. `last_comma` is a comma after a value with only white space behind it so far.
+    let mut position = Position::OutsideString;
     let mut follows_value = false;
+    // A comma that follows a value, as long as only white space has followed the comma.
     let mut last_comma: Option<&mut u8> = None;
 
     for byte in &mut document {
         let current = *byte;
-        match current {
-            _ if escaped => escaped = false,
-            b'\\' if in_string => escaped = true,
-            _ if in_string => in_string = current != b'"',
-            _ if current.is_ascii_whitespace() => {}
-            b',' if follows_value => {
-                last_comma = Some(byte);
-                follows_value = false;
-            }
-            _ => {
-                if let (Some(comma), b']' | b'}') = (last_comma.take(), current) {
-                    *comma = b' ';
-                }
-                in_string = current == b'"';
-                follows_value = !b"[{:,".contains(&current);
-            }
+        let is_in_string = position != Position::OutsideString;
+        position = position.after(current);
+        if is_in_string || current.is_ascii_whitespace() {
+            continue;
         }
+
+        if current == b',' && follows_value {
+            last_comma = Some(byte);
+        } else if let Some(comma) = last_comma.take()
+            && matches!(current, b']' | b'}')
+        {
+            *comma = b' ';
+        }
+        follows_value = !b"[{:,".contains(&current);
     }
 
     document
+}
+
+/// Where a scan of a JSON text is. Brackets and commas have a meaning only outside of strings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    OutsideString,
+    InString,
+    AfterBackslash,
+}
+
+impl Position {
+    /// Returns where the scan is once it has read `byte`.
+    fn after(self, byte: u8) -> Self {
+        match self {
+            Self::OutsideString if byte == b'"' => Self::InString,
+            Self::OutsideString => Self::OutsideString,
+            Self::InString => match byte {
+                b'"' => Self::OutsideString,
+                b'\\' => Self::AfterBackslash,
+                _ => Self::InString,
+            },
+            Self::AfterBackslash => Self::InString,
+        }
+    }
 }
 
 /// Builds the sentence that says that something is nested too deep.
@@ -108,14 +134,13 @@ fn depth(value: &Value) -> usize {
 fn depth_of_text(bytes: &[u8]) -> usize {
     let mut open_levels = 0_usize;
     let mut deepest = 0;
-    let mut in_string = false;
-    let mut escaped = false;
-    for byte in bytes {
+    let mut position = Position::OutsideString;
+    for &byte in bytes {
+        position = position.after(byte);
+        if position != Position::OutsideString {
+            continue;
+        }
         match byte {
-            _ if escaped => escaped = false,
-            b'\\' if in_string => escaped = true,
-            b'"' => in_string = !in_string,
-            _ if in_string => {}
             b'[' | b'{' => {
                 open_levels += 1;
                 deepest = deepest.max(open_levels);
@@ -173,13 +198,21 @@ pub fn scalar(value: &Value) -> Option<String> {
 
 /// Returns the boolean that a text spells. CloudFormation takes both words in any case.
 pub(crate) fn boolean(text: &str) -> Option<bool> {
-    [true, false].into_iter().find(|flag| text.eq_ignore_ascii_case(&flag.to_string()))
+    if text.eq_ignore_ascii_case("true") {
+        Some(true)
+    } else if text.eq_ignore_ascii_case("false") {
+        Some(false)
+    } else {
+        None
+    }
 }
 
 /// Whether an object holds only `"Enabled": false` and other such objects, as in `{"Logs": {"Enabled": false}}`. An empty object counts.
 pub fn is_switched_off(value: &Value) -> bool {
-    value.as_object().is_some_and(|members| {
-        members.iter().all(|(name, member)| name == "Enabled" && *member == false || is_switched_off(member))
+    let Value::Object(members) = value else { return false };
+    members.iter().all(|(name, member)| match member {
+        Value::Bool(false) => name == "Enabled",
+        _ => is_switched_off(member),
     })
 }
 

@@ -75,7 +75,7 @@ macro_rules! identifier {
                 &self.0
             }
 
-            /// Lends a text as this type, without a copy.
+            /// Borrows a text as this type, without a copy.
             #[allow(clippy::ptr_arg, reason = "the type wraps a `String`")]
             pub fn borrowed(text: &String) -> &Self {
                 ref_cast::RefCast::ref_cast(text)
@@ -222,16 +222,24 @@ name!(
 name!(
     /// The name of a region in lower case: `US-EAST-1` is the region `us-east-1` (requirement A15).
     Region,
-    |text| {
-        let lower = text.to_ascii_lowercase();
-        let parts: Vec<&str> = lower.split('-').collect();
-        let is_valid = parts.len() >= 3
-            && parts.iter().all(|part| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric()))
-            && parts.last().is_some_and(|part| part.chars().all(|c| c.is_ascii_digit()));
-        is_valid.then_some(lower)
-    },
+    parse_region,
     "region (such as `eu-west-1`)"
 );
+
+/// Accepts three or more alphanumeric parts that are joined by `-`, if the last one is a number.
+fn parse_region(text: &str) -> Option<String> {
+    let lower = text.to_ascii_lowercase();
+    let parts: Vec<&str> = lower.split('-').collect();
+    let [_, _, .., last_part] = parts.as_slice() else { return None };
+
+    let ends_with_number = last_part.chars().all(|c| c.is_ascii_digit());
+    let is_valid = ends_with_number && parts.iter().all(|part| is_alphanumeric_word(part));
+    is_valid.then_some(lower)
+}
+
+fn is_alphanumeric_word(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric())
+}
 
 name!(
     /// The id of an AWS account, which has 12 digits.
@@ -243,10 +251,7 @@ name!(
 name!(
     /// The logical id of a resource, which has 1 to 255 letters and digits.
     LogicalId,
-    |text| {
-        let is_valid = (1..=255).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric());
-        text_if(is_valid, text)
-    },
+    |text| text_if(text.len() <= 255 && is_alphanumeric_word(text), text),
     "logical id (letters and digits, at most 255)"
 );
 
@@ -296,18 +301,23 @@ fn is_role_arn(arn: &str) -> bool {
     let Some(Arn { partition, service: "iam", region: "", account, resource }) = Arn::parse(arn) else {
         return false;
     };
+    is_partition_name(partition) && account.parse::<Account>().is_ok() && is_role_resource(resource)
+}
 
-    // The code does not list the partitions, so that a new one needs no change here.
-    let is_partition = partition
-        .strip_prefix("aws")
-        .is_some_and(|rest| rest.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-'));
-    let has_role_name = resource.strip_prefix("role/").is_some_and(|role| {
-        let name = role.rsplit('/').next().unwrap_or_default();
-        role.chars().all(|c| c.is_ascii_graphic())
-            && (1..=64).contains(&name.len())
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c))
-    });
-    is_partition && account.parse::<Account>().is_ok() && has_role_name
+/// Checks only the form of the name, so that a new partition needs no change here.
+fn is_partition_name(name: &str) -> bool {
+    let Some(suffix) = name.strip_prefix("aws") else { return false };
+    suffix.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
+}
+
+/// Whether the last field of an ARN has the form `role/{path}{name}`.
+fn is_role_resource(resource: &str) -> bool {
+    let Some(path_and_name) = resource.strip_prefix("role/") else { return false };
+    if !path_and_name.chars().all(|c| c.is_ascii_graphic()) {
+        return false;
+    }
+    let name = path_and_name.rsplit('/').next().unwrap_or_default();
+    (1..=64).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c))
 }
 
 impl RoleArn {
@@ -364,7 +374,7 @@ pub struct Partition {
     pub url_suffix: &'static str,
 }
 
-/// Partitions by the prefix of their regions. The first prefix that matches counts. Source: `regionRegex` and
+/// The partitions other than `aws`, by the prefix of their regions. Source: `regionRegex` and
 /// `dnsSuffix` in botocore's `endpoints.json`.
 const PARTITIONS: &[(&str, Partition)] = &[
     ("cn-", Partition { name: "aws-cn", url_suffix: "amazonaws.com.cn" }),
@@ -374,15 +384,16 @@ const PARTITIONS: &[(&str, Partition)] = &[
     ("eu-isoe-", Partition { name: "aws-iso-e", url_suffix: "cloud.adc-e.uk" }),
     ("us-iso-", Partition { name: "aws-iso", url_suffix: "c2s.ic.gov" }),
     ("eusc-", Partition { name: "aws-eusc", url_suffix: "amazonaws.eu" }),
-    ("", Partition { name: "aws", url_suffix: "amazonaws.com" }),
 ];
 
 impl Region {
     pub fn partition(&self) -> Partition {
-        PARTITIONS
-            .iter()
-            .find(|(prefix, _)| self.0.starts_with(prefix))
-            .map_or(Partition { name: "aws", url_suffix: "amazonaws.com" }, |(_, partition)| *partition)
+        for (prefix, partition) in PARTITIONS {
+            if self.0.starts_with(prefix) {
+                return *partition;
+            }
+        }
+        Partition { name: "aws", url_suffix: "amazonaws.com" }
     }
 }
 
@@ -437,7 +448,7 @@ impl RecordKey {
         format!("cdkd-templates/{prefix}/{}/{}/", self.stack, self.region)
     }
 
-    /// Returns how the folders of all nested stacks begin, in any region.
+    /// Returns the key prefix that the template folders of all nested stacks share, in any region.
     pub fn nested_templates(&self, prefix: &str) -> String {
         format!("cdkd-templates/{prefix}/{}~", self.stack)
     }

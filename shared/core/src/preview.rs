@@ -1,8 +1,8 @@
 //! Reads a text of a [preview](crate::value::Node::preview) back into its known and its unknown parts. Plans are stored and compared as
 //! previews, and no other module knows how they mark what is unknown.
 //!
-//! An unknown part is its reason in parentheses. So ``arn:aws:s3:::(known after `Bucket`)/*`` has two known parts around one that waits
-//! for the resource `Bucket`.
+//! An unknown part is written as a *mark*, which is its reason in parentheses. So ``arn:aws:s3:::(known after `Bucket`)/*`` has two
+//! known parts around one that waits for the resource `Bucket`.
 
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ impl<'t> Preview<'t> {
     pub fn parse(text: &'t str) -> Self {
         let mut parts = Vec::new();
         let mut rest = text;
-        while let Some((before, reason, after)) = first_unknown(rest) {
+        while let Some(SplitText { before, reason, after }) = split_at_first_unknown(rest) {
             parts.extend([Part::Known(before), Part::Unknown(reason)]);
             rest = after;
         }
@@ -48,6 +48,7 @@ impl<'t> Preview<'t> {
     /// Whether some values of the unknown parts would give this text.
     pub fn may_become(&self, text: &str) -> bool {
         let [Part::Known(first), between @ .., Part::Known(last)] = self.0.as_slice() else {
+            // There is only one part, so nothing is unknown.
             return self.0 == [Part::Known(text)];
         };
 
@@ -91,16 +92,22 @@ impl Reason {
 
     /// Parses the text between the parentheses of a mark.
     fn parse(reason_text: &str) -> Self {
-        let id_and_attribute_after = |prefix: &str| {
-            let value = reason_text.strip_prefix(prefix)?.strip_prefix('`')?.strip_suffix('`')?;
-            Some(value.split_once('.').map_or((value, None), |(id, name)| (id, Some(name.to_owned()))))
-        };
-
-        match (id_and_attribute_after(PENDING_PREFIX), id_and_attribute_after(MAY_CHANGE_PREFIX)) {
-            (Some((id, attribute)), _) => Self::Pending { address: id.into(), attribute },
-            (_, Some((id, Some(attribute)))) => Self::MayChange { address: id.into(), attribute },
-            _ => Self::Other(reason_text.to_owned()),
+        if let Some((address, attribute)) = address_and_attribute(reason_text, PENDING_PREFIX) {
+            return Self::Pending { address: address.into(), attribute };
         }
+        if let Some((address, Some(attribute))) = address_and_attribute(reason_text, MAY_CHANGE_PREFIX) {
+            return Self::MayChange { address: address.into(), attribute };
+        }
+        Self::Other(reason_text.to_owned())
+    }
+}
+
+/// Reads the `Queue` or `Queue.Arn` that a reason has between backticks after `prefix`.
+fn address_and_attribute<'t>(reason_text: &'t str, prefix: &str) -> Option<(&'t str, Option<String>)> {
+    let value = reason_text.strip_prefix(prefix)?.strip_prefix('`')?.strip_suffix('`')?;
+    match value.split_once('.') {
+        Some((address, attribute)) => Some((address, Some(attribute.to_owned()))),
+        None => Some((value, None)),
     }
 }
 
@@ -113,26 +120,39 @@ pub(crate) fn has_unknown(preview: &Value) -> bool {
     unknowns(preview).next().is_some()
 }
 
-/// Splits a text at its first unknown part. A reason may contain parentheses itself, as in `Data (eu-west-1)`.
-fn first_unknown(text: &str) -> Option<(&str, Reason, &str)> {
+/// The reason of an unknown part, and the text on both sides of its mark.
+struct SplitText<'t> {
+    before: &'t str,
+    reason: Reason,
+    after: &'t str,
+}
+
+fn split_at_first_unknown(text: &str) -> Option<SplitText<'_>> {
     for (start, _) in text.match_indices('(') {
         let rest = text.get(start + 1..)?;
-        if (rest.starts_with(PENDING_PREFIX) || rest.starts_with(MAY_CHANGE_PREFIX))
-            && let Some((reason_text, after)) = split_at_closing_parenthesis(rest)
-        {
-            return Some((text.get(..start)?, Reason::parse(reason_text), after));
+        let starts_with_reason = rest.starts_with(PENDING_PREFIX) || rest.starts_with(MAY_CHANGE_PREFIX);
+        if starts_with_reason && let Some((reason_text, after)) = split_at_closing_parenthesis(rest) {
+            return Some(SplitText { before: text.get(..start)?, reason: Reason::parse(reason_text), after });
         }
     }
     None
 }
 
-/// Splits a text that begins inside of parentheses at the one that closes them.
+/// Splits a text that begins inside of parentheses at the one that closes them. A reason may contain parentheses itself, as in
+/// `Data (eu-west-1)`.
 fn split_at_closing_parenthesis(text: &str) -> Option<(&str, &str)> {
     let mut depth = 1;
-    text.split_once(|letter| {
-        depth += i32::from(letter == '(') - i32::from(letter == ')');
-        depth == 0
-    })
+    for (index, letter) in text.char_indices() {
+        match letter {
+            '(' => depth += 1,
+            ')' => depth -= 1,
+            _ => {}
+        }
+        if depth == 0 {
+            return Some((text.get(..index)?, text.get(index + 1..)?));
+        }
+    }
+    None
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Formats texts for people and terminals: plurals, wrapped lines, escapes, times, durations and quoting for shells.
 
-use crate::timestamp::Timestamp;
 use std::borrow::Cow;
 use std::time::Duration;
+
+use crate::timestamp::Timestamp;
 
 /// The width of a terminal in columns.
 pub(crate) const WIDTH: usize = 80;
@@ -14,8 +15,17 @@ pub fn several(number: usize, noun: &str) -> String {
 
 /// Whether a character could make a terminal do something, or show a text in another order.
 pub fn is_unprintable(letter: char) -> bool {
-    letter.is_control() && !matches!(letter, '\n' | '\t')
-        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{fdd0}'..='\u{fdef}')
+    match letter {
+        '\n' | '\t' => false,
+        // Characters that set the direction of text, separators of lines and paragraphs, and the noncharacters of Unicode.
+        '\u{61c}'
+        | '\u{200e}'
+        | '\u{200f}'
+        | '\u{2028}'..='\u{202e}'
+        | '\u{2066}'..='\u{2069}'
+        | '\u{fdd0}'..='\u{fdef}' => true,
+        _ => letter.is_control(),
+    }
 }
 
 /// Writes a character as JSON escapes it, so that JSON keeps its meaning.
@@ -25,16 +35,23 @@ pub fn escape(letter: char) -> String {
 
 /// Returns a text that a user has supplied as one line, with escapes for all control characters.
 pub fn one_line(text: &str) -> Cow<'_, str> {
-    let needs_escape = |letter: char| is_unprintable(letter) || letter.is_control();
     if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
-    let as_shown = |letter: char| match letter {
-        '\n' => "\\n".to_owned(),
-        _ if needs_escape(letter) => escape(letter),
-        _ => letter.to_string(),
-    };
-    Cow::Owned(text.chars().map(as_shown).collect())
+
+    let mut line = String::new();
+    for letter in text.chars() {
+        match letter {
+            '\n' => line.push_str("\\n"),
+            _ if needs_escape(letter) => line.push_str(&escape(letter)),
+            _ => line.push(letter),
+        }
+    }
+    Cow::Owned(line)
+}
+
+fn needs_escape(letter: char) -> bool {
+    is_unprintable(letter) || letter.is_control()
 }
 
 /// Returns options that break lines only at spaces, and never within a command, which could not be copied then.
@@ -115,40 +132,56 @@ pub const COMMANDS_OF_RUNNERS: [&str; 2] = ["##[", "##vso["];
 
 /// Quotes a text for any POSIX shell. The result has only printable characters.
 pub fn quoted(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
-    // Zsh takes `=name` for the path of a program.
-    let names_program = text.starts_with('=') || text.contains(":=");
-    if !text.is_empty() && text.chars().all(is_plain) && !names_program {
+    if is_plain_shell_word(text) {
         return text.to_owned();
     }
+    let between_quotes = break_up_runner_commands(escape_for_single_quotes(text));
+    format!("'{between_quotes}'")
+}
 
-    // An unprintable character is written with `printf`, because some shells, such as dash, do not know `$'…'`.
-    let mut between_quotes = String::new();
+/// Whether every shell takes a text literally, also without quotes.
+fn is_plain_shell_word(text: &str) -> bool {
+    // Zsh takes `=name` for the path of a program.
+    let names_program = text.starts_with('=') || text.contains(":=");
+    if text.is_empty() || names_program {
+        return false;
+    }
+    text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter))
+}
+
+/// Escapes single quotes and unprintable characters. Each escape closes the surrounding quotes, and opens them again.
+fn escape_for_single_quotes(text: &str) -> String {
+    let mut escaped = String::new();
     for letter in text.chars() {
         if letter == '\'' {
-            between_quotes.push_str(r"'\''");
+            escaped.push_str(r"'\''");
         } else if is_unprintable(letter) {
-            let bytes: Vec<String> = letter.to_string().bytes().map(|byte| format!(r"\{byte:03o}")).collect();
-            between_quotes.extend([r#"'"$(printf '"#, &bytes.concat(), r#"')"'"#]);
+            // This uses `printf`, because some shells, such as dash, do not know `$'…'`.
+            let octal_bytes: Vec<String> =
+                letter.to_string().bytes().map(|byte| format!(r"\{byte:03o}")).collect();
+            escaped.extend([r#"'"$(printf '"#, &octal_bytes.concat(), r#"')"'"#]);
         } else {
-            between_quotes.push(letter);
+            escaped.push(letter);
         }
     }
+    escaped
+}
 
-    // Empty quotes keep the runner of a pipeline from reading a command, and leave the value as it is.
+/// Inserts `''` wherever the runner of a CI pipeline would read a command in its log. For a shell, the value stays the same.
+fn break_up_runner_commands(mut between_quotes: String) -> String {
     for marker in COMMANDS_OF_RUNNERS {
         between_quotes = between_quotes.replace(marker, &marker.replace('[', "''["));
     }
-    let mut quoted = String::from("'");
+
+    let mut harmless = String::new();
     for line in between_quotes.split_inclusive('\n') {
         // GitHub also takes a line that begins with `::` for a command.
         if line.trim_start().starts_with("::") {
-            quoted.push_str("''");
+            harmless.push_str("''");
         }
-        quoted.push_str(line);
+        harmless.push_str(line);
     }
-    quoted.push('\'');
-    quoted
+    harmless
 }
 
 /// Joins the first ten names with commas, and says how many more there are.

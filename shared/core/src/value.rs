@@ -61,10 +61,12 @@ impl Secret {
     /// reference, or the attribute of a generated secret, and the account and region if they differ from
     /// those of the stack.
     pub fn name(&self) -> String {
-        let mut name = self.token.clone();
-        if let Some(GeneratedSecret { type_name, identifier, attribute }) = &self.minted {
-            name = format!("{type_name} {identifier} {attribute}");
-        }
+        let mut name = match &self.minted {
+            Some(GeneratedSecret { type_name, identifier, attribute }) => {
+                format!("{type_name} {identifier} {attribute}")
+            }
+            None => self.token.clone(),
+        };
         for account_or_region in [&self.account, &self.region].into_iter().flatten() {
             name.push(' ');
             name.push_str(account_or_region);
@@ -223,9 +225,11 @@ impl Text {
         }
         let mut replaced = Self::default();
         for piece in self.0 {
-            let known =
-                if let Piece::Unknown(Reason::Parameter { token }) = &piece { look_up(token) } else { None };
-            replaced.push(known.unwrap_or(piece));
+            let looked_up = match &piece {
+                Piece::Unknown(Reason::Parameter { token }) => look_up(token),
+                _ => None,
+            };
+            replaced.push(looked_up.unwrap_or(piece));
         }
         replaced
     }
@@ -364,8 +368,8 @@ impl Node {
             Node::List(items) => 1 + items.iter().map(Node::depth).max().unwrap_or(0),
             Node::Map(map) => {
                 let deepest_member = map.values().map(Node::depth).max().unwrap_or(0);
-                // The document form wraps such a map in another one.
-                1 + deepest_member + usize::from(map.keys().any(|key| key.starts_with('$')))
+                let own_levels = if needs_map_wrapper(map) { 2 } else { 1 };
+                own_levels + deepest_member
             }
             _ => 0,
         }
@@ -465,7 +469,7 @@ impl Node {
             Node::Map(map) => {
                 let member_documents: Map<String, Value> =
                     map.iter().map(|(key, item)| (key.clone(), item.to_document())).collect();
-                if map.keys().any(|key| key.starts_with('$')) {
+                if needs_map_wrapper(map) {
                     json!({ "$map": member_documents })
                 } else {
                     Value::Object(member_documents)
@@ -478,34 +482,14 @@ impl Node {
 
     /// Reads [`Node::to_document`] back.
     pub fn from_document(document: &Value) -> Result<Self> {
-        let unreadable = || {
-            Error::new(Code::InvalidState, "cdkd cannot read a value that it stored during a deploy")
-                .hint("try again, and report it as a bug if it repeats")
-        };
-        Ok(match document {
+        match document {
             Value::Array(items) => {
-                Node::List(items.iter().map(Node::from_document).collect::<Result<Vec<_>>>()?)
+                let nodes = items.iter().map(Node::from_document).collect::<Result<Vec<_>>>()?;
+                Ok(Node::List(nodes))
             }
-            Value::Object(map) => {
-                let special = if map.len() == 1 { map.iter().next() } else { None };
-                match special {
-                    Some((key, Value::Array(pieces))) if key == "$text" => {
-                        let mut text = Text::default();
-                        for piece in pieces {
-                            text.push(piece_from_document(piece).ok_or_else(unreadable)?);
-                        }
-                        Node::Text(text)
-                    }
-                    Some((key, reason)) if key == "$unknown" => {
-                        Node::Unknown(reason_from_document(reason).ok_or_else(unreadable)?)
-                    }
-                    Some((key, _)) if key == "$noValue" => Node::NoValue,
-                    Some((key, Value::Object(inner))) if key == "$map" => map_from_document(inner)?,
-                    _ => map_from_document(map)?,
-                }
-            }
-            scalar => Node::literal(scalar),
-        })
+            Value::Object(object) => object_from_document(object),
+            scalar => Ok(Node::literal(scalar)),
+        }
     }
 }
 
@@ -522,6 +506,40 @@ impl<'de> Deserialize<'de> for Node {
     }
 }
 
+/// Whether the document form wraps a map in `{"$map": …}`, because a key could be mistaken for that of a special object.
+fn needs_map_wrapper(map: &IndexMap<String, Node>) -> bool {
+    map.keys().any(|key| key.starts_with('$'))
+}
+
+/// Reads one of the special objects of [`Node::to_document`], or else an ordinary map.
+fn object_from_document(object: &Map<String, Value>) -> Result<Node> {
+    let only_member = if object.len() == 1 { object.iter().next() } else { None };
+    let Some((key, content)) = only_member else { return map_from_document(object) };
+
+    match (key.as_str(), content) {
+        ("$text", Value::Array(pieces)) => text_from_document(pieces),
+        ("$unknown", reason) => {
+            reason_from_document(reason).map(Node::Unknown).ok_or_else(unreadable_document)
+        }
+        ("$noValue", _) => Ok(Node::NoValue),
+        ("$map", Value::Object(wrapped)) => map_from_document(wrapped),
+        _ => map_from_document(object),
+    }
+}
+
+fn text_from_document(pieces: &[Value]) -> Result<Node> {
+    let mut text = Text::default();
+    for piece in pieces {
+        text.push(piece_from_document(piece).ok_or_else(unreadable_document)?);
+    }
+    Ok(Node::Text(text))
+}
+
+fn unreadable_document() -> Error {
+    Error::new(Code::InvalidState, "cdkd cannot read a value that it stored during a deploy")
+        .hint("try again, and report it as a bug if it repeats")
+}
+
 fn map_from_document(map: &Map<String, Value>) -> Result<Node> {
     let mut nodes_by_key = IndexMap::new();
     for (key, item) in map {
@@ -533,45 +551,54 @@ fn map_from_document(map: &Map<String, Value>) -> Result<Node> {
 fn piece_to_document(piece: &Piece) -> Value {
     match piece {
         Piece::Plain(text) => json!(text),
-        Piece::Secret(secret) => {
-            let mut document = json!({ "secret": secret.token });
-            if let Some(GeneratedSecret { type_name, identifier, attribute }) = &secret.minted {
-                document["minted"] =
-                    json!({ "type": type_name, "identifier": identifier, "attribute": attribute });
-            }
-            for (key, account_or_region) in [("account", &secret.account), ("region", &secret.region)] {
-                if let Some(account_or_region) = account_or_region {
-                    document[key] = json!(account_or_region);
-                }
-            }
-            document
-        }
+        Piece::Secret(secret) => secret_to_document(secret),
         Piece::Unknown(reason) => json!({ "unknown": reason_to_document(reason) }),
     }
 }
 
 fn piece_from_document(value: &Value) -> Option<Piece> {
     if let Some(text) = value.as_str() {
-        return Some(Piece::Plain(text.to_owned()));
+        Some(Piece::Plain(text.to_owned()))
+    } else if value["secret"].is_string() {
+        secret_from_document(value).map(Piece::Secret)
+    } else {
+        reason_from_document(&value["unknown"]).map(Piece::Unknown)
     }
-    if let Some(token) = value["secret"].as_str() {
-        let owned_string = |value: &Value| value.as_str().map(str::to_owned);
-        let minted = match &value["minted"] {
-            Value::Null => None,
-            generated => Some(GeneratedSecret {
-                type_name: owned_string(&generated["type"])?,
-                identifier: owned_string(&generated["identifier"])?,
-                attribute: owned_string(&generated["attribute"])?,
-            }),
-        };
-        return Some(Piece::Secret(Secret {
-            token: token.to_owned(),
-            account: owned_string(&value["account"]),
-            region: owned_string(&value["region"]),
-            minted,
-        }));
+}
+
+fn secret_to_document(secret: &Secret) -> Value {
+    let mut document = json!({ "secret": secret.token });
+    if let Some(GeneratedSecret { type_name, identifier, attribute }) = &secret.minted {
+        document["minted"] = json!({ "type": type_name, "identifier": identifier, "attribute": attribute });
     }
-    reason_from_document(&value["unknown"]).map(Piece::Unknown)
+    if let Some(account) = &secret.account {
+        document["account"] = json!(account);
+    }
+    if let Some(region) = &secret.region {
+        document["region"] = json!(region);
+    }
+    document
+}
+
+fn secret_from_document(document: &Value) -> Option<Secret> {
+    let minted = match &document["minted"] {
+        Value::Null => None,
+        generated => Some(GeneratedSecret {
+            type_name: owned_string(&generated["type"])?,
+            identifier: owned_string(&generated["identifier"])?,
+            attribute: owned_string(&generated["attribute"])?,
+        }),
+    };
+    Some(Secret {
+        token: owned_string(&document["secret"])?,
+        account: owned_string(&document["account"]),
+        region: owned_string(&document["region"]),
+        minted,
+    })
+}
+
+fn owned_string(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned)
 }
 
 fn reason_to_document(reason: &Reason) -> Value {
@@ -590,7 +617,7 @@ fn reason_to_document(reason: &Reason) -> Value {
 }
 
 fn reason_from_document(value: &Value) -> Option<Reason> {
-    let attribute = value["attribute"].as_str().map(str::to_owned);
+    let attribute = owned_string(&value["attribute"]);
     if let Some(address) = value["pending"].as_str() {
         Some(Reason::Pending { address: address.into(), attribute })
     } else if let Some(address) = value["mayChange"].as_str() {
@@ -610,12 +637,7 @@ fn reason_from_document(value: &Value) -> Option<Reason> {
 /// `60` and `"60"` differ here. To compare properties as CloudFormation does, use [`changed`](crate::schema::changed).
 pub fn strictly_equal(left: &Value, right: &Value) -> bool {
     match (left, right) {
-        (Value::Number(a), Value::Number(b)) => {
-            // Integers are not compared as floats, because different integers above 2^53 may become the same
-            // float.
-            let is_integer = |number: &Number| number.is_i64() || number.is_u64();
-            a == b || (!(is_integer(a) && is_integer(b)) && a.as_f64().is_some() && a.as_f64() == b.as_f64())
-        }
+        (Value::Number(a), Value::Number(b)) => numbers_equal(a, b),
         (Value::Array(a), Value::Array(b)) => {
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| strictly_equal(a, b))
         }
@@ -624,6 +646,21 @@ pub fn strictly_equal(left: &Value, right: &Value) -> bool {
         }
         (a, b) => a == b,
     }
+}
+
+fn numbers_equal(left: &Number, right: &Number) -> bool {
+    if left == right {
+        return true;
+    }
+    // Integers are not compared as floats, because different integers above 2^53 may become the same float.
+    if is_integer(left) && is_integer(right) {
+        return false;
+    }
+    left.as_f64().is_some() && left.as_f64() == right.as_f64()
+}
+
+fn is_integer(number: &Number) -> bool {
+    number.is_i64() || number.is_u64()
 }
 
 #[cfg(test)]

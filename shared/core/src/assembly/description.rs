@@ -2,7 +2,8 @@
 //!
 //! Such a run has no uploaded assembly. A [`StackDescription`] has what CloudFormation or a record says about a stack. [`select`] writes
 //! descriptions as the files of a cloud assembly in memory, and reads them like an upload, so the rest of the run is that of any deploy.
-//! An [`AdoptedStack`] has the facts that only an adoption needs, such as the physical ids.
+//! An [`AdoptedStack`] has the facts that only an adoption needs, such as the physical ids. A *release* is the reverse of an adoption:
+//! it returns a stack to CloudFormation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,7 +64,7 @@ pub struct StackDescription {
 }
 
 impl StackDescription {
-    /// Returns the stack as if it had been selected from an app.
+    /// Converts the description into what a deploy gets when it selects this stack from an app.
     pub(crate) fn into_selected(self, key: &RecordKey, account: &Account) -> Result<Vec<SelectedStack>> {
         let request = Request {
             stacks: Vec::new(),
@@ -122,13 +123,7 @@ impl StackDescription {
     /// Marks each template as deployed by CloudFormation if it has a `CreationPolicy`, an `UpdatePolicy` or a `cfn-init` configuration.
     /// cdkd drops both policies from a marked template, so the record lacks them, and the next deploy adds them as a change.
     pub fn note_cloudformation(&mut self) {
-        let resources = self.template["Resources"].as_object();
-        let has_policy_or_cfn_init = |resource: &Value| {
-            let mut metadata_keys = resource["Metadata"].as_object().into_iter().flat_map(Map::keys);
-            ["CreationPolicy", "UpdatePolicy"].iter().any(|name| resource.get(name).is_some())
-                || metadata_keys.any(|name| name.starts_with("AWS::CloudFormation::"))
-        };
-        if resources.into_iter().flat_map(Map::values).any(has_policy_or_cfn_init) {
+        if template_resources(&self.template).any(has_policy_or_cfn_init) {
             self.template["Metadata"][BY_CLOUDFORMATION] = json!(true);
         }
         self.nested.values_mut().for_each(Self::note_cloudformation);
@@ -177,20 +172,33 @@ impl StackDescription {
     }
 }
 
+fn template_resources(template: &Value) -> impl Iterator<Item = &Value> {
+    template["Resources"].as_object().into_iter().flat_map(Map::values)
+}
+
+fn has_policy_or_cfn_init(resource: &Value) -> bool {
+    if resource.get("CreationPolicy").is_some() || resource.get("UpdatePolicy").is_some() {
+        return true;
+    }
+    let Some(metadata) = resource["Metadata"].as_object() else { return false };
+    metadata.keys().any(|name| name.starts_with("AWS::CloudFormation::"))
+}
+
 /// Whether the properties of a resource that cdkd manages depend on the `AWS::StackId`.
 fn uses_stack_id(template: &Value) -> bool {
-    let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
-    let mut managed = resources.filter(|resource| {
-        // Types that cdkd may neither deploy nor record, such as `AWS::CDK::Metadata`, do not count.
-        facts(resource["Type"].as_str().unwrap_or_default()).plan.is_passed_over.is_none()
-    });
+    let mut managed = template_resources(template).filter(|resource| is_managed(resource));
     managed.any(|resource| resource["Properties"].to_string().contains("AWS::StackId"))
+}
+
+/// This is false for the types that cdkd may neither deploy nor record, such as `AWS::CDK::Metadata`.
+fn is_managed(resource: &Value) -> bool {
+    let type_name = resource["Type"].as_str().unwrap_or_default();
+    facts(type_name).plan.is_passed_over.is_none()
 }
 
 /// Returns the logical ids of the handles at which wait conditions have waited.
 fn handles_in_use(template: &Value) -> impl Iterator<Item = &str> {
-    let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
-    let wait_conditions = resources.filter(|resource| resource["Type"] == WAIT_CONDITION);
+    let wait_conditions = template_resources(template).filter(|resource| resource["Type"] == WAIT_CONDITION);
     wait_conditions.filter_map(|condition| condition["Properties"]["Handle"]["Ref"].as_str())
 }
 
@@ -212,14 +220,7 @@ pub fn note_name_sources(
         stacks_by_name.get(name).is_some_and(|stack| stack.resources.contains_key(logical_id))
     };
 
-    // The templates that use a kept output are not at hand, so each such output counts as if it were used as a name.
-    let mut foreign_reads = Vec::new();
-    for (key, stack) in adopted.iter() {
-        for name in &stack.kept_outputs {
-            foreign_reads.push(ForeignRead::Output { stack: key.stack.to_string(), name: name.clone() });
-        }
-    }
-
+    let foreign_reads = reads_of_kept_outputs(adopted);
     let mut name_sources = Vec::new();
     for DrawnName { source, .. } in drawn_names::find(&templates, &foreign_reads, &is_deployed) {
         name_sources.push(source);
@@ -235,7 +236,19 @@ pub fn note_name_sources(
     }
 }
 
-/// Selects among stacks that exist as among those of an app, and orders them by their references.
+/// Returns the outputs that stay in CloudFormation because other stacks use them. The templates of those stacks are not at hand, so
+/// each such output counts as if it were used as a name.
+fn reads_of_kept_outputs(adopted: &BTreeMap<RecordKey, AdoptedStack>) -> Vec<ForeignRead> {
+    let mut reads = Vec::new();
+    for (key, stack) in adopted {
+        for name in &stack.kept_outputs {
+            reads.push(ForeignRead::Output { stack: key.stack.to_string(), name: name.clone() });
+        }
+    }
+    reads
+}
+
+/// Selects from stacks that exist, in the same way as from the stacks of an app, and orders them by their references.
 pub fn select(request: Request, stacks: &BTreeMap<RecordKey, StackDescription>) -> Result<Selection> {
     let files = assembly(&request.account, stacks);
     AssemblyReader::read(request, |path| files.get(path).cloned())
@@ -325,12 +338,15 @@ impl AdoptedStack {
         type_name: &ResourceType,
         properties: &Value,
     ) -> bool {
-        is_custom(type_name)
-            && (second_create(type_name, properties) != SecondCreate::Harmless
-                || self.name_sources.contains(address))
+        if !is_custom(type_name) {
+            return false;
+        }
+        let second_create_may_harm = second_create(type_name, properties) != SecondCreate::Harmless;
+        second_create_may_harm || self.name_sources.contains(address)
     }
 
-    /// Returns the values that CloudFormation has read from Parameter Store. The record has to have those, even if they have changed since.
+    /// Returns the values that CloudFormation has read from Parameter Store. The record needs these values, even if the parameters have
+    /// changed since.
     pub fn lookups(&self) -> impl Iterator<Item = (Lookup, LookupResult)> {
         let fetched = self.fetched.clone().into_iter();
         fetched.map(|(name, value)| (Lookup::Parameter(name), LookupResult::Text(value)))

@@ -59,18 +59,12 @@ impl<'a> Fields<'a> {
 
     /// Reads a list of strings. It is empty if the field is absent.
     pub fn texts(&self, key: &str) -> Result<Vec<String>> {
-        let as_texts = |value: &'a Value| {
-            value.as_array()?.iter().map(|item| item.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>()
-        };
         Ok(self.field(key, "a list of strings", as_texts)?.unwrap_or_default())
     }
 
     /// Reads a map of strings in the order of the document. It is empty if the field is absent. Numbers and
     /// booleans become text, as AWS takes them too.
     pub(crate) fn text_map(&self, key: &str) -> Result<IndexMap<String, String>> {
-        let as_text_map = |value: &'a Value| {
-            value.as_object()?.iter().map(|(key, item)| Some((key.clone(), json::scalar(item)?))).collect()
-        };
         Ok(self.field(key, "a map of strings", as_text_map)?.unwrap_or_default())
     }
 
@@ -120,9 +114,10 @@ impl<'a> Fields<'a> {
         expected: &str,
         convert: impl FnOnce(&'a Value) -> Option<T>,
     ) -> Result<Option<T>> {
-        match self.get(key) {
-            None => Ok(None),
-            Some(value) => convert(value).map(Some).ok_or_else(|| self.wrong_field(key, expected)),
+        let Some(value) = self.get(key) else { return Ok(None) };
+        match convert(value) {
+            Some(converted) => Ok(Some(converted)),
+            None => Err(self.wrong_field(key, expected)),
         }
     }
 
@@ -134,6 +129,22 @@ impl<'a> Fields<'a> {
     fn path_of(&self, key: &str) -> String {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
     }
+}
+
+fn as_texts(value: &Value) -> Option<Vec<String>> {
+    let mut texts = Vec::new();
+    for item in value.as_array()? {
+        texts.push(item.as_str()?.to_owned());
+    }
+    Some(texts)
+}
+
+fn as_text_map(value: &Value) -> Option<IndexMap<String, String>> {
+    let mut texts = IndexMap::new();
+    for (key, item) in value.as_object()? {
+        texts.insert(key.clone(), json::scalar(item)?);
+    }
+    Some(texts)
 }
 
 /// Parses a document of the assembly. `document` is what messages call it, and `code` is the error for a

@@ -5,9 +5,6 @@
 //!
 //! Each state machine has a checked type here with a function `parse`, such as [`DeployInput::parse`]. It first calls `read`, which
 //! deserializes the input and warns of unknown fields. A `Form` lists the fields of one input, and creates the errors about them.
-//!
-//! `selection::Selection` is a region and names of deployed stacks. The plain `Selection` is another type: the stacks that a deploy has
-//! selected from an assembly.
 
 use std::fmt;
 
@@ -15,7 +12,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::stacks::selection::Selection;
+use super::stacks::selection::Selection as AssemblySelection;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::input::execution::{
@@ -24,7 +21,6 @@ use crate::input::execution::{
 use crate::input::expiry::Expiry;
 use crate::input::moves::MoveResources;
 use crate::input::options::{LONGEST_WAIT, Options};
-use crate::input::triggers::RollbackTriggers;
 use crate::input::{Form, forms, selection};
 use crate::json::scalar;
 use crate::name::{LogicalId, PhysicalId, Region, StackName};
@@ -51,7 +47,7 @@ pub struct DeployInput {
     pub moves: MoveResources,
     /// Whether the deploy is refused if it would take a stack from the app that owns it.
     pub keep_owners: bool,
-    /// Whether `requireApproval` also refuses everything else about which a person at a terminal would be asked.
+    /// Whether `requireApproval` also refuses every other change that a person at a terminal would have to confirm.
     pub stop_to_ask: bool,
     /// Whether a new resource that is retained and has a fixed name is imported if that name exists.
     pub import_existing_resources: bool,
@@ -77,10 +73,11 @@ impl Claims {
 
     /// Reads the claims from the raw input, because `startedBy` may have any JSON type there.
     pub fn from_input(input: &Value) -> Self {
-        let shortened_claim = |field: &str| {
-            input[field].as_str().unwrap_or_default().chars().take(Self::MAX_CHARACTERS).collect()
-        };
-        Self { started_by: shortened_claim("startedBy"), commit: shortened_claim("commit") }
+        Self { started_by: Self::shortened(&input["startedBy"]), commit: Self::shortened(&input["commit"]) }
+    }
+
+    fn shortened(claim: &Value) -> String {
+        claim.as_str().unwrap_or_default().chars().take(Self::MAX_CHARACTERS).collect()
     }
 
     /// Returns the words that follow the name of a run, such as `, by dana, commit 4f1c0a9`. They are empty if nothing is known.
@@ -214,14 +211,16 @@ impl DeployInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DEPLOY;
-        let (
-            DeployRequest {
-                start: given, keep_owners, stop_to_ask, import_existing_resources, texts, ..
-            },
-            warnings,
-        ) = read(input, form)?;
+        let (request, warnings) = read::<DeployRequest>(input, form)?;
+        let given = request.start;
         check_options(&given.options)?;
         check_app(&given)?;
+        if let Some(expire_in) = &given.expire_in {
+            Expiry::parse(expire_in)?;
+        }
+        if let Some(triggers) = &given.rollback_triggers {
+            triggers.check()?;
+        }
         let source = read_source(&given)?;
 
         let input = Self {
@@ -235,10 +234,10 @@ impl DeployInput {
             },
             forget: given.forget.clone(),
             moves: given.move_resources.clone().unwrap_or_default(),
-            keep_owners,
-            stop_to_ask,
-            import_existing_resources,
-            texts,
+            keep_owners: request.keep_owners,
+            stop_to_ask: request.stop_to_ask,
+            import_existing_resources: request.import_existing_resources,
+            texts: request.texts,
             claims: Claims::from_input(input),
             given,
             warnings,
@@ -260,7 +259,8 @@ impl DeployInput {
             return Ok(());
         }
 
-        if self.stacks.is_empty() && !matches!(self.source, AssemblySource::History(_)) {
+        let is_rollback = matches!(self.source, AssemblySource::History(_));
+        if self.stacks.is_empty() && !is_rollback {
             return Err(forms::DEPLOY.wrong_field("stacks", "a list of at least one stack name"));
         }
         if self.import_existing_resources {
@@ -281,35 +281,39 @@ impl DeployInput {
 fn read_source(given: &StartDeploy) -> Result<AssemblySource> {
     let is_adoption = given.adopt == Some(Adoption::Stacks(true));
 
-    match (given.assembly.as_deref(), is_adoption, given.redeploy, given.rollback_to.clone()) {
-        (None, true, false, None) => Ok(AssemblySource::CloudFormation),
-        (None, false, true, None) => Ok(AssemblySource::Records),
-        (None, false, false, Some(rollback_to)) => Ok(AssemblySource::History(rollback_to)),
-        (assembly, false, false, None) => match assembly.and_then(Location::parse) {
-            Some(location) => Ok(AssemblySource::Upload(location)),
-            None => {
-                Err(forms::DEPLOY.wrong_field("assembly", "`s3://bucket/key.zip` or `s3://bucket/prefix/`"))
-            }
-        },
-        _ => {
-            let message = format!(
-                "{DEPLOY_INPUT_NAME} has more than one of `adopt`, `assembly`, `redeploy` and `rollbackTo`"
-            );
-            Err(Error::new(Code::InvalidInput, message).hint("use only one of them in an execution"))
-        }
+    let sources_given = [is_adoption, given.assembly.is_some(), given.redeploy, given.rollback_to.is_some()];
+    if sources_given.into_iter().filter(|is_given| *is_given).count() > 1 {
+        let message = format!(
+            "{DEPLOY_INPUT_NAME} has more than one of `adopt`, `assembly`, `redeploy` and `rollbackTo`"
+        );
+        return Err(Error::new(Code::InvalidInput, message).hint("use only one of them in an execution"));
+    }
+
+    if is_adoption {
+        return Ok(AssemblySource::CloudFormation);
+    }
+    if given.redeploy {
+        return Ok(AssemblySource::Records);
+    }
+    if let Some(rollback_to) = &given.rollback_to {
+        return Ok(AssemblySource::History(rollback_to.clone()));
+    }
+    match given.assembly.as_deref().and_then(Location::parse) {
+        Some(location) => Ok(AssemblySource::Upload(location)),
+        None => Err(forms::DEPLOY.wrong_field("assembly", "`s3://bucket/key.zip` or `s3://bucket/prefix/`")),
     }
 }
 
-/// Checks the fields about the app as a whole.
+/// Checks the name of the app, and that `prune` has an app with a name to work on.
 fn check_app(given: &StartDeploy) -> Result<()> {
-    let is_valid_app_name = |name: &String| {
-        (1..=128).contains(&name.len())
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_./@".contains(c))
-    };
-    if !given.app_name.iter().all(is_valid_app_name) {
+    if let Some(app_name) = &given.app_name
+        && !is_app_name(app_name)
+    {
         return Err(forms::DEPLOY.wrong_field("appName", "at most 128 letters, digits and `-_./@`"));
     }
-    if given.prune && (given.app_name.is_none() || given.assembly.is_none()) {
+
+    let has_named_app = given.app_name.is_some() && given.assembly.is_some();
+    if given.prune && !has_named_app {
         return Err(Error::new(
             Code::InvalidInput,
             "`--prune` needs an app with a name, so that cdkd knows which deployed stacks belong to it",
@@ -320,20 +324,23 @@ fn check_app(given: &StartDeploy) -> Result<()> {
              removed from the app yourself",
         ));
     }
+    Ok(())
+}
 
-    if let Some(expire_in) = &given.expire_in {
-        Expiry::parse(expire_in)?;
-    }
-    given.rollback_triggers.as_ref().map_or(Ok(()), RollbackTriggers::check)
+fn is_app_name(name: &str) -> bool {
+    (1..=128).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_./@".contains(c))
+}
+
+fn is_bucket_name(name: &str) -> bool {
+    (3..=63).contains(&name.len())
+        && name.bytes().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))
 }
 
 impl Location {
     /// Parses an address. Returns `None` if it has neither of the two forms.
     pub fn parse(text: &str) -> Option<Self> {
         let (bucket, key) = text.strip_prefix("s3://")?.split_once('/')?;
-        let is_bucket_name = (3..=63).contains(&bucket.len())
-            && bucket.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-' || c == b'.');
-        if !is_bucket_name {
+        if !is_bucket_name(bucket) {
             return None;
         }
         let bucket = bucket.to_owned();
@@ -376,22 +383,28 @@ impl StackValues {
     /// Reads a field whose form is `{"Stack": {"Name": "value"}}`, or `{"Stack:Name": "value"}` as in the CDK CLI.
     pub fn read(field: &str, given: &Map<String, Value>) -> Result<Self> {
         let mut values_by_stack: IndexMap<String, IndexMap<String, String>> = IndexMap::new();
-        for (key, value) in given.iter().filter(|(_, value)| !value.is_null()) {
+        for (key, value) in given {
             let wrong_form_error = |expected| forms::DEPLOY.wrong_field(&format!("{field}.{key}"), expected);
-            if let Value::Object(values) = value {
-                let stack_values = values_by_stack.entry(key.clone()).or_default();
-                for (name, value) in values {
-                    stack_values.insert(
-                        name.clone(),
-                        scalar(value).ok_or_else(|| wrong_form_error("a map of strings"))?,
-                    );
+            match value {
+                Value::Null => {}
+                // The key is `Stack`.
+                Value::Object(values) => {
+                    let stack_values = values_by_stack.entry(key.clone()).or_default();
+                    for (name, value) in values {
+                        let text = scalar(value).ok_or_else(|| wrong_form_error("a map of strings"))?;
+                        stack_values.insert(name.clone(), text);
+                    }
                 }
-                continue;
+                // The key is `Stack:Name`.
+                _ => {
+                    let (Some((stack, name)), Some(text)) = (key.split_once(':'), scalar(value)) else {
+                        return Err(wrong_form_error(
+                            "an object of strings: `{\"Stack\": {\"Name\": \"value\"}}`",
+                        ));
+                    };
+                    values_by_stack.entry(stack.to_owned()).or_default().insert(name.to_owned(), text);
+                }
             }
-            let (Some((stack, name)), Some(value)) = (key.split_once(':'), scalar(value)) else {
-                return Err(wrong_form_error("an object of strings: `{\"Stack\": {\"Name\": \"value\"}}`"));
-            };
-            values_by_stack.entry(stack.to_owned()).or_default().insert(name.to_owned(), value);
         }
         Ok(Self(values_by_stack))
     }
@@ -404,12 +417,14 @@ impl StackValues {
     /// Returns the values that the run gives to a stack. The input may call the stack by its name,
     /// display name or artifact id.
     pub fn for_stack(&self, names: [&str; 3]) -> IndexMap<String, String> {
-        let for_this_stack =
-            self.0.iter().filter(|(key, _)| names.contains(&key.as_str())).map(|(_, values)| values);
-
-        // The values for this stack come last, so they replace those for all stacks.
-        let values_in_order = self.0.get(ALL_STACKS).into_iter().chain(for_this_stack).flatten();
-        values_in_order.map(|(name, value)| (name.clone(), value.clone())).collect()
+        // The values for this stack replace those for all stacks.
+        let mut merged = self.0.get(ALL_STACKS).cloned().unwrap_or_default();
+        for (stack, values) in &self.0 {
+            if names.contains(&stack.as_str()) {
+                merged.extend(values.clone());
+            }
+        }
+        merged
     }
 
     /// Refuses values for a stack that the run does not deploy. `label` is what the message calls the values, and `code` is the code of the
@@ -417,12 +432,8 @@ impl StackValues {
     ///
     /// # Errors
     /// Returns an error for the first such stack.
-    pub fn check(&self, selection: &Selection, code: Code, label: &str) -> Result<()> {
-        let unselected_stack = self
-            .0
-            .keys()
-            .filter(|key| *key != ALL_STACKS)
-            .find(|key| !selection.stacks.iter().any(|stack| stack.names().contains(&key.as_str())));
+    pub fn check(&self, selection: &AssemblySelection, code: Code, label: &str) -> Result<()> {
+        let unselected_stack = self.0.keys().find(|key| *key != ALL_STACKS && !is_selected(key, selection));
         let Some(key) = unselected_stack else { return Ok(()) };
         let message =
             format!("the input has {label} for stack `{key}`, which is not among the stacks to deploy");
@@ -431,6 +442,10 @@ impl StackValues {
             .hint("remove them, or deploy that stack too")
             .suggest(key, selection.stacks.iter().map(|stack| stack.name.as_str())))
     }
+}
+
+fn is_selected(stack_name: &str, selection: &AssemblySelection) -> bool {
+    selection.stacks.iter().any(|stack| stack.names().contains(&stack_name))
 }
 
 impl fmt::Debug for StackValues {
@@ -533,8 +548,11 @@ fn logical_ids(form: &Form, field: &str, ids: &[String]) -> Result<Vec<LogicalId
 }
 
 fn parse_region(form: &Form, region: Option<&str>) -> Result<Option<Region>> {
-    let wrong_form_error = |_| form.wrong_field("region", "a region such as `eu-west-1`");
-    region.map(|text| text.parse().map_err(wrong_form_error)).transpose()
+    let Some(text) = region else { return Ok(None) };
+    match text.parse() {
+        Ok(region) => Ok(Some(region)),
+        Err(_) => Err(form.wrong_field("region", "a region such as `eu-west-1`")),
+    }
 }
 
 fn check_lock_wait(form: &Form, field: &str, seconds: u32) -> Result<()> {
@@ -545,22 +563,23 @@ fn check_lock_wait(form: &Form, field: &str, seconds: u32) -> Result<()> {
 }
 
 fn check_options(options: &Options) -> Result<()> {
-    let refuse = |problem: &str, hint| {
-        Err(Error::new(Code::InvalidInput, format!("{DEPLOY_INPUT_NAME} has {problem}")).hint(hint))
-    };
     if options.dry_run && options.publish_only {
-        return refuse(
+        return refuse_deploy(
             "both `options.dryRun` and `options.publishOnly`: a dry run publishes nothing",
             "leave one of them out",
         );
     }
     if options.fail && !options.dry_run {
-        return refuse(
+        return refuse_deploy(
             "`options.fail` without `options.dryRun`: `fail` applies only to a dry run",
             "add `\"dryRun\": true`, or leave `fail` out",
         );
     }
     check_lock_wait(&forms::DEPLOY, "options.lockWaitSeconds", options.lock_timeout.lock_wait_seconds)
+}
+
+fn refuse_deploy(problem: &str, hint: &str) -> Result<()> {
+    Err(Error::new(Code::InvalidInput, format!("{DEPLOY_INPUT_NAME} has {problem}")).hint(hint))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! This module opens an assembly whose documents are in memory.
 
-use super::archive::zip::{DirectoryRange, TAIL, ZipIndex, inflate, locate_end, read_directory};
+use super::archive::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
 use super::reader::AssemblyReader;
 use super::stacks::select::Request;
 use super::stacks::selection::Selection;
@@ -38,9 +38,10 @@ impl<'a> ZipBytes<'a> {
     pub fn new(bytes: &'a [u8]) -> Result<Self> {
         let size = bytes.len() as u64;
         let mut tail = bytes_in_range(bytes, size.saturating_sub(TAIL), TAIL);
-        let directory @ DirectoryRange { offset, len } = locate_end(tail, size)?;
+        let directory = locate_end(tail, size)?;
+        // A large central directory begins before the first `tail`, so a longer one is needed.
         if !directory.within(tail.len() as u64) {
-            tail = bytes_in_range(bytes, offset, len);
+            tail = bytes_in_range(bytes, directory.offset, directory.len);
         }
         Ok(Self { bytes, index: read_directory(tail, size)? })
     }
@@ -61,8 +62,8 @@ impl Source for ZipBytes<'_> {
 /// Returns the bytes of a range, without the part that lies behind the end.
 fn bytes_in_range(bytes: &[u8], offset: u64, len: u64) -> &[u8] {
     let end = offset.saturating_add(len).min(bytes.len() as u64);
-    let to_index = |at: u64| usize::try_from(at).ok();
-    to_index(offset).zip(to_index(end)).and_then(|(start, end)| bytes.get(start..end)).unwrap_or_default()
+    let (Ok(start), Ok(end)) = (usize::try_from(offset), usize::try_from(end)) else { return &[] };
+    bytes.get(start..end).unwrap_or_default()
 }
 
 /// Creates the error for an address at which there is no assembly, or none that cdkd may read.

@@ -40,10 +40,10 @@ pub fn for_rollback(adoption_template: &Value) -> String {
         return ONLY_MODIFY.to_owned();
     };
 
-    let has_type_of_probes = json!({ "StringEquals": { "ResourceType": [type_name] } });
+    let is_temporary_secret = json!({ "StringEquals": { "ResourceType": [type_name] } });
     let statements = json!([
         { "Effect": "Allow", "Action": MODIFY, "Principal": "*", "Resource": "*" },
-        { "Effect": "Allow", "Action": "Update:Delete", "Principal": "*", "Resource": "*", "Condition": has_type_of_probes },
+        { "Effect": "Allow", "Action": "Update:Delete", "Principal": "*", "Resource": "*", "Condition": is_temporary_secret },
         { "Effect": "Deny", "Action": "Update:Replace", "Principal": "*", "Resource": "*" },
     ]);
     json!({ "Statement": statements }).to_string()
@@ -52,8 +52,7 @@ pub fn for_rollback(adoption_template: &Value) -> String {
 /// Returns the policy that the user has given a stack. If an adoption has set the `current_policy`, the user's policy
 /// is saved in the `template`.
 pub fn set_by_owner(current_policy: &str, template: &Value) -> String {
-    let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
-    if is_being_adopted(template) && parse(current_policy) == parse(DENY_ALL) {
+    if is_being_adopted(template) && parse_policy(current_policy) == parse_policy(DENY_ALL) {
         return StackProtection::from_template(template).policy;
     }
     current_policy.to_owned()
@@ -69,22 +68,15 @@ pub fn protected(policy: &str, template: &Value) -> Vec<String> {
 /// If the ids make the policy too long, they are shortened to patterns such as `Orders*`, as little as possible. No pattern matches one
 /// of the `unprotected`. Returns `None` if even the shortest such patterns do not fit.
 pub(crate) fn protecting(protected: &[&str], unprotected: &[&str]) -> Option<String> {
-    let common_prefix_length =
-        |id: &str, other: &str| id.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
-    // The length of the shortest prefix of an id that none of the `unprotected` has.
-    let distinguishing_length =
-        |id: &&str| unprotected.iter().map(|other| common_prefix_length(id, other) + 1).max().unwrap_or(0);
-    let minimum_lengths: Vec<usize> = protected.iter().map(distinguishing_length).collect();
+    let minimum_lengths: Vec<usize> =
+        protected.iter().map(|id| unique_prefix_length(id, unprotected)).collect();
     let longest_id_length = protected.iter().map(|id| id.len()).max().unwrap_or(0);
 
     // The prefixes get shorter until the policy fits, but none gets shorter than its minimum length.
     for prefix_length in (0..=longest_id_length).rev() {
         let mut patterns = IndexSet::new();
         for (id, minimum_length) in protected.iter().zip(&minimum_lengths) {
-            patterns.insert(match id.get(..prefix_length.max(*minimum_length)) {
-                Some(prefix) if prefix != *id => format!("LogicalResourceId/{prefix}*"),
-                _ => format!("LogicalResourceId/{id}"),
-            });
+            patterns.insert(resource_pattern(id, prefix_length.max(*minimum_length)));
         }
 
         let policy = deny_replace_and_delete(&patterns);
@@ -93,6 +85,23 @@ pub(crate) fn protecting(protected: &[&str], unprotected: &[&str]) -> Option<Str
         }
     }
     None
+}
+
+/// Returns the length of the shortest prefix of `id` that none of the `others` has.
+fn unique_prefix_length(id: &str, others: &[&str]) -> usize {
+    others.iter().map(|other| common_prefix_length(id, other) + 1).max().unwrap_or(0)
+}
+
+fn common_prefix_length(left: &str, right: &str) -> usize {
+    left.bytes().zip(right.bytes()).take_while(|(a, b)| a == b).count()
+}
+
+/// Returns how a statement names a resource. An id that is longer than `prefix_length` is cut there, and ends with `*`.
+fn resource_pattern(id: &str, prefix_length: usize) -> String {
+    match id.get(..prefix_length) {
+        Some(prefix) if prefix != id => format!("LogicalResourceId/{prefix}*"),
+        _ => format!("LogicalResourceId/{id}"),
+    }
 }
 
 fn deny_replace_and_delete(resources: &IndexSet<String>) -> String {
@@ -113,7 +122,7 @@ fn denied(policy: &str, template: &Value, actions: &[&str]) -> Vec<String> {
     if policy.trim().is_empty() {
         return Vec::new();
     }
-    let policy: Value = serde_json::from_str(policy).unwrap_or_default();
+    let policy = parse_policy(policy);
     let mut denied_ids = Vec::new();
     for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
         let type_name = resource["Type"].as_str().unwrap_or_default();
@@ -124,16 +133,31 @@ fn denied(policy: &str, template: &Value, actions: &[&str]) -> Vec<String> {
     denied_ids
 }
 
+/// A text that is not JSON becomes `null`, which has no statements and so allows nothing.
+fn parse_policy(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_default()
+}
+
 /// Whether at least one statement applies to the action and the resource, and all statements that apply allow it.
 fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &ResourceType) -> bool {
-    let applies = |statement: &&Value| {
-        let mut conditions = statement["Condition"].as_object().into_iter().flatten();
-        covers(statement, "Action", action)
-            && covers(statement, "Resource", logical_id)
-            && conditions.all(|(_, condition)| matches_any(&condition["ResourceType"], type_name))
-    };
-    let applying: Vec<&Value> = listed(&policy["Statement"]).iter().filter(applies).collect();
-    !applying.is_empty() && applying.iter().all(|statement| statement["Effect"] == "Allow")
+    let mut is_allowed = false;
+    for statement in listed(&policy["Statement"]) {
+        if applies(statement, action, logical_id, type_name) {
+            if statement["Effect"] != "Allow" {
+                return false;
+            }
+            is_allowed = true;
+        }
+    }
+    is_allowed
+}
+
+fn applies(statement: &Value, action: &str, logical_id: &str, type_name: &ResourceType) -> bool {
+    if !covers(statement, "Action", action) || !covers(statement, "Resource", logical_id) {
+        return false;
+    }
+    let Some(conditions) = statement["Condition"].as_object() else { return true };
+    conditions.values().all(|condition| matches_any(&condition["ResourceType"], type_name))
 }
 
 /// Whether a statement covers a name in its `field`, such as `Action`, or by not listing it in the opposite field, such as `NotAction`.

@@ -15,7 +15,8 @@ pub fn is_allowed(role: &RoleArn, allowed: &[String]) -> bool {
 impl SelectedStack {
     /// Returns the role that the app names for CloudFormation, if the installation allows it.
     pub fn role(&self, allowed: &[String]) -> Option<RoleArn> {
-        self.named_role()?.parse().ok().filter(|role| is_allowed(role, allowed))
+        let role: RoleArn = self.named_role()?.parse().ok()?;
+        is_allowed(&role, allowed).then_some(role)
     }
 
     /// Returns a warning if the app has chosen a role that the installation does not allow. The execution role of `cdk bootstrap` gets no
@@ -40,12 +41,12 @@ impl SelectedStack {
 
     /// Returns the execution role that the app names, with its placeholders replaced.
     fn named_role(&self) -> Option<String> {
-        let named = self.execution_role.as_ref()?.replace("${AWS::Partition}", self.region.partition().name);
-        Some(
-            named
-                .replace("${AWS::AccountId}", self.account.as_str())
-                .replace("${AWS::Region}", self.region.as_str()),
-        )
+        let with_placeholders = self.execution_role.as_ref()?;
+        let arn = with_placeholders
+            .replace("${AWS::Partition}", self.region.partition().name)
+            .replace("${AWS::AccountId}", self.account.as_str())
+            .replace("${AWS::Region}", self.region.as_str());
+        Some(arn)
     }
 }
 
