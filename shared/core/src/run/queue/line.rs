@@ -165,28 +165,34 @@ impl WaitingRun {
         self.stacks.iter().find(|stack| other.stacks.contains(stack))
     }
 
+    /// Whether this run was started before another one, and has not lost its place to a newer deploy.
+    fn is_ahead_of(&self, other: &Self) -> bool {
+        self.position < other.position && self.superseded_by.is_none()
+    }
+
     /// Whether this run replaces another one that waits. A run that destroys is never replaced, because a
     /// deploy does not do its work.
     pub fn replaces(&self, other: &Self) -> bool {
-        self.supersede
-            && other.position < self.position
-            && other.operation == RunOperation::Deploy
-            && other.superseded_by.is_none()
-            && !other.is_reading()
-            && other.stacks.iter().all(|stack| self.stacks.contains(stack))
+        if !self.supersede || !other.is_ahead_of(self) {
+            return false;
+        }
+        if other.operation != RunOperation::Deploy || other.is_reading() {
+            return false;
+        }
+        other.stacks.iter().all(|stack| self.stacks.contains(stack))
     }
 
     /// Whether this run has to wait for another one, if that one still runs.
     pub fn is_behind(&self, other: &Self, now: Timestamp) -> bool {
+        if !other.is_ahead_of(self) || self.replaces(other) {
+            return false;
+        }
+
         // A run that is still reading may want other stacks. So this run stops waiting for it at its own deadline,
         // instead of failing.
         let may_want_the_same = other.is_reading() && now < self.until;
-
-        other.position < self.position
-            && (self.common_stack(other).is_some() || may_want_the_same)
-            && other.superseded_by.is_none()
-            && !self.replaces(other)
-            && now < other.until + GRACE_AFTER_DEADLINE
+        let competes = self.common_stack(other).is_some() || may_want_the_same;
+        competes && now < other.until + GRACE_AFTER_DEADLINE
     }
 
     /// Returns the time until the next poll, in seconds. It grows with the time waited so far, so that a day
@@ -195,8 +201,9 @@ impl WaitingRun {
     fn pause(&self, is_first: bool, now: Timestamp) -> u32 {
         let waited = now.since(self.since).as_secs();
         // One second of pause for each minute of waiting if the run is first in line, and otherwise two.
-        let pause =
-            (waited / if is_first { 60 } else { 30 }).clamp(SHORTEST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS);
+        let unlimited_pause = if is_first { waited / 60 } else { waited / 30 };
+        let pause = unlimited_pause.clamp(SHORTEST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS);
+
         // The run polls once more at its deadline.
         let seconds_to_deadline = whole_seconds(self.until.since(now));
         u32::try_from(pause.min(seconds_to_deadline)).unwrap_or(1)
@@ -213,9 +220,10 @@ impl WaitingRun {
                 "to wait longer, raise `--wait-in-line`",
             ),
         };
-        let hint = reason
-            .hint_text()
-            .map_or_else(|| hint_about_waiting.to_owned(), |hint| format!("{hint}; {hint_about_waiting}"));
+        let hint = match reason.hint_text() {
+            Some(hint) => format!("{hint}; {hint_about_waiting}"),
+            None => hint_about_waiting.to_owned(),
+        };
         reason.clone().with_message(message).hint(hint)
     }
 
@@ -287,7 +295,8 @@ pub fn decide(
     if now >= this_run.until {
         return Turn::End(this_run.deadline_error(&reason));
     }
-    Turn::Wait { seconds: this_run.pause(first.is_none(), now), reason }
+    let is_first_in_line = first.is_none();
+    Turn::Wait { seconds: this_run.pause(is_first_in_line, now), reason }
 }
 
 #[cfg(test)]

@@ -45,17 +45,8 @@ impl Uses {
     /// Records of stacks outside the run are ignored. So are records that do not say what they import (requirement
     /// E35) and entries that cannot be read: producers are protected by the scan for consumers, not by this order.
     ///
-    /// Edges are added by priority, and one that would close a cycle is ignored. Edges of the same kind are added in the order of
-    /// the keys. From the highest priority to the lowest, a stack uses another one if:
-    ///
-    /// 1. it imports from it (`by_import`);
-    /// 2. in a destroy, it has got a resource from it by an unfinished move (`by_reversed_move`);
-    /// 3. it uses a value of one of its resources, by whatever route (`by_used_value`);
-    /// 4. it is moving a resource to it (`by_move`);
-    /// 5. it reads one of its outputs (`by_output_read`);
-    /// 6. it has read an output for a resource that has moved there since (`by_moved_output`);
-    /// 7. it declares a dependency on it (`by_dependency`);
-    /// 8. it exports a value of one of its resources (`by_exported_value`). Except in a destroy, this has priority 3.
+    /// Edges are added by the priority of their kind (`EdgesByKind`), and then in the order of the keys. One that would
+    /// close a cycle is ignored.
     pub fn on_record<'r>(
         stacks: impl IntoIterator<Item = RecordKey>,
         records: impl IntoIterator<Item = (&'r RecordKey, &'r Record)>,
@@ -63,87 +54,18 @@ impl Uses {
     ) -> Self {
         let stacks: BTreeSet<RecordKey> = stacks.into_iter().collect();
         let stacks: Vec<RecordKey> = stacks.into_iter().collect();
-        let position = |key: &RecordKey| stacks.binary_search(&root_stack_of(key)).ok();
-        let position_by_name = |stack: &str, region: &str| position(&RecordKey::parse(stack, region).ok()?);
-
-        let [mut by_import, mut by_reversed_move, mut by_move, mut by_output_read, mut by_dependency] =
-            std::array::from_fn(|_| BTreeSet::new());
-        let records: Vec<(usize, &Record)> =
-            records.into_iter().filter_map(|(key, record)| Some((position(key)?, record))).collect();
-        let (mut by_used_value, mut by_exported_value) = if Safeguard::OrderByHolds.is_on() {
-            edges_to_resource_owners(&stacks, &records)
-        } else {
-            (IndexEdges::new(), IndexEdges::new())
-        };
-
-        // A destroy removes all exports before its first delete, so the edges of exported values get the lowest
-        // priority there.
-        if operation != RunOperation::Destroy {
-            by_used_value.append(&mut by_exported_value);
-        }
-
-        let by_moved_output = readers_of_moved_resources(&records);
-        for &(user, record) in &records {
-            let imports = record.reads::<Import>().unwrap_or_default();
-            let sources = imports
-                .iter()
-                .filter_map(|import| position_by_name(&import.source_stack, &import.source_region));
-            by_import.extend(sources.map(|producer| (user, producer)));
-
-            // The old stack of a move has to give up the resource before the new stack may delete it.
-            let destinations = record.departures().into_iter().map(|(_, to)| to.stack);
-            let region = stacks[user].region.as_str();
-            by_move
-                .extend(destinations.filter_map(|to| Some((user, position_by_name(to.as_str(), region)?))));
-            if operation == RunOperation::Destroy {
-                // A destroy reverses an unfinished move, so the new stack uses a resource of the old one.
-                let arrivals = record.resource_states().filter_map(|(_, state)| state.arrival());
-                let origins = arrivals.filter(|arrival| !arrival.published).map(|arrival| arrival.from.stack);
-                by_reversed_move.extend(
-                    origins.filter_map(|from| Some((user, position_by_name(from.as_str(), region)?))),
-                );
+        let mut indexed_records = Vec::new();
+        for (key, record) in records {
+            if let Some(stack_index) = index_of(&stacks, key) {
+                indexed_records.push((stack_index, record));
             }
-
-            let outputs = record.reads::<OutputRead>().unwrap_or_default();
-            let sources =
-                outputs.iter().filter_map(|read| position_by_name(&read.source_stack, &read.source_region));
-            by_output_read.extend(sources.map(|producer| (user, producer)));
-
-            let dependencies = record.reads::<Dependency>().unwrap_or_default();
-            let sources = dependencies.iter().filter_map(|dependency| {
-                position_by_name(&dependency.source_stack, &dependency.source_region)
-            });
-            by_dependency.extend(sources.map(|producer| (user, producer)));
         }
+        let edges = EdgesByKind::from_records(&stacks, &indexed_records, operation);
 
-        // If the old stack reads from the new one or depends on it, the old stack still goes first, unless a resource
-        // of the new stack depends on a moved one.
-        by_reversed_move.retain(|&(new_stack, old_stack)| {
-            let old_uses_new = by_output_read.contains(&(old_stack, new_stack))
-                || by_dependency.contains(&(old_stack, new_stack));
-            !old_uses_new
-                || records
-                    .iter()
-                    .any(|(stack_index, record)| *stack_index == new_stack && builds_on_arrivals(record))
-        });
-
-        // Add the edges by priority. An edge that would close a cycle is skipped.
         let empty = vec![BTreeSet::new(); stacks.len()];
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
-        for (user, producer) in [
-            by_import,
-            by_reversed_move,
-            by_used_value,
-            by_move,
-            by_output_read,
-            by_moved_output,
-            by_dependency,
-            by_exported_value,
-        ]
-        .into_iter()
-        .flatten()
-        {
+        for (user, producer) in edges.by_priority() {
             if !uses.reaches(producer, user) {
                 uses.add(user, producer);
             }
@@ -157,8 +79,8 @@ impl Uses {
     #[must_use]
     pub fn and(mut self, edges: impl IntoIterator<Item = Edge>) -> Self {
         for edge in edges {
-            let positions = [&edge.consumer, &edge.producer].map(|key| self.stacks.binary_search(key));
-            if let [Ok(user), Ok(producer)] = positions
+            if let Ok(user) = self.stacks.binary_search(&edge.consumer)
+                && let Ok(producer) = self.stacks.binary_search(&edge.producer)
                 && !self.reaches(producer, user)
             {
                 self.add(user, producer);
@@ -177,7 +99,8 @@ impl Uses {
     /// Returns the stacks in levels, consumers first. A level has the stacks of one rank in the order of
     /// their keys, each with the stacks that it uses. Those that it also uses through others are left out.
     pub fn levels(&self) -> Vec<Vec<Needs<'_>>> {
-        let mut levels = vec![Vec::new(); self.ranks.iter().max().map_or(0, |highest| highest + 1)];
+        let level_count = self.ranks.iter().max().map_or(0, |highest| highest + 1);
+        let mut levels = vec![Vec::new(); level_count];
         for (stack_index, key) in self.stacks.iter().enumerate() {
             levels[self.ranks[stack_index]].push((key, self.keys_at(&self.direct_producers(stack_index))));
         }
@@ -230,61 +153,180 @@ impl Uses {
     }
 }
 
+/// The edges that the records imply. Each field is one reason for which a stack uses another one. The fields are in
+/// the order of their priority, the highest first.
+#[derive(Default)]
+struct EdgesByKind {
+    /// The stack imports from the other one.
+    imports: IndexEdges,
+    /// In a destroy: the stack has got a resource from the other one by an unfinished move.
+    reversed_moves: IndexEdges,
+    /// The stack uses a value of a resource of the other one, by whatever route.
+    used_values: IndexEdges,
+    /// The stack is moving a resource to the other one.
+    moves: IndexEdges,
+    /// The stack reads an output of the other one.
+    output_reads: IndexEdges,
+    /// The stack has read an output for a resource that has since moved to the other one.
+    moved_outputs: IndexEdges,
+    /// The stack declares a dependency on the other one.
+    dependencies: IndexEdges,
+    /// The stack exports a value of a resource of the other one. Except in a destroy, these count as `used_values`.
+    exported_values: IndexEdges,
+}
+
+impl EdgesByKind {
+    /// Collects the edges. Each of `records` comes with the index of its root stack in `stacks`.
+    fn from_records(stacks: &[RecordKey], records: &[(usize, &Record)], operation: RunOperation) -> Self {
+        let mut edges = Self { moved_outputs: readers_of_moved_resources(records), ..Self::default() };
+        if Safeguard::OrderByHolds.is_on() {
+            edges.add_resource_owners(stacks, records);
+        }
+
+        // A destroy removes all exports before its first delete, so the edges of exported values keep the lowest
+        // priority there.
+        if operation != RunOperation::Destroy {
+            edges.used_values.append(&mut edges.exported_values);
+        }
+
+        for &(user, record) in records {
+            edges.add_references(stacks, user, record);
+            edges.add_moves(stacks, user, record, operation);
+        }
+        edges.drop_overruled_reversed_moves(records);
+        edges
+    }
+
+    /// Adds the imports, output reads and declared dependencies in a record of the stack `user`.
+    fn add_references(&mut self, stacks: &[RecordKey], user: usize, record: &Record) {
+        for import in record.reads::<Import>().unwrap_or_default() {
+            self.imports.extend(edge_to(stacks, user, &import.source_stack, &import.source_region));
+        }
+        for read in record.reads::<OutputRead>().unwrap_or_default() {
+            self.output_reads.extend(edge_to(stacks, user, &read.source_stack, &read.source_region));
+        }
+        for dependency in record.reads::<Dependency>().unwrap_or_default() {
+            self.dependencies.extend(edge_to(
+                stacks,
+                user,
+                &dependency.source_stack,
+                &dependency.source_region,
+            ));
+        }
+    }
+
+    /// Adds the unfinished moves in a record of the stack `user`.
+    fn add_moves(&mut self, stacks: &[RecordKey], user: usize, record: &Record, operation: RunOperation) {
+        let region = stacks[user].region.as_str();
+
+        // The old stack of a move has to give up the resource before the new stack may delete it.
+        for (_, destination) in record.departures() {
+            self.moves.extend(edge_to(stacks, user, destination.stack.as_str(), region));
+        }
+
+        // A destroy reverses an unfinished move, so the new stack uses a resource of the old one.
+        if operation == RunOperation::Destroy {
+            let arrivals = record.resource_states().filter_map(|(_, state)| state.arrival());
+            for arrival in arrivals.filter(|arrival| !arrival.published) {
+                self.reversed_moves.extend(edge_to(stacks, user, arrival.from.stack.as_str(), region));
+            }
+        }
+    }
+
+    /// Lets the old stack of a reversed move still go first if it reads from the new stack or depends on it, unless a
+    /// resource of the new stack depends on a moved one.
+    fn drop_overruled_reversed_moves(&mut self, records: &[(usize, &Record)]) {
+        self.reversed_moves.retain(|&(new_stack, old_stack)| {
+            let opposite_edge = (old_stack, new_stack);
+            let old_uses_new =
+                self.output_reads.contains(&opposite_edge) || self.dependencies.contains(&opposite_edge);
+            if !old_uses_new {
+                return true;
+            }
+            records
+                .iter()
+                .any(|(stack_index, record)| *stack_index == new_stack && builds_on_arrivals(record))
+        });
+    }
+
+    /// Adds the edges to the stack that owns a resource, from the stacks that use or export a value of the resource.
+    /// The value may have come through other stacks or from CloudFormation, and the resource may have moved since.
+    fn add_resource_owners(&mut self, stacks: &[RecordKey], records: &[(usize, &Record)]) {
+        let region = |stack_index: usize| stacks.get(stack_index).map(|key| &key.region);
+
+        // First find the stack that has each resource (by its fingerprint), and each export name. A stack to which a
+        // resource has moved wins over a stack that has only exported it at some time.
+        let mut owners = BTreeMap::new();
+        let mut exporters = BTreeMap::new();
+        for &(stack_index, record) in records {
+            let arrived = record
+                .resource_states()
+                .chain(record.pending_resources())
+                .filter(|(_, state)| state.former_stack().is_some() && state.destination().is_none());
+
+            for exposed_resource in record.exposed() {
+                owners.entry((region(stack_index), exposed_resource)).or_insert(stack_index);
+            }
+
+            owners.extend(arrived.map(|(_, state)| ((region(stack_index), fingerprint(state)), stack_index)));
+            exporters.extend(
+                record.reserved_names().into_iter().map(|name| ((region(stack_index), name), stack_index)),
+            );
+        }
+
+        // Then link each stack to the owners of the resources behind its imported values (`holds`) and its exported values
+        // (`origins`), and to the exporters of the names that it has imported through CloudFormation.
+        for &(stack_index, record) in records {
+            for (edges, values) in [
+                (&mut self.used_values, holds::on_record(record)),
+                (&mut self.exported_values, record.origins().clone()),
+            ] {
+                let resources = values.into_values().flatten().flat_map(|value| value.resources);
+                let resource_owners =
+                    resources.filter_map(|(resource, _)| owners.get(&(region(stack_index), resource)));
+                edges.extend(resource_owners.map(|owner| (stack_index, *owner)));
+            }
+
+            let cloudformation_imports = record.reads::<CfnImport>().unwrap_or_default().into_iter();
+            let export_owners = cloudformation_imports
+                .filter_map(|import| exporters.get(&(region(stack_index), import.export_name.into())));
+            self.used_values.extend(export_owners.map(|owner| (stack_index, *owner)));
+        }
+    }
+
+    /// Returns all edges, those of the highest priority first.
+    fn by_priority(self) -> impl Iterator<Item = (usize, usize)> {
+        let kinds = [
+            self.imports,
+            self.reversed_moves,
+            self.used_values,
+            self.moves,
+            self.output_reads,
+            self.moved_outputs,
+            self.dependencies,
+            self.exported_values,
+        ];
+        kinds.into_iter().flatten()
+    }
+}
+
+/// Returns the index of a stack, or of the root stack of a nested one, in the sorted `stacks`.
+fn index_of(stacks: &[RecordKey], key: &RecordKey) -> Option<usize> {
+    stacks.binary_search(&root_stack_of(key)).ok()
+}
+
+/// Returns the edge from `user` to the stack with this name and region, if that is one of `stacks`.
+fn edge_to(stacks: &[RecordKey], user: usize, name: &str, region: &str) -> Option<(usize, usize)> {
+    let key = RecordKey::parse(name, region).ok()?;
+    Some((user, index_of(stacks, &key)?))
+}
+
 /// Whether one of a stack's own resources depends on one that is moving in.
 fn builds_on_arrivals(record: &Record) -> bool {
     let arrivals: BTreeSet<&ResourceAddress> = record.arrived_resources().collect();
     let mut others =
         record.resource_states().chain(record.pending_resources()).filter(|(id, _)| !arrivals.contains(id));
     others.any(|(_, state)| state.depends_on().any(|id| arrivals.contains(id)))
-}
-
-/// Returns two sets of edges to the stack that owns a resource: from the stacks that use a value of the resource, and
-/// from the stacks that export such a value. The value may have come through other stacks or from CloudFormation, and
-/// the resource may have moved since.
-fn edges_to_resource_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (IndexEdges, IndexEdges) {
-    let region = |stack_index: usize| stacks.get(stack_index).map(|key| &key.region);
-
-    // First find the stack that has each resource (by its fingerprint), and each export name. A stack to which a
-    // resource has moved wins over a stack that has only exported it at some time.
-    let mut owners = BTreeMap::new();
-    let mut exporters = BTreeMap::new();
-    for &(stack_index, record) in records {
-        let arrived = record
-            .resource_states()
-            .chain(record.pending_resources())
-            .filter(|(_, state)| state.former_stack().is_some() && state.destination().is_none());
-
-        for exposed_resource in record.exposed() {
-            owners.entry((region(stack_index), exposed_resource)).or_insert(stack_index);
-        }
-
-        owners.extend(arrived.map(|(_, state)| ((region(stack_index), fingerprint(state)), stack_index)));
-        exporters.extend(
-            record.reserved_names().into_iter().map(|name| ((region(stack_index), name), stack_index)),
-        );
-    }
-
-    // Then link each stack to the owners of the resources behind its imported values (`holds`) and its exported values
-    // (`origins`), and to the exporters of the names that it has imported through CloudFormation.
-    let mut by_used_value = IndexEdges::new();
-    let mut by_exported_value = IndexEdges::new();
-    for &(stack_index, record) in records {
-        for (pairs, values) in [
-            (&mut by_used_value, holds::on_record(record)),
-            (&mut by_exported_value, record.origins().clone()),
-        ] {
-            let resources = values.into_values().flatten().flat_map(|value| value.resources);
-            let resource_owners =
-                resources.filter_map(|(resource, _)| owners.get(&(region(stack_index), resource)));
-            pairs.extend(resource_owners.map(|owner| (stack_index, *owner)));
-        }
-
-        let cloudformation_imports = record.reads::<CfnImport>().unwrap_or_default().into_iter();
-        let export_owners = cloudformation_imports
-            .filter_map(|import| exporters.get(&(region(stack_index), import.export_name.into())));
-        by_used_value.extend(export_owners.map(|owner| (stack_index, *owner)));
-    }
-    (by_used_value, by_exported_value)
 }
 
 /// Returns an edge from each stack that has read an output to the stack to which the resource behind that output has
@@ -300,11 +342,9 @@ fn readers_of_moved_resources(records: &[(usize, &Record)]) -> IndexEdges {
 
         for &(reader, reader_record) in records {
             let Ok(reads) = Reads::from_record(reader_record) else { continue };
-            if reads
-                .output_reads
-                .iter()
-                .any(|read| former_outputs.iter().any(|outputs| reads.may_have(read, outputs)))
-            {
+            let may_have_moved_value =
+                |read: &OutputRead| former_outputs.iter().any(|outputs| reads.may_have(read, outputs));
+            if reads.output_reads.iter().any(may_have_moved_value) {
                 pairs.insert((reader, owner));
             }
         }

@@ -95,9 +95,40 @@ struct Entry {
 }
 
 impl Entry {
-    /// Whether the stack is certain to use no value that this run has produced.
-    fn uses_no_new_values(&self) -> bool {
-        self.progress != Progress::Held && self.row.as_ref().is_none_or(|row| row.outcome != Outcome::Failed)
+    fn new(key: &RecordKey, needs: Vec<String>) -> Self {
+        Self {
+            r#ref: StackRef::from(key),
+            needs,
+            rank: 0,
+            users: Vec::new(),
+            row: None,
+            progress: Progress::None,
+            had_turn: false,
+        }
+    }
+
+    /// Returns the summary of the stack. A stack without one was not started.
+    fn summary(&self) -> StackSummary {
+        self.row.clone().unwrap_or_else(|| StackSummary::new(&self.r#ref.key(), Outcome::NotStarted))
+    }
+
+    fn takes_part_in(&self, pass: Pass) -> bool {
+        match pass {
+            Pass::Recover | Pass::Deploy | Pass::Destroy => self.progress == Progress::None,
+            // A stack whose apply was stopped by an alarm has the document `interrupted.json`, and is restored with
+            // the others.
+            Pass::Restore => {
+                self.progress == Progress::Held || self.r#ref.documents.contains_key(Interrupted::NAME)
+            }
+            Pass::Undo => self.progress == Progress::Held,
+            Pass::CleanUp => matches!(self.progress, Progress::Held | Progress::Undone),
+        }
+    }
+
+    /// Whether the stack may still use a value that this run has produced.
+    fn may_use_new_values(&self) -> bool {
+        let has_failed = self.row.as_ref().is_some_and(|row| row.outcome == Outcome::Failed);
+        self.progress == Progress::Held || has_failed
     }
 }
 
@@ -161,23 +192,20 @@ impl WaveQueue {
     /// steps for single stacks, so their number does not matter.
     pub fn from_response(execution: &str, response: &Value, per_wave: usize) -> Result<Option<Self>> {
         let Some(levels) = response.get("levels") else { return Ok(None) };
-        let stack_count =
-            levels.as_array().into_iter().flatten().filter_map(Value::as_array).map(Vec::len).sum();
+        let stack_count = count_stacks(levels);
         check_size(stack_count, MOST_STACKS)?;
-        if (stack_count <= per_wave || response["publishOnly"] == true)
-            && json_size(levels) <= MOST_BYTES_OF_LEVELS
-        {
+        let has_few_stacks = stack_count <= per_wave || response["publishOnly"] == true;
+        if has_few_stacks && json_size(levels) <= MOST_BYTES_OF_LEVELS {
             return Ok(None);
         }
 
-        let new_entry = |StackOfLevel { stack, region, needs }| {
-            let key = RecordKey::new(stack, region);
-            let r#ref = StackRef::from(&key);
-            let users = Vec::new();
-            let progress = Progress::None;
-            (id_in_run(&key), Entry { r#ref, needs, rank: 0, users, row: None, progress, had_turn: false })
-        };
-        let stacks = parse::<Vec<Vec<StackOfLevel>>>(levels)?.into_iter().flatten().map(new_entry).collect();
+        let mut stacks = IndexMap::new();
+        for level in parse::<Vec<Vec<StackOfLevel>>>(levels)? {
+            for StackOfLevel { stack, region, needs } in level {
+                let key = RecordKey::new(stack, region);
+                stacks.insert(id_in_run(&key), Entry::new(&key, needs));
+            }
+        }
         Ok(Some(Self { execution: execution.to_owned(), stacks, publish: Vec::new(), pass: None }))
     }
 
@@ -197,26 +225,15 @@ impl WaveQueue {
         }
 
         if let Some(rows) = payload.get_mut("rows") {
-            let not_started = |entry: &Entry| StackSummary::new(&entry.r#ref.key(), Outcome::NotStarted);
-            let row_of = |entry: &Entry| json!(entry.row.clone().unwrap_or_else(|| not_started(entry)));
-            *rows = self.stacks.values().map(row_of).collect();
+            *rows = self.stacks.values().map(|entry| json!(entry.summary())).collect();
         }
     }
 
     /// Moves the lists of a response into the queue. A list that the state machine tests for emptiness keeps its
     /// first item.
     pub fn take_lists_from(&mut self, response: &mut Value) -> Result<()> {
-        // Returns the items of a list in the response, and leaves only the first `count_to_leave` of them there.
-        let mut take_list = |field: &str, count_to_leave: usize| match response.get_mut(field) {
-            Some(Value::Array(items)) => {
-                let left_items = items.iter().take(count_to_leave).cloned().collect();
-                std::mem::replace(items, left_items)
-            }
-            _ => Vec::new(),
-        };
-
-        take_list("levels", 0);
-        for stack in take_list("stacks", 0) {
+        take_list(response, "levels");
+        for stack in take_list(response, "stacks") {
             let LockedStack { r#ref, rank, users } = match stack.get("ref") {
                 Some(_) => parse(&stack)?,
                 None => LockedStack { r#ref: parse(&stack)?, rank: 0, users: Vec::new() },
@@ -227,11 +244,11 @@ impl WaveQueue {
             entry.users = users;
         }
 
-        for stack in take_list("publish", 1) {
+        for stack in take_list_leaving_first(response, "publish") {
             self.publish.push(parse(&stack)?);
         }
 
-        for row in take_list("unchanged", 1) {
+        for row in take_list_leaving_first(response, "unchanged") {
             let row: StackSummary = parse(&row)?;
             let entry = self.entry(&row.key())?;
             entry.row = Some(row);
@@ -295,58 +312,18 @@ impl WaveQueue {
         let mut wave = Vec::<Item>::new();
         let mut wave_bytes = 0;
         let dependents_by_stack = self.dependents();
-        for id in self.waiting(pass) {
-            let entry = &self.stacks[&id];
-            let dependents = dependents_by_stack.get(&id).map_or(&[][..], Vec::as_slice);
-            let predecessors = match pass {
-                Pass::Recover => &[][..],
-                Pass::Deploy | Pass::Restore => &entry.needs,
-                Pass::CleanUp => &entry.users,
-                Pass::Undo | Pass::Destroy => dependents,
-            };
-
-            // The state machine orders the stacks within a wave. Predecessors in earlier waves have ended, so their
-            // outcome is checked here.
-            let (after, in_earlier_waves): (Vec<String>, Vec<String>) =
-                predecessors.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
-
-            let progress_of =
-                |id: &String| self.stacks.get(id).map_or(Progress::None, |entry| entry.progress);
-            let is_applied = |id: &String| !matches!(progress_of(id), Progress::None | Progress::Undone);
-            // A stack may delete if all stacks that depend on it are applied, and its users in earlier waves are cleaned up.
-            let cleaned = pass == Pass::CleanUp
-                && dependents.iter().all(is_applied)
-                && in_earlier_waves.iter().all(|id| progress_of(id) == Progress::Done);
-            let is_needed = pass == Pass::Undo
-                && !in_earlier_waves
-                    .iter()
-                    .filter_map(|id| self.stacks.get(id))
-                    .all(Entry::uses_no_new_values);
-
-            // A stack is not started if a predecessor in an earlier wave has failed.
-            let may_start = match pass {
-                Pass::Restore | Pass::Undo | Pass::CleanUp => true,
-                Pass::Recover | Pass::Deploy | Pass::Destroy => in_earlier_waves.iter().all(is_applied),
-            };
-
-            if may_start {
-                let item = Item {
-                    id: id.clone(),
-                    r#ref: entry.r#ref.clone(),
-                    after,
-                    followers: Vec::new(),
-                    cleaned,
-                    is_needed,
-                };
-
+        for id in self.waiting_ids(pass) {
+            let dependents = dependents_by_stack.get(&id).map(Vec::as_slice).unwrap_or_default();
+            if let Some(item) = self.item_for(&id, pass, dependents, &wave) {
                 // The id is also added to the `followers` of each predecessor, with two quotes and a comma.
                 wave_bytes += json_size(&item) + item.after.len() * (id.len() + 3);
-                if wave.len() >= per_wave || wave_bytes > MOST_BYTES_OF_STACKS && !wave.is_empty() {
+                let is_too_large = wave_bytes > MOST_BYTES_OF_STACKS && !wave.is_empty();
+                if wave.len() >= per_wave || is_too_large {
                     break;
                 }
 
-                for other in wave.iter_mut().filter(|other| item.after.contains(&other.id)) {
-                    other.followers.push(id.clone());
+                for predecessor in wave.iter_mut().filter(|other| item.after.contains(&other.id)) {
+                    predecessor.followers.push(id.clone());
                 }
                 wave.push(item);
             }
@@ -356,21 +333,64 @@ impl WaveQueue {
         wave
     }
 
-    /// Returns the ids of the stacks that wait for their turn in a pass, in their order.
-    fn waiting(&self, pass: Pass) -> Vec<String> {
-        let wanted: &[Progress] = match pass {
-            Pass::Restore | Pass::Undo => &[Progress::Held],
-            Pass::CleanUp => &[Progress::Held, Progress::Undone],
-            Pass::Recover | Pass::Deploy | Pass::Destroy => &[Progress::None],
-        };
-        // A stack whose apply was stopped by an alarm has the document `interrupted.json`, and is restored with the others.
-        let is_wanted = |entry: &Entry| {
-            wanted.contains(&entry.progress)
-                || pass == Pass::Restore && entry.r#ref.documents.contains_key(Interrupted::NAME)
+    /// Returns the item with which a stack would join `wave`, or `None` if the stack is skipped because a predecessor
+    /// in an earlier wave has failed. `dependents` are the stacks that depend on it.
+    fn item_for(&self, id: &str, pass: Pass, dependents: &[String], wave: &[Item]) -> Option<Item> {
+        let entry = &self.stacks[id];
+        let predecessors = match pass {
+            Pass::Recover => &[][..],
+            Pass::Deploy | Pass::Restore => &entry.needs,
+            Pass::CleanUp => &entry.users,
+            Pass::Undo | Pass::Destroy => dependents,
         };
 
+        // The state machine orders the stacks within a wave. Predecessors in earlier waves have ended, so their
+        // outcome is checked here.
+        let (after, in_earlier_waves): (Vec<String>, Vec<String>) =
+            predecessors.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
+
+        let may_start = match pass {
+            Pass::Restore | Pass::Undo | Pass::CleanUp => true,
+            Pass::Recover | Pass::Deploy | Pass::Destroy => self.are_all_applied(&in_earlier_waves),
+        };
+        if !may_start {
+            return None;
+        }
+
+        Some(Item {
+            id: id.to_owned(),
+            r#ref: entry.r#ref.clone(),
+            after,
+            followers: Vec::new(),
+            cleaned: pass == Pass::CleanUp && self.may_delete(dependents, &in_earlier_waves),
+            is_needed: pass == Pass::Undo && self.may_any_use_new_values(&in_earlier_waves),
+        })
+    }
+
+    /// Whether a stack may delete: all stacks that depend on it are applied, and its users in earlier waves are cleaned
+    /// up.
+    fn may_delete(&self, dependents: &[String], earlier_users: &[String]) -> bool {
+        self.are_all_applied(dependents)
+            && earlier_users.iter().all(|id| self.progress_of(id) == Progress::Done)
+    }
+
+    fn are_all_applied(&self, ids: &[String]) -> bool {
+        ids.iter()
+            .all(|id| matches!(self.progress_of(id), Progress::Held | Progress::Applied | Progress::Done))
+    }
+
+    fn may_any_use_new_values(&self, ids: &[String]) -> bool {
+        ids.iter().filter_map(|id| self.stacks.get(id)).any(Entry::may_use_new_values)
+    }
+
+    fn progress_of(&self, id: &str) -> Progress {
+        self.stacks.get(id).map_or(Progress::None, |entry| entry.progress)
+    }
+
+    /// Returns the ids of the stacks that wait for their turn in a pass, in their order.
+    fn waiting_ids(&self, pass: Pass) -> Vec<String> {
         let mut waiting_stacks: Vec<_> =
-            self.stacks.iter().filter(|(_, entry)| !entry.had_turn && is_wanted(entry)).collect();
+            self.stacks.iter().filter(|(_, entry)| !entry.had_turn && entry.takes_part_in(pass)).collect();
         match pass {
             Pass::Undo => waiting_stacks.reverse(),
             Pass::CleanUp => waiting_stacks.sort_by_key(|(_, entry)| entry.rank),
@@ -394,6 +414,24 @@ impl WaveQueue {
         let found = self.stacks.get_mut(&id_in_run(key));
         found.ok_or_else(|| crate::run::unknown_stack(key))
     }
+}
+
+fn count_stacks(levels: &Value) -> usize {
+    let Some(levels) = levels.as_array() else { return 0 };
+    levels.iter().filter_map(Value::as_array).map(Vec::len).sum()
+}
+
+/// Returns the items of a list in a response, and leaves the list empty.
+fn take_list(response: &mut Value, field: &str) -> Vec<Value> {
+    let Some(Value::Array(items)) = response.get_mut(field) else { return Vec::new() };
+    std::mem::take(items)
+}
+
+/// Returns all items of a list in a response, and leaves a copy of the first one there.
+fn take_list_leaving_first(response: &mut Value, field: &str) -> Vec<Value> {
+    let Some(Value::Array(items)) = response.get_mut(field) else { return Vec::new() };
+    let only_first = items.iter().take(1).cloned().collect();
+    std::mem::replace(items, only_first)
 }
 
 /// Leaves the last summaries out of the output of an execution if they do not fit. `result.json` has them all.

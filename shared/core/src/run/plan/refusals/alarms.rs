@@ -11,49 +11,33 @@ use crate::schema;
 use crate::stack_plan::changes::update_route;
 use crate::stack_plan::{Operation, Step};
 
-/// Returns the properties that a step sets for the first time, and that no update can remove again.
-fn irremovable(step: &Step) -> Vec<String> {
-    if step.operation != Operation::Update {
-        return Vec::new();
-    }
-
-    match (&step.before, schema::lookup(&step.type_name)) {
-        (Some(before), Some(schema)) => {
-            update_route::irremovable(&schema, &step.desired, before.properties())
-        }
-        _ => Vec::new(),
-    }
-}
-
 impl RunPlan<'_> {
     /// Whether the run has alarms, and changes anything that could set them off.
     pub fn watches_alarms(&self) -> bool {
-        let changes = |stack: &StackPlan| {
-            stack.plan().has_steps() || stack.plan().publishes || stack.record().is_staged()
-        };
-        self.guards.triggers.is_some() && self.stacks.iter().any(changes)
+        self.guards.triggers.is_some() && self.stacks.iter().any(StackPlan::may_set_off_alarms)
     }
 
     /// Returns the warnings about alarms for the plan of one stack.
     pub(crate) fn warnings_of_alarms(&self, stack: &StackPlan) -> Vec<String> {
         let Some(triggers) = &self.guards.triggers else { return Vec::new() };
         let mut warnings: Vec<String> =
-            stack.plan().steps().filter_map(|step| lost_trigger(step, triggers)).collect();
+            stack.plan().steps().filter_map(|step| warning_if_trigger_is_deleted(step, triggers)).collect();
         if self.config.deploy().is_ok_and(|task| task.options.rollback) {
-            warnings.extend(stack.lasting_changes());
+            warnings.extend(stack.warnings_of_irreversible_changes());
         }
         warnings
     }
 }
 
 /// Returns a warning if a step deletes an alarm that the stacks go on watching.
-fn lost_trigger(step: &Step, triggers: &RollbackTriggers) -> Option<String> {
+fn warning_if_trigger_is_deleted(step: &Step, triggers: &RollbackTriggers) -> Option<String> {
     let is_deleted = matches!(step.operation, Operation::Delete | Operation::Replace) && !step.retains();
     if !facts(&step.type_name).plan.is_alarm || !is_deleted {
         return None;
     }
     let name = step.identifier.as_ref()?;
-    triggers.alarm_arns.iter().any(|arn| arn.ends_with(&format!(":alarm:{name}"))).then(|| {
+    let is_trigger = triggers.alarm_arns.iter().any(|arn| arn.ends_with(&format!(":alarm:{name}")));
+    is_trigger.then(|| {
         format!(
             "the deploy deletes the alarm `{name}`, which is a rollback trigger of the stacks; in the next deploy, \
              name other alarms with `--rollback-trigger-alarm-arns`"
@@ -62,29 +46,15 @@ fn lost_trigger(step: &Step, triggers: &RollbackTriggers) -> Option<String> {
 }
 
 impl StackPlan {
+    /// Whether the plan changes the stack, or the changes of an unfinished earlier deploy are live.
+    fn may_set_off_alarms(&self) -> bool {
+        self.plan().has_steps() || self.plan().publishes || self.record().is_staged()
+    }
+
     /// Returns a warning for each change that an alarm could not roll back entirely.
-    fn lasting_changes(&self) -> Vec<String> {
-        let warning = |step: &Step| {
-            let address = &step.address;
-            if step.deletes_early() {
-                return Some(format!(
-                    "`{address}` is deleted before its replacement is created; if an alarm rolls the \
-                     deploy back, the old resource can only be created again from scratch. If you \
-                     accept that, no action is needed"
-                ));
-            }
-
-            let kept = irremovable(step);
-            (!kept.is_empty()).then(|| {
-                format!(
-                    "if an alarm rolls the deploy back, `{address}` keeps its new {}, because AWS \
-                     cannot remove that setting once it is set. If you accept that, no action is needed",
-                    kept.join(", ")
-                )
-            })
-        };
-
-        let mut warnings: Vec<String> = self.plan().applies.iter().filter_map(warning).collect();
+    fn warnings_of_irreversible_changes(&self) -> Vec<String> {
+        let mut warnings: Vec<String> =
+            self.plan().applies.iter().filter_map(warning_if_irreversible).collect();
         if self.record().is_staged() {
             warnings.push(format!(
                 "an earlier deploy of {} did not finish, and its changes are live. A rollback after an alarm undoes only this \
@@ -94,5 +64,40 @@ impl StackPlan {
             ));
         }
         warnings
+    }
+}
+
+/// Returns a warning if a rollback could not undo a step entirely.
+fn warning_if_irreversible(step: &Step) -> Option<String> {
+    let address = &step.address;
+    if step.deletes_early() {
+        return Some(format!(
+            "`{address}` is deleted before its replacement is created; if an alarm rolls the \
+                     deploy back, the old resource can only be created again from scratch. If you \
+                     accept that, no action is needed"
+        ));
+    }
+
+    let kept = irremovable_properties(step);
+    (!kept.is_empty()).then(|| {
+        format!(
+            "if an alarm rolls the deploy back, `{address}` keeps its new {}, because AWS \
+                     cannot remove that setting once it is set. If you accept that, no action is needed",
+            kept.join(", ")
+        )
+    })
+}
+
+/// Returns the properties that a step sets for the first time, and that no update can remove again.
+fn irremovable_properties(step: &Step) -> Vec<String> {
+    if step.operation != Operation::Update {
+        return Vec::new();
+    }
+
+    match (&step.before, schema::lookup(&step.type_name)) {
+        (Some(before), Some(schema)) => {
+            update_route::irremovable(&schema, &step.desired, before.properties())
+        }
+        _ => Vec::new(),
     }
 }

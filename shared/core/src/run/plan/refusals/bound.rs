@@ -49,7 +49,9 @@ impl Bound {
     pub(crate) fn from_plan(guards: &Guards, plan: &Plan) -> Option<Self> {
         let binds_every_step = guards.binds_every_step(&plan.key);
         let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
-        if !binds_removals && !guards.guards_data(&plan.key) && !plan.steps().any(breaks_protection) {
+        let binds_losses =
+            binds_removals || guards.guards_data(&plan.key) || plan.steps().any(breaks_protection);
+        if !binds_losses {
             return None;
         }
 
@@ -79,12 +81,19 @@ impl Bound {
             step.refuses_replacement |= self.has_unapproved_loss(step) && is_left_to_aws(step);
         }
 
-        let error_for_excess = |step: &Step| Some(exceeded_error(plan, &step.address, self.excess(step)?));
-        Error::all(plan.steps().filter_map(error_for_excess).collect())?;
+        let mut errors = Vec::new();
+        for step in plan.steps() {
+            if let Some(excess) = self.excess(step) {
+                errors.push(exceeded_error(plan, &step.address, excess));
+            }
+        }
+        Error::all(errors)?;
+
         // The same operations can write other values than those that were approved.
         let has_other_values =
             self.changes.as_ref().is_some_and(|changes| plan.lookups.have_changed_since(&changes.lookups));
-        if has_other_values && (plan.has_steps() || plan.publishes) {
+        let changes_stack = plan.has_steps() || plan.publishes;
+        if has_other_values && changes_stack {
             return Err(outdated(&format!(
                 "{}: the value of an SSM parameter that it uses has changed",
                 plan.key
@@ -98,11 +107,14 @@ impl Bound {
         is_loss(step) && !self.losses.contains(&step.id)
     }
 
+    /// Whether a step may remove a resource, although the bound limits removals and does not list this one.
+    fn has_unapproved_removal(&self, step: &Step) -> bool {
+        !self.only_data && step.removes() && !self.steps.contains(&step.id)
+    }
+
     /// Describes what a step does beyond the bound, if anything.
     fn excess(&self, step: &Step) -> Option<&'static str> {
-        if self.has_unapproved_loss(step)
-            || !self.only_data && step.removes() && !self.steps.contains(&step.id)
-        {
+        if self.has_unapproved_loss(step) || self.has_unapproved_removal(step) {
             return Some(if step.phase == Phase::Apply {
                 "may be replaced"
             } else {
@@ -153,7 +165,7 @@ impl ReviewedPermissions {
         if guards.approval != Approval::Broadening {
             return None;
         }
-        let widened = widened(plan, stack.record()).map(|(_, digest)| digest).collect();
+        let widened = widened_permissions(plan, stack.record()).map(|(_, digest)| digest).collect();
         Some(Self { lookups: plan.lookups.clone(), widened })
     }
 
@@ -162,14 +174,15 @@ impl ReviewedPermissions {
         if plan.lookups == self.lookups {
             return Ok(());
         }
-        let unapproved = widened(plan, record).filter(|(_, digest)| !self.widened.contains(digest));
+        let unapproved =
+            widened_permissions(plan, record).filter(|(_, digest)| !self.widened.contains(digest));
         let ids: IndexSet<ResourceAddress> = unapproved.map(|(id, _)| id).collect();
         Error::all(ids.iter().map(|id| exceeded_error(plan, id, "widens permissions")).collect())
     }
 }
 
 /// Returns the id of the resource and a digest for each permission that a plan widens.
-fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
+fn widened_permissions(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
     // The empty map says that no input is uncertain: the properties are taken as they are planned.
     let entries =
         permission_changes::widened(plan, &permission_changes::denying(record).collect(), &BTreeMap::new());

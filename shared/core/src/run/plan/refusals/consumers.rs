@@ -61,16 +61,19 @@ impl RunPlan<'_> {
             Ok(held) => {
                 // An export that another stack of the run already has is not held. Otherwise the two clean-ups could
                 // wait for each other.
-                let is_taken_over = |name: &ExportName| {
-                    self.deployments().any(|Deployment { stack, planned }| {
-                        stack.key() != key && stack.key().region == key.region && planned.keeps_export(name)
-                    })
-                };
-                (prepared.taken_over, prepared.held) = held.into_iter().partition(is_taken_over);
+                (prepared.taken_over, prepared.held) =
+                    held.into_iter().partition(|name| self.is_exported_by_other_stack(name, key));
             }
             Err(error) => errors.push(error),
         }
         errors
+    }
+
+    /// Whether another stack of the run in the region of `key` already exports this name, and keeps it.
+    fn is_exported_by_other_stack(&self, name: &ExportName, key: &RecordKey) -> bool {
+        self.deployments().any(|Deployment { stack, planned }| {
+            stack.key() != key && stack.key().region == key.region && planned.keeps_export(name)
+        })
     }
 
     /// Refuses names that another stack of the region exports (requirement E4).
@@ -113,23 +116,31 @@ impl RunPlan<'_> {
             scan::refuse(key, &importers.without(is_in_this_run), Intent::Withdraw(&difference.lost()))?;
         }
 
-        if !planned.deleted.is_empty() {
-            let mut dependent_stacks =
-                dependents::find(key, &planned.deleted, external.records.iter().copied())?;
-
-            // Drop the dependents that do not refuse the plan. Stacks of this run get their new values before the
-            // clean-up deletes anything. Only a retired export keeps its old value.
-            dependent_stacks.take(|dependent| {
-                let keeps_old_value = dependent.how == How::Exports && self.retires(&dependent.consumer);
-                is_in_this_run(&dependent.consumer) && !keeps_old_value
-            });
-            dependent_stacks.refuse(key)?;
-        }
+        self.check_deleted_resources(deployment, external)?;
         Ok(to_hold)
     }
 
+    /// Refuses to delete resources whose values other stacks would still use after the run.
+    fn check_deleted_resources(&self, deployment: &Deployment, external: &ExternalState<'_>) -> Result<()> {
+        let key = deployment.stack.key();
+        let deleted = &deployment.planned.deleted;
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        let mut dependent_stacks = dependents::find(key, deleted, external.records.iter().copied())?;
+
+        // Drop the dependents that do not refuse the plan. Stacks of this run get their new values before the
+        // clean-up deletes anything. Only a retired export keeps its old value.
+        dependent_stacks.take(|dependent| {
+            let keeps_old_value =
+                dependent.how == How::Exports && self.is_retired_export(&dependent.consumer);
+            self.has(&dependent.consumer.key) && !keeps_old_value
+        });
+        dependent_stacks.refuse(key)
+    }
+
     /// Whether a stack of the run keeps this export as a retired one.
-    fn retires(&self, exporter: &Consumer) -> bool {
+    fn is_retired_export(&self, exporter: &Consumer) -> bool {
         let root = root_stack_of(&exporter.key);
         let mut stacks = self.deployments().map(|deployment| &deployment.stack);
         stacks.any(|stack| *stack.key() == root && stack.retire.contains_key(&exporter.export))

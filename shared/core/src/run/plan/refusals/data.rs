@@ -30,7 +30,6 @@ use crate::stack_plan::removal::losses::{
 };
 use crate::stack_plan::rollback::retained::way_back;
 use crate::stack_plan::{Operation, Step, overwrites_secret};
-use crate::state::ResourceState;
 
 /// The stacks whose data is treated as guarded.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,6 +39,7 @@ enum Scope {
 }
 
 /// A step that may lose guarded data.
+#[derive(Clone, Copy)]
 struct Loss<'p> {
     stack: &'p StackPlan,
     step: &'p Step,
@@ -52,6 +52,12 @@ impl Loss<'_> {
 
     fn name(&self) -> String {
         self.names().qualified(&self.step.address)
+    }
+
+    fn shares_address_with_other_stack(&self, losses: &[Loss<'_>]) -> bool {
+        losses
+            .iter()
+            .any(|other| other.step.address == self.step.address && other.stack.key() != self.stack.key())
     }
 
     /// Says in words how the data would be lost. The most specific explanation comes first.
@@ -164,55 +170,36 @@ impl RunPlan<'_> {
 
     /// Returns the losses in `scope` that the input does not allow.
     fn forbidden_losses(&self, scope: Scope) -> Vec<Loss<'_>> {
-        let guarded_losses = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, scope));
-        let all_guarded_losses: Vec<Loss<'_>> = guarded_losses().collect();
-        let is_allowed = |loss: &Loss<'_>| {
-            let address = &loss.step.address;
+        let guarded_losses: Vec<Loss<'_>> =
+            self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, scope)).collect();
+        guarded_losses.iter().filter(|loss| !self.allows_loss(loss, &guarded_losses)).copied().collect()
+    }
+
+    /// Whether `--allow-data-loss` names a loss, which is one of `all_losses`.
+    fn allows_loss(&self, loss: &Loss<'_>, all_losses: &[Loss<'_>]) -> bool {
+        let address = &loss.step.address;
+        for name in &self.guards.data.allowed {
+            if !loss.names().is_called(address, name) {
+                continue;
+            }
             // A bare logical id allows nothing if several stacks have it, as the stacks of two stages do.
-            let is_unique = || {
-                all_guarded_losses
-                    .iter()
-                    .all(|other| other.step.address != *address || other.stack.key() == loss.stack.key())
-            };
-            let allows =
-                |name: &String| loss.names().is_called(address, name) && (name != address || is_unique());
-            self.guards.data.allowed.iter().any(allows)
-        };
-        guarded_losses().filter(|loss| !is_allowed(loss)).collect()
+            let is_ambiguous = name == address && loss.shares_address_with_other_stack(all_losses);
+            if !is_ambiguous {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns the guarded losses of a stack, including those that the input allows.
     fn guarded_losses<'p>(&self, stack: &'p StackPlan, scope: Scope) -> Vec<Loss<'p>> {
         let guards_data = scope == Scope::AllStacks || self.guards.guards_data(stack.key());
-        // A destroy is meant to remove everything, so only a deploy is checked for protected and moved
-        // resources.
-        let is_deploy = stack.deployment().is_some();
-        let rollback_resources =
-            stack.deployment().and_then(|deployment| deployment.stack.rollback_resources());
-
-        // A rollback is meant to remove a store that the earlier deploy did not have.
-        let is_rolled_back = |step: &Step, store: &ResourceState| {
-            rollback_resources.is_some_and(|rollback_resources| !rollback_resources.had_at(&step.id, store))
-        };
-
-        let is_guarded = |step: &&Step| {
-            guards_data && loses_data(step)
-                // CloudFormation refuses any change of a type, so nobody expects one to lose data.
-                || retyped_store(step).is_some_and(|store| !is_rolled_back(step, store))
-                || is_deploy && (breaks_protection(step) || reverses_move(step, stack.record()))
-        };
+        let is_guarded = |step: &&Step| (guards_data && loses_data(step)) || is_always_guarded(stack, step);
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
 
         // A companion is not listed separately if the resource that it empties is listed.
-        let is_companion_of_listed_loss = |step: &Step| {
-            let mut targets = guarded.iter().filter_map(|other| other.before.as_ref());
-            step.before.as_ref().is_some_and(|state| targets.any(|target| works_on(state, target)))
-        };
-        guarded
-            .iter()
-            .filter(|step| !is_companion_of_listed_loss(step))
-            .map(|step| Loss { stack, step })
-            .collect()
+        let listed = guarded.iter().filter(|step| !is_companion_of_any(step, &guarded));
+        listed.map(|step| Loss { stack, step }).collect()
     }
 
     /// Returns the beginning of a hint, if there is a way to keep the data.
@@ -235,8 +222,8 @@ impl RunPlan<'_> {
 
         if let Some(retained) = &step.leaves_behind {
             // An empty resource cannot be created under the name that the retained one has.
-            let rename =
-                if names(&step.desired, retained) { "give the new resource another name, and " } else { "" };
+            let has_same_name = names(&step.desired, retained);
+            let rename = if has_same_name { "give the new resource another name, and " } else { "" };
             return Some(format!("{}; otherwise {rename}", way_back(key, step, retained)));
         }
 
@@ -273,8 +260,8 @@ impl RunPlan<'_> {
             );
         }
 
-        let leaves = matches!(step.operation, Operation::Delete | Operation::Retain);
-        leaves.then(|| {
+        let leaves_stack = matches!(step.operation, Operation::Delete | Operation::Retain);
+        leaves_stack.then(|| {
             "to keep it, put it back into the app; if you only renamed or moved its construct, list \
              the old and the new id in a mapping file (`--moves FILE`); otherwise "
                 .to_owned()
@@ -292,4 +279,27 @@ impl RunPlan<'_> {
             .detail("region", key.region.as_str())
             .detail("logicalId", &step.address)
     }
+}
+
+/// Whether a step is a guarded loss even if nothing protects the data of its stack.
+fn is_always_guarded(stack: &StackPlan, step: &Step) -> bool {
+    // CloudFormation refuses any change of a type, so nobody expects one to lose data.
+    if let Some(store) = retyped_store(step) {
+        // A rollback is meant to remove a store that the earlier deploy did not have.
+        let rollback = stack.deployment().and_then(|deployment| deployment.stack.rollback_resources());
+        let is_rolled_back = rollback.is_some_and(|resources| !resources.had_at(&step.id, store));
+        if !is_rolled_back {
+            return true;
+        }
+    }
+
+    // A destroy is meant to remove everything, so only a deploy is checked for protected and moved resources.
+    let is_deploy = stack.deployment().is_some();
+    is_deploy && (breaks_protection(step) || reverses_move(step, stack.record()))
+}
+
+/// Whether the resource of `step` is a companion that empties the resource of one of `steps`.
+fn is_companion_of_any(step: &Step, steps: &[&Step]) -> bool {
+    let Some(state) = &step.before else { return false };
+    steps.iter().filter_map(|other| other.before.as_ref()).any(|target| works_on(state, target))
 }

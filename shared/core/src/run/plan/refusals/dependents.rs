@@ -40,6 +40,11 @@ pub(super) fn has_used(step: &Step, deleted: &DeletedResources) -> bool {
     step.before.as_ref().is_some_and(|state| refers_to_any(state.properties(), deleted))
 }
 
+/// Whether the resource at `address` in a record refers to one of the `deleted` resources.
+fn is_recorded_user(record: &Record, address: &ResourceAddress, deleted: &DeletedResources) -> bool {
+    record.view(address).is_some_and(|state| refers_to_any(state.properties(), deleted))
+}
+
 impl Users {
     /// Refuses the clean-up of `producer` while `record`, the record of the dependent stack, still refers to a
     /// resource that the clean-up would delete.
@@ -47,15 +52,10 @@ impl Users {
     /// # Errors
     /// Returns `StackHasActiveImportsError`.
     pub fn check(&self, record: &Record, producer: &RecordKey, deleted: &DeletedResources) -> Result<()> {
-        let still_refers_to_deleted = |address: &&ResourceAddress| {
-            record.view(address).is_some_and(|state| refers_to_any(state.properties(), deleted))
-        };
-
         // Leftovers are ignored: they have left the deployed template, and only wait for their own delete.
         let deploy = record.deploy().unwrap_or_default();
-        let Some(address) =
-            self.ids.iter().filter(|address| !deploy.has_left_over(address)).find(still_refers_to_deleted)
-        else {
+        let mut live_ids = self.ids.iter().filter(|address| !deploy.has_left_over(address));
+        let Some(address) = live_ids.find(|address| is_recorded_user(record, address, deleted)) else {
             return Ok(());
         };
 
@@ -72,26 +72,34 @@ impl StackPlan {
     /// Finds a resource that refers to a `deleted` one, and that is kept only for a retired export (an export that
     /// has left the template, but still has importers). Returns the export and the resource.
     fn retired_user_of(&self, deleted: &DeletedResources) -> Option<(&ExportName, &ResourceAddress)> {
-        let is_user = |address: &&ResourceAddress| {
-            self.plan().steps().all(|step| step.id != **address)
-                && self.record().view(address).is_some_and(|state| refers_to_any(state.properties(), deleted))
-        };
-        self.plan().retired.iter().find_map(|(export, ids)| Some((export, ids.iter().find(is_user)?)))
+        for (export, kept_ids) in &self.plan().retired {
+            for address in kept_ids {
+                let has_step = self.plan().steps().any(|step| step.id == *address);
+                if !has_step && is_recorded_user(self.record(), address, deleted) {
+                    return Some((export, address));
+                }
+            }
+        }
+        None
     }
 
     /// Whether the plan deletes a resource whose name the stack has published in an SSM parameter, or a resource that
     /// an earlier deploy may have kept for other stacks.
     pub(super) fn may_strand_dependents(&self) -> bool {
+        if self.deletes_leftovers() {
+            return true;
+        }
+        self.may_delete() && refers_to_any(&self.values_in_ssm_parameters(), &self.deleted())
+    }
+
+    /// Returns, as a JSON array, what the resources in the plan have published in SSM parameters: as parameters of
+    /// their own, or as exports to other regions.
+    fn values_in_ssm_parameters(&self) -> Value {
         let is_parameter = |step: &&Step| facts(&step.type_name).plan.parameter_name.is_some();
         let parameters = self.plan().steps().filter(is_parameter).filter_map(|step| step.before.as_ref());
         let regional_export_values =
             self.plan().steps().flat_map(regional_exports::published).map(|(_, value)| value);
-        let published_values: Value = parameters
-            .map(|state| &state.properties()["Value"])
-            .chain(regional_export_values)
-            .cloned()
-            .collect();
-        self.deletes_leftovers() || self.may_delete() && refers_to_any(&published_values, &self.deleted())
+        parameters.map(|state| &state.properties()["Value"]).chain(regional_export_values).cloned().collect()
     }
 }
 
@@ -103,15 +111,21 @@ impl RunPlan<'_> {
         }
         let deleted = stack.deleted();
         let dependents = self.edges.dependents([stack.key()]);
-        let users_in = |other: &StackPlan| {
-            let drops_reference =
-                |step: &&Step| has_used(step, &deleted) && !refers_to_any(&step.desired, &deleted);
-            let ids = other.plan().steps().filter(drops_reference).map(|step| step.id.clone()).collect();
-            Users { key: other.key().clone(), ids }
-        };
-        let dependent_stacks =
-            self.stacks.iter().filter(|other| other.key() != stack.key() && dependents.contains(other.key()));
-        dependent_stacks.map(users_in).filter(|users| !users.ids.is_empty()).collect()
+        let drops_reference =
+            |step: &&Step| has_used(step, &deleted) && !refers_to_any(&step.desired, &deleted);
+
+        let mut users = Vec::new();
+        for other in &self.stacks {
+            if other.key() == stack.key() || !dependents.contains(other.key()) {
+                continue;
+            }
+            let ids: BTreeSet<ResourceAddress> =
+                other.plan().steps().filter(drops_reference).map(|step| step.id.clone()).collect();
+            if !ids.is_empty() {
+                users.push(Users { key: other.key().clone(), ids });
+            }
+        }
+        users
     }
 
     /// Refuses to delete a resource to which another stack's retired export still refers through a kept resource. No

@@ -112,8 +112,6 @@ impl RunPlan<'_> {
     /// Lists what has to be read before this plan can be checked and shown. Reading all records is costly, so it is
     /// asked for only if a check or a view uses them.
     pub fn required_reads(&self, timing: Timing) -> RequiredReads {
-        // A user sees the plan of a dry run, and the review function may see any plan.
-        let is_shown = self.is_dry_run() || self.guards.rules.function.is_some();
         let predictions = self.guards.stops_to_ask || self.is_dry_run();
         let mut required = RequiredReads { predictions, ..RequiredReads::default() };
 
@@ -131,7 +129,7 @@ impl RunPlan<'_> {
         for stack in &self.stacks {
             let key = stack.key();
             required.doomed.insert(key.clone(), stack.doomed());
-            if is_shown && stack.plan().has_steps() {
+            if self.is_plan_shown() && stack.plan().has_steps() {
                 required
                     .producers
                     .extend(stack.producers().into_iter().filter(|producer| !self.has(producer)));
@@ -144,26 +142,16 @@ impl RunPlan<'_> {
                         let move_partners = destinations(key, stack.record()).into_iter();
                         required.partners.extend(move_partners.filter(|partner| !self.has(partner)));
                     }
-                    let shows_consumers = is_shown && !deployment.shown_exports().is_empty();
-                    let shows_readers = (is_shown || self.guards.stops_to_ask)
-                        && (stack.may_delete() || stack.reason().leaves());
-                    required.all_records |= shows_consumers
-                        || shows_readers
-                        || stack.disturbs_outputs()
-                        || stack.may_strand_dependents();
+                    required.all_records |= self.deploy_needs_all_records(stack, deployment);
                 }
                 Work::Destroy(destruction) => {
                     let move_sources = former_stacks(key, stack.record()).into_iter();
                     let move_partners = move_sources.chain(destinations(key, stack.record()));
                     required.partners.extend(move_partners.filter(|partner| !self.has(partner)));
-                    required.all_records |=
-                        is_shown || self.config.action() == Action::Expire || self.guards.approved.is_some();
+                    required.all_records |= self.destroy_needs_all_records();
                     if timing == Timing::Ahead {
                         required.locks |= destruction.intent.takes_from_others();
-                        let own_and_nested_records = stack.records();
-                        let exports =
-                            proxy::exports_of(own_and_nested_records.iter().map(|(_, record)| *record));
-                        required.proxied.insert(key.clone(), exports);
+                        required.proxied.insert(key.clone(), stack.proxied_exports());
                     }
                 }
             }
@@ -175,16 +163,48 @@ impl RunPlan<'_> {
         required.proxied.retain(|_, exports| !exports.is_empty());
         required
     }
+
+    /// Whether anyone may see the plan. A user sees that of a dry run, and the review function may see any.
+    fn is_plan_shown(&self) -> bool {
+        self.is_dry_run() || self.guards.rules.function.is_some()
+    }
+
+    /// Whether a view or a warning has to name the stacks that the deploy of `stack` affects.
+    fn deploy_needs_all_records(&self, stack: &StackPlan, deployment: &Deployment) -> bool {
+        let shows_consumers = self.is_plan_shown() && !deployment.shown_exports().is_empty();
+        if shows_consumers {
+            return true;
+        }
+
+        let shows_readers = self.is_plan_shown() || self.guards.stops_to_ask;
+        if shows_readers && (stack.may_delete() || stack.reason().leaves()) {
+            return true;
+        }
+        stack.disturbs_outputs() || stack.may_strand_dependents()
+    }
+
+    /// Whether a destroy has to know the readers of its stacks. The plan shows them, they refuse an expiry, and the id
+    /// of an approved plan covers them.
+    fn destroy_needs_all_records(&self) -> bool {
+        self.is_plan_shown() || self.config.action() == Action::Expire || self.guards.approved.is_some()
+    }
 }
 
 impl StackPlan {
+    /// Returns the exports that the proxy stack provides to CloudFormation for this stack and its nested stacks.
+    fn proxied_exports(&self) -> Vec<ExportName> {
+        let records = self.records();
+        proxy::exports_of(records.iter().map(|(_, record)| *record))
+    }
+
     /// Returns the stacks whose values this stack uses, before or after the run.
     fn producers(&self) -> BTreeSet<RecordKey> {
         let imports = &self.plan().imports;
         let imported_values = imports.exports.values().chain(imports.outputs.values());
         let mut producers: BTreeSet<_> =
             imported_values.map(|imported| root_stack_of(&imported.producer)).collect();
-        for reads in self.records().into_iter().filter_map(|(_, record)| Reads::from_record(record).ok()) {
+        for (_, record) in self.records() {
+            let Ok(reads) = Reads::from_record(record) else { continue };
             let edges =
                 Edge::from_reads(self.key(), &reads).into_iter().filter(|edge| edge.kind != EdgeKind::Order);
             producers.extend(edges.map(|edge| edge.producer));

@@ -4,7 +4,7 @@
 //! [`Verdict`] with all refusals: a dry run shows them, and a real run fails with the first. The order of the checks
 //! is therefore the order in which users see errors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
@@ -29,7 +29,7 @@ use crate::run::selection::Records;
 use crate::run::{Action, StackReason, id_in_run};
 use crate::stack_plan::removal::losses::loses_data;
 use crate::stack_plan::values::regional_exports;
-use crate::stack_plan::view::approval;
+use crate::stack_plan::view::{StackView, approval};
 use crate::stack_plan::{Operation, Plan, Step, changes_permissions};
 use crate::state::Record;
 
@@ -141,7 +141,7 @@ fn needs_approval(reason: &str) -> Error {
         .hint(format!("read the plan that {} prints, and run the command at its end", NextCommand::plan()))
 }
 
-fn not_imported(key: &RecordKey) -> Error {
+fn not_imported_error(key: &RecordKey) -> Error {
     Error::new(Code::CannotRelease, format!(
         "{key} cannot be handed over to CloudFormation, because CloudFormation has not imported its resources"))
         .hint(format!("do not set `handOver` in the input of an execution yourself; \
@@ -170,28 +170,12 @@ impl Judge<'_> {
         let stranded = plan.stranded_snapshots();
         self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
 
-        // A stack cannot be removed while it shares a moved resource with a *partner*, a stack outside of the run.
-        for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
-            for (partner_key, partner_record) in &self.external.partners {
-                self.verdict.refuse(unfinished_departure(
-                    stack.key(),
-                    stack.record(),
-                    partner_key,
-                    partner_record,
-                ));
-            }
-        }
+        self.check_moves_of_leaving_stacks();
         if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
             self.verdict.refuse(check_bases(approved, &plan.bases(self.external)).err());
         }
 
-        // Changes of IAM permissions take time to spread, also to the resources of later stacks (requirement
-        // P25).
-        let changing_permissions =
-            plan.stacks.iter().filter(|stack| stack.plan().applies.iter().any(changes_permissions));
-        let order: Edges = plan.config.order().into_iter().collect();
-        let after_permissions = order.dependents(changing_permissions.map(StackPlan::key));
-
+        let after_permissions = stacks_after_permission_changes(plan);
         for stack in &plan.stacks {
             let Some(deployment) = stack.deployment() else { continue };
             let mut prepared = self.prepare_stack(stack, deployment);
@@ -203,17 +187,7 @@ impl Judge<'_> {
 
             let errors = plan.check_consumers(deployment, self.external, &mut prepared);
             self.verdict.refuse_stack(stack.key(), errors);
-
-            // A run that only releases resources, abandons leftovers (`check_giving_up`) or reverts drift must not change anything
-            // else. A redeploy of a stored revision must not remove resources unasked (`check_repeat`). Each of these methods
-            // passes for other kinds of run.
-            let side_effect_check = if task.requests.only_forgets {
-                check_forgetting(stack.plan()).and_then(|()| deployment.stack.check_giving_up(stack.plan()))
-            } else {
-                deployment.stack.check_revert(stack.plan())
-            };
-            let checked = side_effect_check.and_then(|()| deployment.stack.check_repeat(&deployment.planned));
-            self.verdict.refuse_stack(stack.key(), checked.err());
+            self.verdict.refuse_stack(stack.key(), check_side_effects(task, deployment).err());
 
             if prepared != PreparedStack::default() {
                 self.verdict.stacks.insert(id_in_run(stack.key()), prepared);
@@ -224,6 +198,16 @@ impl Judge<'_> {
         self.verdict.refuse(plan.moves.refusals_of(plan.stacks.iter().map(StackPlan::plan)));
         let stacks: Vec<_> = plan.deployments().map(|deployment| &deployment.stack).collect();
         self.verdict.refuse(expiring_stacks::refusals(&stacks, &plan.moves.decided));
+    }
+
+    /// Refuses to remove a stack while it shares a moved resource with a *partner*, a stack outside of the run.
+    fn check_moves_of_leaving_stacks(&mut self) {
+        for stack in self.plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
+            for (partner_key, partner_record) in &self.external.partners {
+                let refusal = unfinished_departure(stack.key(), stack.record(), partner_key, partner_record);
+                self.verdict.refuse(refusal);
+            }
+        }
     }
 
     /// Returns what the steps of a stack have to know, apart from its exports.
@@ -274,23 +258,17 @@ impl Judge<'_> {
     fn check_destroy_stacks(&mut self, task: &DestroyTask) {
         let plan = self.plan;
         let external = self.external;
-        let keys = plan.config.stacks();
 
         // If cdkd gave up a stack that CloudFormation has not imported, its consumers would be left without a
         // producer.
         if !external.not_imported.is_empty() {
-            self.verdict.refuse(external.not_imported.iter().map(not_imported));
+            self.verdict.refuse(external.not_imported.iter().map(not_imported_error));
             return;
         }
 
         // In a hand-over CloudFormation has imported the stacks, so their consumers lose nothing.
         if !task.hand_over {
-            let intents = plan.stacks.iter().filter_map(|stack| match &stack.work {
-                Work::Destroy(destruction) => Some(&destruction.intent),
-                Work::Deploy(_) => None,
-            });
-            let producers: Vec<_> = intents.filter(|intent| intent.takes_from_others()).collect();
-            self.verdict.refuse(check_destroy(&producers, &keys, external).err());
+            self.check_consumers_of_destroyed_stacks();
         }
 
         // If all resources are retained, nothing is deleted, not even the proxy stack that provides exports to
@@ -303,32 +281,12 @@ impl Judge<'_> {
         self.verdict.refuse(scan::together(importer_errors.collect()).err());
         self.verdict.refuse(task.refusals.iter().map(Cause::to_error));
         for stack in deleted_stacks {
-            for (partner_key, partner_record) in &external.partners {
-                self.verdict.refuse(unfinished_move(
-                    stack.key(),
-                    stack.record(),
-                    partner_key,
-                    partner_record,
-                ));
-                self.verdict.refuse(unfinished_departure(
-                    stack.key(),
-                    stack.record(),
-                    partner_key,
-                    partner_record,
-                ));
-            }
+            self.check_unfinished_moves(stack);
         }
 
-        // A deploy may have extended the expiry or added a reader since the schedule started this run.
         if task.conditions.only_if_expired {
             for stack in &plan.stacks {
-                let key = stack.key();
-                let expires_at = stack.record().expiry();
-                if expires_at.is_none_or(|expires_at| expires_at > external.now) {
-                    self.verdict.refuse([Error::new(Code::PlanOutdated, format!(
-                        "{key} has not expired, so the scheduled destroy leaves it alone; nothing has to be done"))]);
-                }
-                self.verdict.refuse(plan.check_unused(key, &self.edges, external).err());
+                self.check_expired_and_unused(stack);
             }
         }
 
@@ -340,6 +298,42 @@ impl Judge<'_> {
             self.verdict.refuse([Error::new(Code::PlanOutdated, message).hint(HINT_OF_DESTROY)]);
         }
         self.verdict.refuse(plan.refusals_of_protected_stacks());
+    }
+
+    /// Refuses a destroy if stacks outside of it use its exports or resources.
+    fn check_consumers_of_destroyed_stacks(&mut self) {
+        let mut producers = Vec::new();
+        for stack in &self.plan.stacks {
+            if let Work::Destroy(destruction) = &stack.work
+                && destruction.intent.takes_from_others()
+            {
+                producers.push(&destruction.intent);
+            }
+        }
+        self.verdict.refuse(check_destroy(&producers, &self.plan.config.stacks(), self.external).err());
+    }
+
+    /// Refuses to destroy a stack while it shares a moved resource with a stack outside of the run.
+    fn check_unfinished_moves(&mut self, stack: &StackPlan) {
+        let key = stack.key();
+        for (partner_key, partner_record) in &self.external.partners {
+            self.verdict.refuse(unfinished_move(key, stack.record(), partner_key, partner_record));
+            self.verdict.refuse(unfinished_departure(key, stack.record(), partner_key, partner_record));
+        }
+    }
+
+    /// Checks again that a scheduled destroy may remove a stack. A deploy may have extended the expiry or added a
+    /// reader since the schedule started this run.
+    fn check_expired_and_unused(&mut self, stack: &StackPlan) {
+        let key = stack.key();
+        let has_expired = stack.record().expiry().is_some_and(|expires_at| expires_at <= self.external.now);
+        if !has_expired {
+            let message = format!(
+                "{key} has not expired, so the scheduled destroy leaves it alone; nothing has to be done"
+            );
+            self.verdict.refuse([Error::new(Code::PlanOutdated, message)]);
+        }
+        self.verdict.refuse(self.plan.check_unused(key, &self.edges, self.external).err());
     }
 
     /// Adds what AWS will probably refuse. Only a dry run reports that; a real deploy lets AWS decide.
@@ -356,21 +350,8 @@ impl Judge<'_> {
     /// Checks the guards that apply only if a stack changes: the approval, the installation's rules and the alarms.
     fn check_guards_of_changes(&mut self) {
         let plan = self.plan;
-        let guards = &self.plan.guards;
         let views = plan.views(self.external);
-        let reason = if guards.stops_to_ask {
-            approval::first_question(&views, guards.approval, self.external.predicts_refusal())
-        } else {
-            approval::reason(&views, guards.approval)
-        };
-
-        if let Some(reason) = reason {
-            let error = needs_approval(&reason);
-            // An interactive client reacts to this error by making a plan, which shows the other refusals. So this
-            // error comes first.
-            let position = if guards.stops_to_ask { 0 } else { self.verdict.refusals.len() };
-            self.verdict.refusals.insert(position, Refusal { stack: None, error });
-        }
+        self.check_approval(&views);
 
         // A stack whose resources are only checked may change too.
         let changing_stacks =
@@ -380,21 +361,49 @@ impl Judge<'_> {
             return;
         }
         self.check_saved_plan_rule(&changing);
+        self.check_alarms(&changing);
+        self.check_review(&changing);
+    }
 
-        // An alarm that is missing or has gone off refuses the run. Its hint names the changing stacks that were
-        // deployed before.
-        let mut changing_and_deployed = Vec::new();
-        for stack in plan.stacks.iter().filter(|stack| stack.record().was_deployed()) {
-            changing_and_deployed.extend(changing.iter().find(|key| *key == stack.key()).cloned());
+    /// Refuses a plan that needs an approval.
+    fn check_approval(&mut self, views: &[StackView]) {
+        let guards = &self.plan.guards;
+        let reason = if guards.stops_to_ask {
+            approval::first_question(views, guards.approval, self.external.predicts_refusal())
+        } else {
+            approval::reason(views, guards.approval)
+        };
+
+        if let Some(reason) = reason {
+            let error = needs_approval(&reason);
+            // An interactive client reacts to this error by making a plan, which shows the other refusals. So this
+            // error comes first.
+            let position = if guards.stops_to_ask { 0 } else { self.verdict.refusals.len() };
+            self.verdict.refusals.insert(position, Refusal { stack: None, error });
         }
+    }
 
-        self.verdict.refuse(self.external.alarm.clone().map(|alarm_check| match alarm_check {
-            Ok(problem) => problem.before_deploy(&changing_and_deployed),
-            Err(error) => error,
-        }));
+    /// Refuses the run if an alarm is missing or has gone off.
+    fn check_alarms(&mut self, changing: &[RecordKey]) {
+        let error = match &self.external.alarm {
+            None => return,
+            Some(Err(read_error)) => read_error.clone(),
+            Some(Ok(problem)) => {
+                // The hint names the changing stacks that were deployed before.
+                let deployed = self.plan.stacks.iter().filter(|stack| stack.record().was_deployed());
+                let changing_and_deployed: Vec<RecordKey> =
+                    deployed.map(StackPlan::key).filter(|key| changing.contains(key)).cloned().collect();
+                problem.before_deploy(&changing_and_deployed)
+            }
+        };
+        self.verdict.refuse([error]);
+    }
 
-        // The review function comes last. The first verdict only asks for its response, and the second one uses it.
-        let Some(function) = guards.rules.reviewer(&changing) else { return };
+    /// Applies the response of the review function. The first verdict only asks for that response, and the second one
+    /// uses it.
+    fn check_review(&mut self, changing: &[RecordKey]) {
+        let plan = self.plan;
+        let Some(function) = plan.guards.rules.reviewer(changing) else { return };
         match self.external.review.clone().map(verdict) {
             Some(Ok(())) => self.verdict.notices.push("the review function allows this plan".to_owned()),
             Some(Err(refusal)) => self.verdict.refuse([refusal]),
@@ -500,6 +509,31 @@ impl RunPlan<'_> {
             )),
         }
     }
+}
+
+/// Returns the stacks that depend on one whose IAM permissions change. Such changes take time to spread, also to the
+/// resources of later stacks (requirement P25).
+fn stacks_after_permission_changes(plan: &RunPlan<'_>) -> BTreeSet<RecordKey> {
+    let changing_permissions =
+        plan.stacks.iter().filter(|stack| stack.plan().applies.iter().any(changes_permissions));
+    let order: Edges = plan.config.order().into_iter().collect();
+    order.dependents(changing_permissions.map(StackPlan::key))
+}
+
+/// Refuses a plan that does more than its command asks for. Each of the checks passes for other kinds of run.
+fn check_side_effects(task: &DeployTask, deployment: &Deployment) -> Result<()> {
+    let Deployment { stack, planned } = deployment;
+
+    // A run that only releases resources, abandons leftovers or reverts drift must not change anything else.
+    if task.requests.only_forgets {
+        check_forgetting(&planned.plan)?;
+        stack.check_giving_up(&planned.plan)?;
+    } else {
+        stack.check_revert(&planned.plan)?;
+    }
+
+    // A redeploy of a stored revision must not remove resources unasked.
+    stack.check_repeat(planned)
 }
 
 /// Refuses deletes and replacements in a run that should only remove resources from the record. Such a run deploys

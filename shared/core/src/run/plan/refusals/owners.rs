@@ -39,35 +39,42 @@ impl StackPlan {
     /// Returns a sample of the resources that the plan deletes, if it removes the stack or loses data. Leftovers
     /// (which an earlier run failed to delete) come first, and then resources with data.
     pub(crate) fn doomed(&self) -> Vec<DoomedResource> {
-        let deletes_resource = |step: &&Step| {
-            matches!(step.operation, Operation::Delete | Operation::Replace)
-                && !step.retains()
-                && step.type_name != NESTED
-        };
-        let is_leftover = |step: &Step| step.before.as_ref().is_some_and(needs_consent);
-        let mut steps: Vec<&Step> = self.plan().steps().filter(deletes_resource).collect();
+        let mut steps: Vec<&Step> = self.plan().steps().filter(|step| deletes_resource(step)).collect();
 
         // A pending delete, such as the old resource of an earlier replacement, counts only if its delete has failed before, and
         // another try could lose something (`needs_consent`).
         steps.retain(|step| !step.is_pending_delete() || is_leftover(step));
-        if !self.reason().leaves() && !steps.iter().any(|step| destroys_data(step)) {
+        let needs_check = self.reason().leaves() || steps.iter().any(|step| destroys_data(step));
+        if !needs_check {
             return Vec::new();
         }
 
         // `false` sorts first.
         steps.sort_by_key(|step| (!is_leftover(step), !destroys_data(step)));
 
-        let to_doomed_resource = |step: &Step| {
-            let physical_id = if step.is_pending_delete() {
-                step.identifier.clone()?
-            } else {
-                Recorded(self.record()).reference(&step.address).as_plain()?.to_owned().into()
-            };
-            let is_store = holds_data_of_app(&step.type_name);
-            Some(DoomedResource { type_name: step.type_name.clone(), physical_id, is_store })
-        };
-        steps.into_iter().filter_map(to_doomed_resource).take(MAX_SAMPLED_RESOURCES).collect()
+        steps.into_iter().filter_map(|step| self.doomed_resource(step)).take(MAX_SAMPLED_RESOURCES).collect()
     }
+
+    /// Returns the resource that a step deletes, or `None` if its physical id is not known.
+    fn doomed_resource(&self, step: &Step) -> Option<DoomedResource> {
+        let physical_id = if step.is_pending_delete() {
+            step.identifier.clone()?
+        } else {
+            Recorded(self.record()).reference(&step.address).as_plain()?.to_owned().into()
+        };
+        let is_store = holds_data_of_app(&step.type_name);
+        Some(DoomedResource { type_name: step.type_name.clone(), physical_id, is_store })
+    }
+}
+
+/// Whether a step deletes a resource from AWS. A nested stack is no such resource.
+fn deletes_resource(step: &Step) -> bool {
+    let removes_resource = matches!(step.operation, Operation::Delete | Operation::Replace);
+    removes_resource && !step.retains() && step.type_name != NESTED
+}
+
+fn is_leftover(step: &Step) -> bool {
+    step.before.as_ref().is_some_and(needs_consent)
 }
 
 impl RunPlan<'_> {
@@ -89,16 +96,19 @@ impl RunPlan<'_> {
     /// Refuses to move a resource with data from a stack that the rule `NamedDataLossStacks` protects to one that it
     /// does not, unless `--allow-data-loss` names the resource.
     fn refusals_of_lost_protections(&self) -> Vec<Error> {
+        // A destroy only reverses moves.
+        let is_destroy = self.config.deploy().is_err();
+        if is_destroy {
+            return Vec::new();
+        }
+
         let mut errors = Vec::new();
         for moved in self.moves.decided.iter().filter(|moved| holds_data(&moved.type_name)) {
-            let [from, to] = [&moved.from, &moved.to]
-                .map(|location| RecordKey::new(location.stack.clone(), moved.region.clone()));
+            let from = RecordKey::new(moved.from.stack.clone(), moved.region.clone());
+            let to = RecordKey::new(moved.to.stack.clone(), moved.region.clone());
             let loses_protection =
                 self.guards.rules.guards_data(&from) && !self.guards.rules.guards_data(&to);
-
-            // A destroy only reverses moves.
-            let is_destroy = self.config.deploy().is_err();
-            if !loses_protection || is_destroy || self.guards.data.allowed.contains(&moved.from.to_string()) {
+            if !loses_protection || self.guards.data.allowed.contains(&moved.from.to_string()) {
                 continue;
             }
 
@@ -149,8 +159,10 @@ fn refusal_if_dependency_changed_owner(stack: &StackPlan) -> Option<Error> {
         return None;
     }
     let config = &stack.deployment()?.stack.stack.inputs.config;
-    let owner = stack.record().deploy().filter(|deploy| deploy.deployed)?.app.map(|app| app.name);
-    (owner != config.app.as_ref().map(|app| app.name.clone())).then(|| {
+    let last_deploy = stack.record().deploy().filter(|deploy| deploy.deployed)?;
+    let current_owner = last_deploy.app.map(|app| app.name);
+    let owner_at_selection = config.app.as_ref().map(|app| app.name.clone());
+    (current_owner != owner_at_selection).then(|| {
         let message = format!(
             "this deploy includes {} as a dependency, but another CDK app deployed that stack while this \
          deploy was starting. This deploy is stopped, so that it does not overwrite the stack",

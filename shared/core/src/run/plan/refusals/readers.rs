@@ -8,8 +8,9 @@
 //! Start with `affected_readers`, which the plan and the warnings show. A reader is either *outdated* (it keeps an old
 //! value that still works) or *loses* the resource behind its value.
 //!
-//! Only a chain of imports keeps a resource from being deleted. So the *unprotected* edges of a stack, along which its values may have
-//! spread without that protection, are each `Fn::GetStackOutput` and each import after it.
+//! Only an unbroken chain of imports keeps a resource from being deleted. Suppose that `Api` reads an output of `Data`
+//! and exports the value, and that `Web` imports it. Neither reference protects the resource in `Data`, so both are
+//! *unprotected* edges of `Data`.
 
 use std::collections::BTreeSet;
 
@@ -119,12 +120,19 @@ impl StackPlan {
     /// refer to.
     pub(super) fn disturbs_outputs(&self) -> bool {
         self.deletes_moved_resource()
-            || self.records().into_iter().any(|(path, record)| {
-                let value_changes =
-                    |(name, value): (String, Value)| self.next_value(path, &name) != NextValue::Known(value);
-                let outputs = record.outputs();
-                !outputs.is_empty() && self.deletes_leftovers() || outputs.into_iter().any(value_changes)
-            })
+            || self.records().into_iter().any(|(path, record)| self.disturbs_outputs_at(path, record))
+    }
+
+    /// Whether the plan may affect the readers of the stack or nested stack at `path`, whose record is `record`.
+    fn disturbs_outputs_at(&self, path: &StackPath, record: &Record) -> bool {
+        let outputs = record.outputs();
+        if outputs.is_empty() {
+            return false;
+        }
+        if self.deletes_leftovers() {
+            return true;
+        }
+        outputs.into_iter().any(|(name, value)| self.next_value(path, &name) != NextValue::Known(value))
     }
 
     /// Returns the recorded value of an output of the stack or nested stack at `path`.
@@ -135,11 +143,9 @@ impl StackPlan {
 
     /// Returns the value that an output will have after the run.
     fn next_value(&self, path: &StackPath, output: &str) -> NextValue {
-        let part = self.deployment().and_then(|deployment| deployment.planned.parts.get(path));
-        let Some((part, entry)) = part.and_then(|part| Some((part, part.listing.entries.get(output)?)))
-        else {
-            return NextValue::Removed;
-        };
+        let Some(deployment) = self.deployment() else { return NextValue::Removed };
+        let Some(part) = deployment.planned.parts.get(path) else { return NextValue::Removed };
+        let Some(entry) = part.listing.entries.get(output) else { return NextValue::Removed };
         match entry.value.stored() {
             Ok(value) if !part.listing.may_change.contains_key(output) => NextValue::Known(value),
             _ => NextValue::Unknown,
@@ -150,10 +156,8 @@ impl StackPlan {
     fn effect_on(&self, reader: &Reader<'_>, losses: &Losses) -> Option<ReaderEffect> {
         // The reader has read an output of another stack, and the resource behind it has moved to this stack since.
         if reader.new_owner.is_some() {
-            return self
-                .deleted_states()
-                .any(|state| reader.may_have(&state.former_outputs()))
-                .then_some(ReaderEffect::Loses);
+            let is_deleted = self.deleted_states().any(|state| reader.may_have(&state.former_outputs()));
+            return is_deleted.then_some(ReaderEffect::Loses);
         }
 
         // A reader that already has the next value is not affected.
@@ -199,15 +203,24 @@ fn replaces_for_certain(step: &Step) -> bool {
 impl Deployment {
     /// Whether the deploy may make this stack stop using a value of another stack.
     fn may_stop_using_values(&self) -> bool {
+        if !self.planned.plan.has_steps() {
+            return false;
+        }
+
         let imports = &self.planned.plan.imports;
         let has_unknown_values = !imports.later_exports.is_empty() || !imports.later_outputs.is_empty();
-        let may_change = imports
-            .outputs
-            .keys()
-            .any(|read| imports.may_change.contains_key(&(read.source.clone(), read.output.clone())));
-        let uses_only_current_values =
-            self.stack.holds_current_values(&self.planned) && !self.stack.has_left_over_reads();
-        self.planned.plan.has_steps() && (has_unknown_values || may_change || !uses_only_current_values)
+        let mut reads = imports.outputs.keys();
+        let reads_changing_output =
+            reads.any(|read| imports.may_change.contains_key(&(read.source.clone(), read.output.clone())));
+        let uses_old_values =
+            !self.stack.holds_current_values(&self.planned) || self.stack.has_left_over_reads();
+        has_unknown_values || reads_changing_output || uses_old_values
+    }
+
+    /// Whether this stack may need one of the resources that a stack on which it depends deletes.
+    fn may_need_any_of(&self, deleted: &DeletedResources) -> bool {
+        // The handler of a custom resource may be in any stack on which the resource's stack depends.
+        self.deletes_custom_resource() || self.planned.plan.steps().any(|step| has_used(step, deleted))
     }
 
     fn deletes_custom_resource(&self) -> bool {
@@ -222,8 +235,8 @@ impl RunPlan<'_> {
     /// Whether the deletes of a stack have to wait until other stacks of the run are deployed, for other reasons than
     /// its exports.
     pub(crate) fn awaits_dependents(&self, stack: &StackPlan) -> bool {
-        let key = stack.key();
-        if stack.reason().leaves() && self.stacks.len() > 1 {
+        let has_other_stacks = self.stacks.len() > 1;
+        if stack.reason().leaves() && has_other_stacks {
             return true;
         }
 
@@ -238,42 +251,45 @@ impl RunPlan<'_> {
         }
 
         // The delete of a custom resource must not remove a resource that another stack is about to import.
-        let is_about_to_be_imported = |target: ResourceState| {
-            let mut steps = self.stacks.iter().flat_map(|other| &other.plan().applies);
-            steps.any(|step| {
-                step.operation == Operation::Adopt && step.identifier.as_ref() == Some(target.id())
-            })
-        };
-
-        if stack.deleted_states().filter_map(deleted_target).any(is_about_to_be_imported) {
+        let mut deleted_targets = stack.deleted_states().filter_map(deleted_target);
+        if deleted_targets.any(|target| self.is_about_to_import(&target)) {
             return true;
         }
 
         // Any stack of the run may have read the name of a moved resource from its former stack.
-        if stack.deletes_moved_resource() && self.stacks.len() > 1 {
+        if stack.deletes_moved_resource() && has_other_stacks {
             return true;
         }
 
         // A nested stack does not know the earlier values of an export that it takes over, so they may refer to any
         // resource.
-        if stack.deployment().is_some_and(Deployment::moves_export) && self.stacks.len() > 1 {
+        if stack.deployment().is_some_and(Deployment::moves_export) && has_other_stacks {
             return true;
         }
 
-        // Otherwise the deletes wait for a stack that may still use a value from here that no import protects, or that
-        // refers to a deleted resource.
+        self.has_unprotected_user(stack)
+    }
+
+    /// Whether a stack of the run imports this existing resource.
+    fn is_about_to_import(&self, resource: &ResourceState) -> bool {
+        let mut steps = self.stacks.iter().flat_map(|stack| &stack.plan().applies);
+        steps
+            .any(|step| step.operation == Operation::Adopt && step.identifier.as_ref() == Some(resource.id()))
+    }
+
+    /// Whether a stack of the run may still use something that `stack` deletes, and that no import protects.
+    fn has_unprotected_user(&self, stack: &StackPlan) -> bool {
+        let key = stack.key();
         let readers: BTreeSet<_> =
             self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
         let dependents = self.edges.dependents([key]);
         let deleted = stack.deleted();
 
-        // The handler of a custom resource may be in any stack on which the resource's stack depends.
-        let uses_deleted = |other: &Deployment| {
-            other.deletes_custom_resource() || other.planned.plan.steps().any(|step| has_used(step, &deleted))
-        };
         self.deployments().any(|other| {
-            readers.contains(other.stack.key()) && other.may_stop_using_values()
-                || dependents.contains(other.stack.key()) && uses_deleted(other)
+            if readers.contains(other.stack.key()) && other.may_stop_using_values() {
+                return true;
+            }
+            dependents.contains(other.stack.key()) && other.may_need_any_of(&deleted)
         })
     }
 
@@ -300,11 +316,10 @@ impl RunPlan<'_> {
         };
         let losses = self.losses(is_origin);
         for reader in readers {
+            let Some(effect) = stack.effect_on(&reader, &losses) else { continue };
             let output =
                 if reader.new_owner.is_some() { qualified_output(&reader) } else { reader.output.to_owned() };
-            affected.extend(
-                stack.effect_on(&reader, &losses).map(|effect| reader_view(reader.key, &output, effect)),
-            );
+            affected.push(reader_view(reader.key, &output, effect));
         }
 
         // A stack that cdkd only stops managing keeps its proxy stack, from which CloudFormation stacks read its
@@ -325,14 +340,15 @@ impl RunPlan<'_> {
 
     /// Returns the stacks of the run whose templates still read from `source`, if the run removes `source`.
     fn readers_in_run(&self, source: &StackPlan) -> Vec<view::Reader> {
+        if !source.reason().leaves() {
+            return Vec::new();
+        }
+
         let mut readers_of_source = Vec::new();
-        if source.reason().leaves() {
-            for Deployment { stack, planned } in self.deployments() {
-                let reads = planned.parts.values().flat_map(|part| Reader::all_of(stack.key(), &part.reads));
-                let from_source = reads.filter(|reader| reader.producer() == *source.key());
-                readers_of_source.extend(
-                    from_source.map(|reader| reader_view(reader.key, reader.output, ReaderEffect::Loses)),
-                );
+        for Deployment { stack, planned } in self.deployments() {
+            let reads = planned.parts.values().flat_map(|part| Reader::all_of(stack.key(), &part.reads));
+            for reader in reads.filter(|reader| reader.producer() == *source.key()) {
+                readers_of_source.push(reader_view(reader.key, reader.output, ReaderEffect::Loses));
             }
         }
         readers_of_source
@@ -406,46 +422,29 @@ impl RunPlan<'_> {
         let has_open_calls = self.deployments().any(|deployment| !deployment.stack.open_calls.is_empty());
         let needs_outlines = has_open_calls || self.guards.approved.is_some();
 
-        let basis_of_stack = |stack: &StackPlan| {
-            let mut basis = stack.basis.clone()?;
+        let mut by_stack = Vec::new();
+        for stack in &self.stacks {
+            let Some(mut basis) = stack.basis.clone() else { continue };
             basis.losing_readers = Some(self.losing_readers(stack, external));
             if needs_outlines {
-                let unplanned = &stack.deployment()?.stack;
+                let Some(deployment) = stack.deployment() else { continue };
+                let unplanned = &deployment.stack;
                 basis.outline =
                     Some(PlanOutline::new(&unplanned.record, &unplanned.open_calls, stack.plan()));
             }
-            Some((stack.key().clone(), basis))
-        };
-        self.stacks.iter().filter_map(basis_of_stack).collect()
+            by_stack.push((stack.key().clone(), basis));
+        }
+        by_stack
     }
 
     /// Returns a warning for each affected reader. A real run needs these, because nobody sees its plan.
     pub(super) fn warnings_of_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<String> {
-        let warning = |reader: view::Reader| {
-            let view::Reader { stack: name, region, output, effect, .. } = reader;
-            let consequence = match effect {
-                ReaderEffect::Outdated => {
-                    "keeps the old value if this deploy changes it. In that case, deploy the reading \
-                     stack again; otherwise no action is needed"
-                }
-                ReaderEffect::Loses => {
-                    "keeps the value that it has read. The output, or the resource that it refers to, \
-                     may no longer exist after this deploy. Update the reading stack too, or destroy it \
-                     if it is no longer needed"
-                }
-            };
-
-            // An output with a dot is one of another stack; see `qualified_output`.
-            let link_words = if output.contains('.') { ", whose value may come from" } else { " of" };
-            format!(
-                "{name} ({region}) reads the output `{output}`{link_words} {}, and {consequence}",
-                stack.key()
-            )
-        };
-
         // The plan of the stack has its own warning about readers in CloudFormation.
         let readers = self.affected_readers(stack, external).into_iter();
-        readers.filter(|reader| !reader.is_in_cloudformation).map(warning).collect()
+        readers
+            .filter(|reader| !reader.is_in_cloudformation)
+            .map(|reader| warning_of_reader(reader, stack.key()))
+            .collect()
     }
 
     /// Returns the stacks outside of the run that depend on the stack `key` in one of these ways.
@@ -481,6 +480,26 @@ impl RunPlan<'_> {
             NextCommand::destroy([key])
         )))
     }
+}
+
+/// Says what the deploy of `producer` means for one of its readers.
+fn warning_of_reader(reader: view::Reader, producer: &RecordKey) -> String {
+    let view::Reader { stack: name, region, output, effect, .. } = reader;
+    let consequence = match effect {
+        ReaderEffect::Outdated => {
+            "keeps the old value if this deploy changes it. In that case, deploy the reading \
+                     stack again; otherwise no action is needed"
+        }
+        ReaderEffect::Loses => {
+            "keeps the value that it has read. The output, or the resource that it refers to, \
+                     may no longer exist after this deploy. Update the reading stack too, or destroy it \
+                     if it is no longer needed"
+        }
+    };
+
+    // An output with a dot is one of another stack; see `qualified_output`.
+    let link_words = if output.contains('.') { ", whose value may come from" } else { " of" };
+    format!("{name} ({region}) reads the output `{output}`{link_words} {producer}, and {consequence}")
 }
 
 /// Returns a warning that names the readers of a destroyed stack. `destroyed_stacks` lists all stacks of the destroy.

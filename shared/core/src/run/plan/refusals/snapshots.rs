@@ -22,6 +22,14 @@ struct ResourceInRun<'p> {
     id: &'p ResourceAddress,
 }
 
+/// A snapshot that the run keeps, although the run updates its source.
+struct OutdatedSnapshot<'p> {
+    snapshot: ResourceInRun<'p>,
+    source: ResourceInRun<'p>,
+    source_update: &'p Step,
+}
+
+/// A snapshot that would still refer to a resource which the run deletes.
 pub(crate) struct StrandedSnapshot<'p> {
     snapshot: ResourceInRun<'p>,
     /// The function, API or state machine that stops referring to the deleted resource.
@@ -63,7 +71,11 @@ pub(crate) fn warnings_of(stranded: &[StrandedSnapshot<'_>], key: &RecordKey) ->
 }
 
 pub(super) fn deletes_for_certain(step: &Step) -> bool {
-    step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
+    match step.operation {
+        Operation::Delete => true,
+        Operation::Replace => !step.retains(),
+        _ => false,
+    }
 }
 
 impl RunPlan<'_> {
@@ -76,70 +88,57 @@ impl RunPlan<'_> {
             return stranded;
         }
 
-        for (snapshot, source, source_update) in self.outdated_snapshots() {
+        for OutdatedSnapshot { snapshot, source, source_update } in self.outdated_snapshots() {
             let Some(source_state) = &source_update.before else { continue };
 
             // The snapshot is stranded if its source names a deleted resource before its update, and no longer after
             // it. The properties are searched as one text.
-            let [before, after] = [source_state.properties(), &source_update.desired]
-                .map(|properties| Value::from(properties.to_string()));
+            let before = Value::from(source_state.properties().to_string());
+            let after = Value::from(source_update.desired.to_string());
             for stack in &deleting_stacks {
                 let steps = stack.plan().steps().filter(|step| deletes_for_certain(step));
                 let deleted = DeletedResources::from_steps(steps, stack.record());
                 let dropped_id = deleted
                     .found_in(&before)
                     .find(|id| deleted.found_in(&after).all(|still_named| still_named != *id));
-                stranded.extend(dropped_id.map(|id| StrandedSnapshot {
-                    snapshot,
-                    source,
-                    deleting_stack: stack.key(),
-                    deleted_id: id.to_string(),
-                }));
+                if let Some(id) = dropped_id {
+                    let deleted_id = id.to_string();
+                    stranded.push(StrandedSnapshot {
+                        snapshot,
+                        source,
+                        deleting_stack: stack.key(),
+                        deleted_id,
+                    });
+                }
             }
         }
         stranded
     }
 
-    /// Returns the snapshots that the run keeps, each with a source that the run updates, and the step of that
-    /// update.
-    fn outdated_snapshots(&self) -> Vec<(ResourceInRun<'_>, ResourceInRun<'_>, &Step)> {
-        let is_update = |step: &&Step| step.operation == Operation::Update;
-        let updating_stacks: Vec<&StackPlan> = self
-            .stacks
-            .iter()
-            .filter(|stack| stack.plan().applies.iter().any(|step| is_update(&step)))
-            .collect();
+    /// Returns the snapshots that the run keeps, once for each of their sources that the run updates.
+    fn outdated_snapshots(&self) -> Vec<OutdatedSnapshot<'_>> {
+        let updating_stacks: Vec<&StackPlan> =
+            self.stacks.iter().filter(|stack| update_steps(stack).next().is_some()).collect();
 
         let mut outdated = Vec::new();
         for stack in &self.stacks {
-            let stays = |address: &ResourceAddress| {
-                !stack.plan().steps().any(|step| step.id == address && step.removes())
-            };
-            for (address, state) in stack
-                .record()
-                .resource_states()
-                .filter(|(address, state)| has_sources(state.type_name()) && stays(address))
-            {
+            for (address, state) in stack.record().resource_states() {
+                if !has_sources(state.type_name()) || removes_resource(stack, address) {
+                    continue;
+                }
                 let dependencies = state.dependency_list();
                 let Some(capture) = Capture::for_snapshot(state, &dependencies) else { continue };
-                for source_stack in updating_stacks
-                    .iter()
-                    .filter(|source_stack| source_stack.key().region == stack.key().region)
-                {
-                    for (source, _) in capture.sources(source_stack.record()) {
-                        let step = source_stack
-                            .plan()
-                            .applies
-                            .iter()
-                            .filter(is_update)
-                            .find(|step| step.id == source);
-                        if let Some(step) = step {
-                            let snapshot = ResourceInRun { key: stack.key(), id: address };
-                            outdated.push((
-                                snapshot,
-                                ResourceInRun { key: source_stack.key(), id: source },
-                                step,
-                            ));
+                let snapshot = ResourceInRun { key: stack.key(), id: address };
+
+                let stacks_in_region =
+                    updating_stacks.iter().filter(|other| other.key().region == stack.key().region);
+                for source_stack in stacks_in_region {
+                    for (source_id, _) in capture.sources(source_stack.record()) {
+                        if let Some(source_update) =
+                            update_steps(source_stack).find(|step| step.id == source_id)
+                        {
+                            let source = ResourceInRun { key: source_stack.key(), id: source_id };
+                            outdated.push(OutdatedSnapshot { snapshot, source, source_update });
                         }
                     }
                 }
@@ -147,4 +146,12 @@ impl RunPlan<'_> {
         }
         outdated
     }
+}
+
+fn update_steps(stack: &StackPlan) -> impl Iterator<Item = &Step> {
+    stack.plan().applies.iter().filter(|step| step.operation == Operation::Update)
+}
+
+fn removes_resource(stack: &StackPlan, address: &ResourceAddress) -> bool {
+    stack.plan().steps().any(|step| step.id == address && step.removes())
 }

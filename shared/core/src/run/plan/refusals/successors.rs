@@ -47,25 +47,7 @@ impl RunPlan<'_> {
         let new_stores: Vec<NewStore> = self.stacks.iter().flat_map(|stack| self.new_stores(stack)).collect();
 
         for stack in &mut self.stacks {
-            let unpublished = stack.unpublished_ids();
-            let stage = stack.stage();
-            let has_successor = |type_name: &ResourceType| {
-                new_stores.iter().any(|new_store| new_store.can_be_successor_of(type_name, stage.as_deref()))
-            };
-            let plan = stack.plan_mut();
-
-            // A store that only failed deploys have created (`unpublished`) is not marked.
-            for step in plan.deletes.iter_mut().filter(|step| leaves_store_in_aws(step)) {
-                step.has_empty_successor = has_successor(&step.type_name) && !unpublished.contains(&step.id);
-            }
-
-            // A store outside of the run has no step, so the step of its first user gets the mark.
-            for store in abandoned_stores.iter().filter(|store| has_successor(store.type_name())) {
-                let mut steps = plan.applies.iter_mut().chain(&mut plan.deletes);
-                if let Some(user) = steps.find(|step| has_used(step, store)) {
-                    user.has_empty_successor = true;
-                }
-            }
+            stack.mark_steps_with_successors(&new_stores, &abandoned_stores);
         }
     }
 
@@ -89,7 +71,10 @@ impl RunPlan<'_> {
             // A store that a rollback brings back, or that only waited for its delete, is an old one and has its data.
             let is_old_store =
                 stack.is_in_rollback() || left_over.iter().any(|left_over_id| left_over_id == id);
-            if stays && !is_old_store && (unpublished.contains(id) || self.begins_using(store)) {
+            if !stays || is_old_store {
+                continue;
+            }
+            if unpublished.contains(id) || self.begins_using(store) {
                 new_store_types.push(store.type_name());
             }
         }
@@ -103,9 +88,11 @@ impl RunPlan<'_> {
 
     /// Whether a store that cdkd has created gets its first user among the stacks of the run.
     fn begins_using(&self, store: &ResourceState) -> bool {
-        was_created_in_place(store)
-            && self.has_planned_user(store)
-            && self.stacks.iter().all(|stack| stack.users_of(store).next().is_none())
+        if !was_created_in_place(store) || !self.has_planned_user(store) {
+            return false;
+        }
+        let has_recorded_user = self.stacks.iter().any(|stack| stack.users_of(store).next().is_some());
+        !has_recorded_user
     }
 
     /// Whether no resource of the run will use a store after the run.
@@ -150,6 +137,30 @@ impl Deployment {
 }
 
 impl StackPlan {
+    /// Marks the steps that give up a store whose place one of `new_stores` could take. `abandoned_stores` are the
+    /// stores outside of the run that lose their last user.
+    fn mark_steps_with_successors(&mut self, new_stores: &[NewStore], abandoned_stores: &[&ResourceState]) {
+        let unpublished = self.unpublished_ids();
+        let stage = self.stage();
+        let has_successor = |type_name: &ResourceType| {
+            new_stores.iter().any(|new_store| new_store.can_be_successor_of(type_name, stage.as_deref()))
+        };
+        let plan = self.plan_mut();
+
+        // A store that only failed deploys have created (`unpublished`) is not marked.
+        for step in plan.deletes.iter_mut().filter(|step| leaves_store_in_aws(step)) {
+            step.has_empty_successor = has_successor(&step.type_name) && !unpublished.contains(&step.id);
+        }
+
+        // A store outside of the run has no step, so the step of its first user gets the mark.
+        for store in abandoned_stores.iter().filter(|store| has_successor(store.type_name())) {
+            let mut steps = plan.applies.iter_mut().chain(&mut plan.deletes);
+            if let Some(user) = steps.find(|step| has_used(step, store)) {
+                user.has_empty_successor = true;
+            }
+        }
+    }
+
     /// Returns a warning for each store that leaves the stack and has an empty successor.
     pub(super) fn warnings_of_empty_successors(&self) -> Vec<String> {
         let warning = |step: &Step| {

@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 use indexmap::IndexSet;
 use serde_json::{Map, Value, json};
 
-use crate::address::ResourceAddress;
+use crate::address::{ResourceAddress, StackPath};
 use crate::references::exports::Why;
 use crate::run::StackReason;
-use crate::run::stack::{Planned, UnplannedStack};
+use crate::run::stack::{Planned, StackChanges, UnplannedStack};
 use crate::schema;
 use crate::stack_plan::view::{Difference, UncertainInputs, differences, unknown_values};
 use crate::stack_plan::{self, Plan, PlannedResources, view};
-use crate::state::{AppMembership, Record};
+use crate::state::{AppMembership, DeletionPolicy, ProxySettings, Record};
 use crate::template::{ChangeLikelihood, ValueSources};
 use crate::text::format_time;
 use crate::timestamp::Timestamp;
@@ -47,53 +47,11 @@ impl UnplannedStack {
         };
 
         for (path, part) in &planned.parts {
-            // `record_before` is the state record of this stack or nested stack before the run.
             let record_before =
                 self.before(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
-            let outputs_before = record_before.outputs();
             let exports_before = record_before.importable();
-            let value_after = |name: &str| part.listing.preview(name);
-
-            // An output is shown under its own name. The name under which it is exported is shown among the
-            // exports.
-            let is_output_name =
-                |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
-            let output_names: IndexSet<&String> =
-                part.listing.entries.keys().chain(outputs_before.keys()).collect();
-            view_context.outputs.extend(
-                output_names
-                    .into_iter()
-                    .filter(|name| is_output_name(name) && !exports_before.contains_key(*name))
-                    .map(|name| view::Published {
-                        name: path.join(name).into(),
-                        before: outputs_before.get(name).cloned(),
-                        after: value_after(name),
-                    }),
-            );
-
-            let export_names_after = part.listing.export_names().map(String::from);
-            let export_names: IndexSet<String> =
-                export_names_after.chain(exports_before.keys().cloned()).collect();
-            view_context.exports.extend(export_names.into_iter().map(|name| {
-                let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
-                let withdrawal = part.difference.withdrawn.iter().find(|withdrawal| withdrawal.name == name);
-                view::Exported {
-                    // The logical id of the replaced or deleted resource that the export names, if that is why it is
-                    // withdrawn.
-                    names: withdrawal
-                        .and_then(|withdrawal| match &withdrawal.why {
-                            Why::RefersTo(id) => Some(id.clone()),
-                            _ => None,
-                        })
-                        .map(String::from),
-                    consumers: consumers.get(&name).cloned().unwrap_or_default(),
-                    published: view::Published {
-                        before: exports_before.get(&name).cloned(),
-                        after: if is_export { value_after(&name) } else { None },
-                        name,
-                    },
-                }
-            }));
+            view_context.outputs.extend(output_views(path, part, &record_before.outputs(), &exports_before));
+            view_context.exports.extend(export_views(part, &exports_before, consumers));
         }
         view_context
     }
@@ -103,8 +61,8 @@ impl UnplannedStack {
         let config = &self.stack.inputs.config;
         let last_deploy = self.record.deploy().unwrap_or_default();
         // Other tools do not record the tags of a stack.
-        let knows_tags =
-            self.record.is_empty() || !last_deploy.is_taken_over && self.record.deploy().is_some();
+        let is_recorded_by_cdkd = !last_deploy.is_taken_over && self.record.deploy().is_some();
+        let knows_tags = self.record.is_empty() || is_recorded_by_cdkd;
 
         // If the earlier topics are unknown, the new ones stand in for them, so that no change is shown.
         let old_topics = match &self.deployed.notification_arns {
@@ -115,10 +73,6 @@ impl UnplannedStack {
 
         // A parameter that is added or removed is not listed, because the resources that use it show the change.
         let parameters = plan.parameters.stored();
-        let with_names_also_in =
-            |values: &Map<String, Value>, other: &Map<String, Value>| -> Map<String, Value> {
-                values.clone().into_iter().filter(|(name, _)| other.contains_key(name)).collect()
-            };
 
         // Describe the settings before and after the deploy as two JSON objects, and compare these at the end.
         let mut before = json!({
@@ -137,41 +91,34 @@ impl UnplannedStack {
 
         let new_proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
         let old_proxy = self.deployed.proxy.unwrap_or_else(|| self.record.proxy());
-        for (settings, role, proxy) in
-            [(&mut before, &last_deploy.role, old_proxy), (&mut after, &config.role, new_proxy)]
-        {
-            settings["ProxyStack"] =
-                json!({ "exports": proxy.exports, "imports": proxy.imports, "outputs": proxy.outputs });
-            if let Some(role) = role {
-                settings["Role"] = json!(role);
-            }
-        }
+        before["ProxyStack"] = proxy_setting(old_proxy);
+        after["ProxyStack"] = proxy_setting(new_proxy);
+
+        set_unless_null(&mut before, "Role", json!(last_deploy.role));
+        set_unless_null(&mut after, "Role", json!(config.role));
 
         let app_name = |app: &Option<AppMembership>| app.as_ref().map(|app| app.name.clone());
-        let expires_at = config.expires_at(&self.record);
-        let expiry_before = self.earlier_expiry();
+        set_unless_null(&mut before, "App", json!(app_name(&last_deploy.app)));
+        set_unless_null(&mut after, "App", json!(app_name(&config.app)));
+
+        set_unless_null(&mut before, "RollbackTriggers", json!(last_deploy.rollback_triggers));
+        set_unless_null(&mut after, "RollbackTriggers", json!(config.rollback_triggers(&self.record)));
 
         // The setting `Expires` is only a flag for programs that read the plan: "yes" if the stack expires, and "later"
         // if the deploy changes its expiry. Users see the dates from `changed_expiry` instead.
-        let expiry_word =
-            if expiry_before.is_some() && expires_at != expiry_before { "later" } else { "yes" };
-        for (name, old_value, new_value) in [
-            ("App", json!(app_name(&last_deploy.app)), json!(app_name(&config.app))),
-            (
-                "RollbackTriggers",
-                json!(last_deploy.rollback_triggers),
-                json!(config.rollback_triggers(&self.record)),
-            ),
-            ("Expires", json!(expiry_before.map(|_| "yes")), json!(expires_at.map(|_| expiry_word))),
-            ("Pruned", Value::Null, json!((config.reason == StackReason::Leaving).then_some(true))),
-        ] {
-            for (settings, value) in [(&mut before, old_value), (&mut after, new_value)] {
-                if !value.is_null() {
-                    settings[name] = value;
-                }
-            }
+        let old_expiry = self.earlier_expiry();
+        let new_expiry = config.expires_at(&self.record);
+        if old_expiry.is_some() {
+            before["Expires"] = json!("yes");
+        }
+        if new_expiry.is_some() {
+            let is_changed = old_expiry.is_some() && new_expiry != old_expiry;
+            after["Expires"] = json!(if is_changed { "later" } else { "yes" });
         }
 
+        if config.reason == StackReason::Leaving {
+            after["Pruned"] = json!(true);
+        }
         differences(&before, &after)
     }
 
@@ -200,22 +147,24 @@ impl UnplannedStack {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);
         let sources = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
-        let worst_case_of_step = |step: &stack_plan::Step| {
-            // Likelihoods are ordered from the most to the least likely: `OnUpdate`, `OnReplacement`, `Unexpected`. So
-            // this leaves out only the steps whose inputs are expected to stay, and `with_unknown_up_to` treats the
-            // first two kinds as unknown.
-            plan.change_likelihoods
-                .get(&step.id)
-                .filter(|likelihood| **likelihood <= ChangeLikelihood::OnReplacement)?;
 
-            let mut worst = resources
-                .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(&step.id, sources))
-                .ok()?
-                .into_preview();
+        let mut worst_cases = BTreeMap::new();
+        for step in &plan.applies {
+            // Likelihoods are ordered from the most to the least likely: `OnUpdate`, `OnReplacement`, `Unexpected`. The
+            // worst case treats the first two kinds as unknown, and leaves out steps whose inputs are expected to stay.
+            let Some(likelihood) = plan.change_likelihoods.get(&step.id) else { continue };
+            if *likelihood > ChangeLikelihood::OnReplacement {
+                continue;
+            }
+
+            let evaluated = resources
+                .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(&step.id, sources));
+            let Ok(properties) = evaluated else { continue };
+            let mut worst = properties.into_preview();
             schema::coerce(&schema::lookup(&step.type_name).unwrap_or_default(), &mut worst);
-            Some((step.id.clone(), worst))
-        };
-        plan.applies.iter().filter_map(worst_case_of_step).collect()
+            worst_cases.insert(step.id.clone(), worst);
+        }
+        worst_cases
     }
 
     /// Returns, for each step that is only checked or may replace its resource, the uncertain values that cause this.
@@ -223,25 +172,30 @@ impl UnplannedStack {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);
         let sources = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
-        let inputs_of_step = |step: &stack_plan::Step| {
-            let expected_to_stay = *plan.change_likelihoods.get(&step.id)? == ChangeLikelihood::Unexpected;
+
+        let mut inputs_by_step = BTreeMap::new();
+        for step in plan
+            .applies
+            .iter()
+            .filter(|step| step.operation == stack_plan::Operation::Check || step.may_replace)
+        {
+            let Some(likelihood) = plan.change_likelihoods.get(&step.id) else { continue };
+            let expected_to_stay = *likelihood == ChangeLikelihood::Unexpected;
 
             // `Unexpected` is the least likely kind of change, so every value that could change at all becomes unknown.
-            let worst = resources
-                .with_unknown_up_to(ChangeLikelihood::Unexpected, || tree.properties(&step.id, sources))
-                .ok()?
-                .into_preview();
+            let evaluated = resources
+                .with_unknown_up_to(ChangeLikelihood::Unexpected, || tree.properties(&step.id, sources));
+            let Ok(properties) = evaluated else { continue };
+            let worst = properties.into_preview();
 
             // Values that are unknown in any case are left out, because the changed properties show them.
             let uncertain = &unknown_values(&worst) - &unknown_values(&step.desired);
             let names: Vec<String> = uncertain.into_iter().collect();
-            (!names.is_empty()).then(|| (step.id.clone(), UncertainInputs { names, expected_to_stay }))
-        };
-        let steps = plan
-            .applies
-            .iter()
-            .filter(|step| step.operation == stack_plan::Operation::Check || step.may_replace);
-        steps.filter_map(inputs_of_step).collect()
+            if !names.is_empty() {
+                inputs_by_step.insert(step.id.clone(), UncertainInputs { names, expected_to_stay });
+            }
+        }
+        inputs_by_step
     }
 
     /// Returns the text that a property will have after a plan, unless it may still change or has a secret.
@@ -266,19 +220,93 @@ impl UnplannedStack {
     /// Returns the deletion and replacement policies that a plan changes, by the ids of their resources.
     fn changed_policies(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Vec<Difference>> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
-        let changes_of_step = |step: &stack_plan::Step| {
-            let state = step.before.as_ref()?;
-            let (_, resource) = tree.resource(&step.address)?;
-            let [before, after] = [
-                [state.deletion_policy(), state.update_replace_policy()],
-                [resource.deletion_policy, resource.update_replace_policy],
-            ]
-            .map(|policies| {
-                let named = ["DeletionPolicy", "UpdateReplacePolicy"].into_iter().zip(policies);
-                named.filter_map(|(name, policy)| Some((name, json!(policy?)))).collect::<Value>()
-            });
-            Some((step.address.clone(), differences(&before, &after)))
+        let mut changes = BTreeMap::new();
+        for step in &plan.applies {
+            let Some(state) = &step.before else { continue };
+            let Some((_, resource)) = tree.resource(&step.address) else { continue };
+            let before = policies_as_json(state.deletion_policy(), state.update_replace_policy());
+            let after = policies_as_json(resource.deletion_policy, resource.update_replace_policy);
+            changes.insert(step.address.clone(), differences(&before, &after));
+        }
+        changes
+    }
+}
+
+/// Returns the outputs of the stack or nested stack at `path`, with their values before and after the deploy.
+fn output_views(
+    path: &StackPath,
+    part: &StackChanges,
+    outputs_before: &Map<String, Value>,
+    exports_before: &Map<String, Value>,
+) -> Vec<view::Published> {
+    let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs_before.keys()).collect();
+    let mut outputs = Vec::new();
+    for name in names {
+        // An output is shown under its own name. The name under which it is exported is shown among the exports.
+        let is_export_name =
+            part.listing.entries.get(name.as_str()).is_some_and(|entry| entry.output != name.as_str());
+        if is_export_name || exports_before.contains_key(name) {
+            continue;
+        }
+        outputs.push(view::Published {
+            name: path.join(name).into(),
+            before: outputs_before.get(name).cloned(),
+            after: part.listing.preview(name),
+        });
+    }
+    outputs
+}
+
+/// Returns the exports of a stack or nested stack, with their values before and after the deploy.
+fn export_views(
+    part: &StackChanges,
+    exports_before: &Map<String, Value>,
+    consumers: &BTreeMap<String, Vec<String>>,
+) -> Vec<view::Exported> {
+    let names_after = part.listing.export_names().map(String::from);
+    let names: IndexSet<String> = names_after.chain(exports_before.keys().cloned()).collect();
+    let mut exports = Vec::new();
+    for name in names {
+        let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
+        let withdrawal = part.difference.withdrawn.iter().find(|withdrawal| withdrawal.name == name);
+
+        // An export may be withdrawn because it names a resource that is replaced or deleted.
+        let removed_resource = match withdrawal.map(|withdrawal| &withdrawal.why) {
+            Some(Why::RefersTo(id)) => Some(String::from(id.clone())),
+            _ => None,
         };
-        plan.applies.iter().filter_map(changes_of_step).collect()
+        exports.push(view::Exported {
+            names: removed_resource,
+            consumers: consumers.get(&name).cloned().unwrap_or_default(),
+            published: view::Published {
+                before: exports_before.get(&name).cloned(),
+                after: if is_export { part.listing.preview(&name) } else { None },
+                name,
+            },
+        });
+    }
+    exports
+}
+
+/// Returns the entries of `values` whose names `other` has too.
+fn with_names_also_in(values: &Map<String, Value>, other: &Map<String, Value>) -> Map<String, Value> {
+    values.clone().into_iter().filter(|(name, _)| other.contains_key(name)).collect()
+}
+
+fn proxy_setting(proxy: ProxySettings) -> Value {
+    json!({ "exports": proxy.exports, "imports": proxy.imports, "outputs": proxy.outputs })
+}
+
+/// Returns an object with those of the two policies that are set.
+fn policies_as_json(deletion: Option<DeletionPolicy>, update_replace: Option<DeletionPolicy>) -> Value {
+    let mut policies = json!({});
+    set_unless_null(&mut policies, "DeletionPolicy", json!(deletion));
+    set_unless_null(&mut policies, "UpdateReplacePolicy", json!(update_replace));
+    policies
+}
+
+fn set_unless_null(object: &mut Value, name: &str, value: Value) {
+    if !value.is_null() {
+        object[name] = value;
     }
 }

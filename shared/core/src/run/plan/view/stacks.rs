@@ -19,6 +19,19 @@ use crate::stack_plan::view::{
     self, AmbiguousMove, Identifiers, KnownResources, MoveView, StackView, ViewContext,
 };
 
+/// What the view of one stack has to know about the resources of all stacks.
+struct ResourceNames {
+    /// The construct path of each recorded resource, by physical id and by ARN.
+    known_resources: Rc<KnownResources>,
+    /// The construct or attribute that an identifier stands for, such as `Data/Files.Arn`. This also covers destroyed
+    /// stacks, and producers outside of the run.
+    identifiers: Identifiers,
+    /// The resources with a `Deny` statement, for the changes of permissions.
+    ids_of_denying_resources: BTreeSet<String>,
+    /// What the handlers of custom resources have returned.
+    handler_values: view::HandlerValues,
+}
+
 impl Deployment {
     /// Returns the exports that change or are removed. The plan shows them with their consumers.
     pub(crate) fn shown_exports(&self) -> Vec<ExportName> {
@@ -41,7 +54,8 @@ impl Deployment {
             by_export.entry(consumer.export.into()).or_default().push(consumer.key.to_string());
         }
 
-        for importer in external.importers.get(key).into_iter().flatten().flat_map(|scan| &scan.consumers) {
+        let Some(Ok(cloudformation_scan)) = external.importers.get(key) else { return by_export };
+        for importer in &cloudformation_scan.consumers {
             let importer_label = format!("{} in CloudFormation", importer.key);
             by_export.entry(importer.export.to_string()).or_default().push(importer_label);
         }
@@ -52,32 +66,8 @@ impl Deployment {
 impl RunPlan<'_> {
     /// Returns a view of each stack, in their order.
     pub fn views(&self, external: &ExternalState<'_>) -> Vec<StackView> {
-        // The view of one stack may name the resources of others, so all are collected first:
-        // - `known_resources` has the construct path of each recorded resource, by physical id and by ARN.
-        // - `identifiers` has the construct or attribute that an identifier stands for, such as `Data/Files.Arn`. It also covers
-        //   destroyed stacks, and producers outside of the run.
-        // - `ids_of_denying_resources` has the resources with a `Deny` statement, for the changes of permissions.
-        // - `handler_values` has what the handlers of custom resources have returned.
-        let mut known_resources = KnownResources::default();
-        let mut identifiers = Identifiers::default();
-        let mut ids_of_denying_resources = BTreeSet::new();
-        for stack in self.stacks.iter().filter(|stack| stack.deployment().is_some()) {
-            known_resources.add(stack.record(), &stack.paths);
-            ids_of_denying_resources.extend(denying(stack.record()));
-        }
-
-        let mut handler_values = view::HandlerValues::default();
-        for stack in &self.stacks {
-            identifiers.add(stack.record(), &stack.paths);
-            handler_values.add(stack.record(), &stack.paths);
-        }
-        for (record, paths) in external.producers {
-            identifiers.add(record, paths);
-            handler_values.add(record, paths);
-        }
-        identifiers.add_values(&handler_values);
-
-        let known_resources = Rc::new(known_resources);
+        // The view of one stack may name the resources of others, so those of all stacks are collected first.
+        let names = self.resource_names(external);
         let edges = Edges::on_record(&external.records);
         let stranded = self.stranded_snapshots();
         let mut views = Vec::new();
@@ -90,8 +80,8 @@ impl RunPlan<'_> {
             };
 
             context.paths.clone_from(&stack.paths);
-            context.known = Rc::clone(&known_resources);
-            context.denying.clone_from(&ids_of_denying_resources);
+            context.known = Rc::clone(&names.known_resources);
+            context.denying.clone_from(&names.ids_of_denying_resources);
             context.goes_back = self.config.action() == Action::Rollback;
             context.follows = stack.reason() == StackReason::Follower;
             context.needs_saved_plan = self.guards.needs_saved_plan(stack.key());
@@ -128,10 +118,38 @@ impl RunPlan<'_> {
         // Last, hide the credentials that custom resources have returned, and list the physical ids that each view
         // mentions.
         for view in &mut views {
-            handler_values.hide_credentials(view);
-            identifiers.write_list(view);
+            names.handler_values.hide_credentials(view);
+            names.identifiers.write_list(view);
         }
         views
+    }
+
+    fn resource_names(&self, external: &ExternalState<'_>) -> ResourceNames {
+        let mut known_resources = KnownResources::default();
+        let mut identifiers = Identifiers::default();
+        let mut ids_of_denying_resources = BTreeSet::new();
+        for stack in self.stacks.iter().filter(|stack| stack.deployment().is_some()) {
+            known_resources.add(stack.record(), &stack.paths);
+            ids_of_denying_resources.extend(denying(stack.record()));
+        }
+
+        let mut handler_values = view::HandlerValues::default();
+        for stack in &self.stacks {
+            identifiers.add(stack.record(), &stack.paths);
+            handler_values.add(stack.record(), &stack.paths);
+        }
+        for (record, paths) in external.producers {
+            identifiers.add(record, paths);
+            handler_values.add(record, paths);
+        }
+        identifiers.add_values(&handler_values);
+
+        ResourceNames {
+            known_resources: Rc::new(known_resources),
+            identifiers,
+            ids_of_denying_resources,
+            handler_values,
+        }
     }
 
     /// Returns what is shown beside the steps of a deployed stack: its own settings and outputs, its moves, and its
