@@ -38,7 +38,7 @@ use crate::stack_plan::live::imported::{unconfirmed_properties, with_found_value
 use crate::stack_plan::{Step, check_id_of_policy};
 use crate::state::{Origin, ResourceState};
 use crate::template::Resource;
-use crate::value::MASK;
+use crate::value::{MASK, Node};
 
 /// The CloudFormation stack that a run takes over.
 #[derive(Clone, Copy)]
@@ -101,7 +101,7 @@ impl Engine<'_> {
         state.set_origin(Some(Origin::Import { run: run.to_owned() }));
         // Only a resource of Cloud Control or of direct calls is read here. One with parts is checked below.
         if step.provisioner.can_import() {
-            match self.adopted_model(target, &state).await? {
+            match self.read_existing_resource(target, &state).await? {
                 Some(model) => {
                     state.set_attributes(attributes(&target.schema, &model));
                     if adoption.is_none() {
@@ -117,7 +117,7 @@ impl Engine<'_> {
 
         if let Some(adoption) = adoption {
             self.leave_out_missing_parts(step, &mut state).await?;
-            self.complete_adopted(target.address, resource, &mut state, adoption).await?;
+            self.add_what_cloudformation_knows(target.address, resource, &mut state, adoption).await?;
         } else if step.provisioner.has_parts() {
             self.import_parts(step, target, &mut state).await?;
         }
@@ -142,20 +142,11 @@ impl Engine<'_> {
             return Ok(());
         }
 
-        // The property, if any, whose difference only a replacement can remove.
-        let replacing_property = facts(target.type_name())
-            .update
-            .replaced_because
-            .and_then(|find_property| find_property(model, &template_properties));
-        if let Some(replacing_property) = replacing_property
-            .filter(|replacing_property| differing_properties.iter().any(|name| name == replacing_property))
+        if let Some(find_replacing_property) = facts(target.type_name()).update.replaced_because
+            && let Some(replacing_property) = find_replacing_property(model, &template_properties)
+            && differing_properties.iter().any(|name| name == replacing_property)
         {
-            let message = format!(
-                "`{}` has a different {replacing_property} than `{address}` has in the app, so the next deploy would replace it",
-                state.id()
-            );
-            return Err(Error::new(Code::CannotAdopt, message)
-                .hint("change the app to match the existing resource, and import it again"));
+            return Err(would_be_replaced(address, state.id(), replacing_property));
         }
 
         // The record gets the values that AWS has, so that a failed deploy can roll back to them. A required property that AWS does
@@ -169,8 +160,9 @@ impl Engine<'_> {
             on_demand.record_in(&mut properties);
         }
 
-        // `set_marked` stores properties that have placeholders for their secrets. The next deploy sets those "changed by hand".
+        // `set_marked` stores properties that have placeholders for their secrets.
         state.set_marked(&properties, &target.placeholders);
+        // The next deploy sets each property that counts as changed by hand.
         state.add_changed_by_hand(differing_properties.iter().map(String::as_str));
         let warning = format!(
             "the imported `{address}` differs from the app, and the import does not change it. The next \
@@ -209,16 +201,21 @@ impl Engine<'_> {
     }
 
     /// Reads the resource from AWS. Returns `None` if it does not exist.
-    async fn adopted_model(&self, target: &Target<'_>, state: &ResourceState) -> Result<Option<Value>> {
+    async fn read_existing_resource(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+    ) -> Result<Option<Value>> {
         let routing = &self.settings.routing;
         let physical_id = state.id();
-        match identifier_of_adopted(
+        let identifier = identifier_of_adopted(
             &target.schema,
             &routing.account,
             &routing.region,
             physical_id,
             &target.desired,
-        ) {
+        );
+        match identifier {
             Some(identifier) => self.live_model(state, &identifier).await,
             None => Err(not_found(target, physical_id)),
         }
@@ -240,7 +237,7 @@ impl Engine<'_> {
 
     /// Whether a custom resource stays in its CloudFormation stack. If it does, a release (the return of the stack to
     /// CloudFormation) need not create it a second time.
-    fn remains_for_its_handler(
+    fn can_custom_resource_remain(
         &self,
         address: &ResourceAddress,
         resource: &Resource,
@@ -251,21 +248,10 @@ impl Engine<'_> {
             return false;
         }
 
-        // CloudFormation passes a dynamic reference in the template to the handler unresolved, but resolves one in a
-        // parameter. So each secret of a property has to stand in its template as a reference, which begins with `HEAD`. The secret
-        // attributes of other custom resources (`is_kept`) are exempt.
         let properties = state.lifted();
-        let has_same_references =
-            resource.properties.as_object().into_iter().flatten().all(|(name, expression)| {
-                let secrets =
-                    properties.pointer(&format!("/{name}")).map(|value| value.secrets()).unwrap_or_default();
-                secrets.iter().filter(|secret| !is_kept(secret)).count()
-                    <= expression.to_string().matches(HEAD).count()
-            });
-
         let stack_address = adoption.address(address);
         let record = self.record();
-        let can_remain = has_same_references
+        let can_remain = are_secrets_written_in_template(resource, &properties)
             && Address::parse(&stack_address).is_some_and(|stack_address| {
                 handler_properties(&properties, stack_address.stack, &record).is_some()
             });
@@ -280,8 +266,9 @@ impl Engine<'_> {
         can_remain
     }
 
-    /// Adds what only CloudFormation knows about a resource to its state.
-    async fn complete_adopted(
+    /// Completes the state of an adopted resource with its protection, its CloudFormation stack if it stays there, and
+    /// its attributes.
+    async fn add_what_cloudformation_knows(
         &self,
         address: &ResourceAddress,
         resource: &Resource,
@@ -292,7 +279,7 @@ impl Engine<'_> {
         // `handles` are the handles of wait conditions. They stay, because CloudFormation cannot give a condition another handle.
         let is_unadopted = is_unadoptable(state.type_name(), state.id(), state.properties())
             || adoption.stack.handles.contains(address)
-            || self.remains_for_its_handler(address, resource, state, adoption);
+            || self.can_custom_resource_remain(address, resource, state, adoption);
 
         // `adopt` has set one of these flags if the resource or one of its parts is missing in AWS.
         if state.is_doubtful() || state.is_incomplete() {
@@ -301,6 +288,25 @@ impl Engine<'_> {
             state.set_stack(&adoption.address(address));
         }
 
+        self.add_probed_attributes(address, state, adoption).await?;
+
+        // CDK's `CfnJson` only returns its property `Value`, parsed as JSON. So cdkd can compute the attribute.
+        if state.type_name() == CFN_JSON {
+            let parsed_value = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());
+            let value = parsed_value.unwrap_or_else(|| json!(MASK));
+            state.set_attributes(Map::from_iter([("Value".to_owned(), value)]));
+            self.reveal_keys(state).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the attributes that CloudFormation has returned to a state. Those that the state has already take precedence.
+    async fn add_probed_attributes(
+        &self,
+        address: &ResourceAddress,
+        state: &mut ResourceState,
+        adoption: Adoption<'_>,
+    ) -> Result<()> {
         let mut attributes = match adoption.probed(address, state) {
             Some(probed) => self.read_new_secret(|| self.host.read_probes(address, probed.clone())).await?,
             None => Map::new(),
@@ -322,16 +328,6 @@ impl Engine<'_> {
 
         attributes.extend(state.attributes());
         state.set_response_data(attributes);
-
-        // CDK's `CfnJson` only returns its property `Value`, parsed as JSON. So cdkd can compute the attribute.
-        if state.type_name() == CFN_JSON {
-            let parsed_value = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());
-            state.set_attributes(Map::from_iter([(
-                "Value".to_owned(),
-                parsed_value.unwrap_or_else(|| json!(MASK)),
-            )]));
-            self.reveal_keys(state).await?;
-        }
         Ok(())
     }
 
@@ -352,9 +348,35 @@ impl Engine<'_> {
     }
 }
 
+/// Whether each secret in the evaluated `properties` of a custom resource is written in its template as a dynamic
+/// reference. CloudFormation passes such a reference to the handler unresolved, but resolves one in a parameter.
+fn are_secrets_written_in_template(resource: &Resource, properties: &Node) -> bool {
+    let Some(expressions) = resource.properties.as_object() else { return true };
+
+    for (name, expression) in expressions {
+        let Some(value) = properties.pointer(&format!("/{name}")) else { continue };
+        // The secret attributes of other custom resources (`is_kept`) need no reference.
+        let secret_count = value.secrets().iter().filter(|secret| !is_kept(secret)).count();
+        // Each dynamic reference begins with `HEAD`.
+        let reference_count = expression.to_string().matches(HEAD).count();
+        if secret_count > reference_count {
+            return false;
+        }
+    }
+    true
+}
+
 fn not_found(target: &Target<'_>, physical_id: &PhysicalId) -> Error {
     let message =
         format!("`{}` ({}) could not be found as `{physical_id}`", target.address, target.type_name());
     Error::new(Code::CannotAdopt, message)
         .hint("check the identifier, and that the resource exists in this account and region")
+}
+
+fn would_be_replaced(address: &ResourceAddress, physical_id: &PhysicalId, replacing_property: &str) -> Error {
+    let message = format!(
+        "`{physical_id}` has a different {replacing_property} than `{address}` has in the app, so the next deploy would replace it"
+    );
+    Error::new(Code::CannotAdopt, message)
+        .hint("change the app to match the existing resource, and import it again")
 }

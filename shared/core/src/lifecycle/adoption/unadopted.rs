@@ -2,13 +2,12 @@
 //! stack after cdkd adopted the rest. cdkd normally changes them through that stack. `update`, `delete` and `rollback`
 //! call this for two exceptions:
 //!
-//! The stack no longer has the resource, because somebody has deleted the stack (which retains its resources), or
-//! because CloudFormation has failed to delete the resource. Or a custom resource needs a change that CloudFormation
-//! cannot make, and has to leave the stack.
+//! - The stack no longer has the resource, because somebody has deleted the stack (which retains its resources), or
+//!   because CloudFormation has failed to delete the resource.
+//! - A custom resource needs a change that CloudFormation cannot make, and has to leave the stack.
 //!
-//! An [`Address`] names the CloudFormation stack and the logical id of such a resource. A read with the address as
-//! identifier says whether that stack still has the resource. To `retain` the resource takes it out of the stack
-//! without deleting it.
+//! An [`Address`] names the CloudFormation stack and the logical id of such a resource. A provider's `retain` takes the
+//! resource out of that stack without deleting it.
 
 use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::target::Target;
@@ -42,11 +41,7 @@ impl Engine<'_> {
         operation: Operation,
     ) -> Result<Option<ResourceState>> {
         let Some(stack_address) = Address::from_state(state) else { return Ok(None) };
-        if self
-            .read(state, state.type_name(), PhysicalId::borrowed(&stack_address.to_string()))
-            .await?
-            .is_some()
-        {
+        if self.is_in_stack(state, stack_address).await? {
             return Ok(None);
         }
 
@@ -67,8 +62,7 @@ impl Engine<'_> {
         target: &Target<'_>,
         state: &ResourceState,
     ) -> Result<End> {
-        let Some(stack_address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
-        else {
+        let Some(stack_address) = stack_address_of_custom_resource(state) else {
             return Ok(End::Done);
         };
 
@@ -94,15 +88,10 @@ impl Engine<'_> {
         let Some(before) = step.before.as_ref().filter(|before| schema::is_custom(before.type_name())) else {
             return Ok(End::Done);
         };
-        // The resource is still in its CloudFormation stack and has a new physical id. `undone_by` is set if a rollback has
-        // discarded that replacement already, or has itself received the id.
-        let is_replacement = |current: &ResourceState| {
-            current.stack().is_some()
-                && current.type_name() == before.type_name()
-                && current.id() != before.id()
-                && current.cdkd_metadata().undone_by.is_absent()
-        };
-        let Some(mut current) = self.resource(id).filter(is_replacement) else { return Ok(End::Done) };
+        let Some(mut current) = self.resource(id) else { return Ok(End::Done) };
+        if !is_replaced_in_stack(before, &current) {
+            return Ok(End::Done);
+        }
 
         return_if_unfinished!(self.take_out_of_stack(&current).await?);
         self.warn_of_leaving(
@@ -111,6 +100,12 @@ impl Engine<'_> {
         );
         current.leave_stack();
         self.change_record(vec![put(id, current)]).await
+    }
+
+    /// Whether the CloudFormation stack still has the resource. A read with the address as its identifier asks the stack.
+    async fn is_in_stack(&self, state: &ResourceState, stack_address: Address<'_>) -> Result<bool> {
+        let identifier = stack_address.to_string();
+        Ok(self.read(state, state.type_name(), PhysicalId::borrowed(&identifier)).await?.is_some())
     }
 
     fn warn_of_leaving(&self, id: &ResourceAddress, why: &str) {
@@ -127,19 +122,14 @@ impl Engine<'_> {
 
     /// Takes a custom resource out of its stack, so that cdkd calls its handler.
     pub(crate) async fn take_out_of_stack(&self, state: &ResourceState) -> Result<End> {
-        let Some(stack_address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
-        else {
+        let Some(stack_address) = stack_address_of_custom_resource(state) else {
             return Ok(End::Done);
         };
         if !self.host.provider(choose(Subject::Existing(state))).retain(state).await {
             return Ok(End::Unfinished);
         }
 
-        if self
-            .read(state, state.type_name(), PhysicalId::borrowed(&stack_address.to_string()))
-            .await?
-            .is_some()
-        {
+        if self.is_in_stack(state, stack_address).await? {
             let Address { stack, logical_id } = stack_address;
             let message = format!(
                 "cdkd needs to take the custom resource `{logical_id}` out of the CloudFormation stack \
@@ -153,6 +143,18 @@ impl Engine<'_> {
         }
         Ok(End::Done)
     }
+}
+
+/// Returns where an unadopted custom resource is in CloudFormation, or `None` for any other resource.
+fn stack_address_of_custom_resource(state: &ResourceState) -> Option<Address<'_>> {
+    if schema::is_custom(state.type_name()) { Address::from_state(state) } else { None }
+}
+
+/// Whether a resource is still in its CloudFormation stack, and has a new physical id that no rollback has dealt with.
+fn is_replaced_in_stack(before: &ResourceState, current: &ResourceState) -> bool {
+    let has_new_id = current.type_name() == before.type_name() && current.id() != before.id();
+    // `undone_by` is set if a rollback has discarded the replacement already, or has itself received the new id.
+    current.stack().is_some() && has_new_id && current.cdkd_metadata().undone_by.is_absent()
 }
 
 /// Whether cdkd has no way to carry out the operation without CloudFormation. `is_needed` says that the resource needs a

@@ -52,45 +52,64 @@ impl Deploy<'_> {
             return Vec::new();
         }
 
-        // Errors of the evaluations are ignored here, because the step of each user reports them.
         let address = &step.address;
         let collector = AttributeCollector { address, names: RefCell::default() };
-        let sources = || ValueSources { resources: &collector, imports: &self.plan.imports };
-
-        // The unknown values that become part of a resource's name.
-        let mut used_in_names = Vec::new();
-        for (dependent, _) in self.needs.iter().filter(|(_, needs)| needs.contains(address)) {
-            if let (Ok(properties), Ok(step)) =
-                (self.tree.properties(dependent, sources()), self.plan.step(dependent))
-            {
-                used_in_names.extend(unknowns(&names_in(&step.type_name, &properties.into_preview())));
-            }
-        }
-        // The outputs are evaluated only so that the collector sees the attributes that they read.
-        let _outputs = self.tree.outputs(&address.parts().0, sources());
+        let used_in_names = self.evaluate_users(&collector);
 
         // The earlier attributes and the new properties decide which attributes are secrets. A new resource has no
         // physical id yet.
         let mut state =
             self.engine.resource(address).unwrap_or_else(|| ResourceState::new(&step.type_name, ""));
         state.set_properties(step.desired.clone());
-        let to_used_attribute = |name: String| {
-            let analysis = AttributeUses::find(self.tree, address, &name);
-            let mut used = UsedAttribute {
-                delimiters: analysis.delimiters,
-                ..state.used_attribute(address.logical_id(), &name)
-            };
 
-            // AWS shows names to everybody, so an attribute in a name is no secret. That includes the name of a secret in a dynamic
-            // reference (`names_secret`). If `Fn::Split` cuts the attribute at `delimiters`, its other pieces may still be secret.
-            let is_in_name =
-                used_in_names.contains(&Reason::Pending { address: address.clone(), attribute: Some(name) });
-            if analysis.names_secret || is_in_name && used.delimiters.is_empty() {
-                used.visibility = Visibility::Plain;
-            }
-            used
+        let names = collector.names.take();
+        names.into_iter().map(|name| self.describe_use(address, &state, name, &used_in_names)).collect()
+    }
+
+    /// Evaluates the outputs and the resources that depend on the collector's resource, so that the collector sees the
+    /// attributes that they read. Returns the unknown values that become part of a resource's name.
+    ///
+    /// Errors are ignored here, because the step of each user reports them.
+    fn evaluate_users(&self, collector: &AttributeCollector<'_>) -> Vec<Reason> {
+        let address = collector.address;
+        let sources = || ValueSources { resources: collector, imports: &self.plan.imports };
+
+        let mut used_in_names = Vec::new();
+        for (dependent, _) in self.needs.iter().filter(|(_, needs)| needs.contains(address)) {
+            let Ok(properties) = self.tree.properties(dependent, sources()) else { continue };
+            let Ok(step) = self.plan.step(dependent) else { continue };
+            used_in_names.extend(unknowns(&names_in(&step.type_name, &properties.into_preview())));
+        }
+
+        let (stack_path, _) = address.parts();
+        let _outputs = self.tree.outputs(&stack_path, sources());
+        used_in_names
+    }
+
+    /// Finds out where `Fn::Split` cuts the attribute `name`, and whether the attribute may be a secret.
+    fn describe_use(
+        &self,
+        address: &ResourceAddress,
+        state: &ResourceState,
+        name: String,
+        used_in_names: &[Reason],
+    ) -> UsedAttribute {
+        let analysis = AttributeUses::find(self.tree, address, &name);
+        let mut used = UsedAttribute {
+            delimiters: analysis.delimiters,
+            ..state.used_attribute(address.logical_id(), &name)
         };
-        collector.names.take().into_iter().map(to_used_attribute).collect()
+
+        let unknown_value = Reason::Pending { address: address.clone(), attribute: Some(name) };
+        // If only a piece of a split attribute is in a name, the other pieces may still be secret.
+        let is_wholly_in_name = used_in_names.contains(&unknown_value) && used.delimiters.is_empty();
+
+        // AWS shows names to everybody, so an attribute in a name is no secret. That includes the name of a secret in a
+        // dynamic reference (`names_secret`).
+        if analysis.names_secret || is_wholly_in_name {
+            used.visibility = Visibility::Plain;
+        }
+        used
     }
 }
 

@@ -69,21 +69,8 @@ impl Engine<'_> {
         return_if_unfinished!(self.wait_for_imports(&plan.imports).await?);
         let offers = Offers::begin(&deploy).await?;
 
-        let create = async |address: &ResourceAddress| {
-            let step = plan.step(address)?;
-            if !deploy.has_final_values(step).await {
-                return Ok(StepEnd::Postponed);
-            }
-
-            match deploy.apply(step).await {
-                Ok(end) => offers.after_step(step, end).await.map(|()| end),
-                Err(error) if ends_invocation(&error) => Err(error),
-                Err(error) => {
-                    self.note_early_failure(address, &error);
-                    Ok(StepEnd::Postponed)
-                }
-            }
-        };
+        let create =
+            async |address: &ResourceAddress| deploy.create_or_postpone(plan.step(address)?, &offers).await;
 
         // Nothing builds on an unfinished resource here, because its create may fail and be repeated.
         let schedule = ready_steps().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
@@ -105,6 +92,25 @@ impl Engine<'_> {
 }
 
 impl Deploy<'_> {
+    /// Creates one resource early. The step is postponed to the stack's turn if its values may still change, or if it fails.
+    async fn create_or_postpone(&self, step: &Step, offers: &Offers<'_>) -> Result<StepEnd> {
+        if !self.has_final_values(step).await {
+            return Ok(StepEnd::Postponed);
+        }
+
+        match self.apply(step).await {
+            Ok(end) => {
+                offers.after_step(step, end).await?;
+                Ok(end)
+            }
+            Err(error) if ends_invocation(&error) => Err(error),
+            Err(error) => {
+                self.engine.note_early_failure(&step.id, &error);
+                Ok(StepEnd::Postponed)
+            }
+        }
+    }
+
     /// Whether the properties of a resource can no longer be changed by a producer. A producer could still write any
     /// SSM parameter, and any secret that this stack has not created.
     async fn has_final_values(&self, step: &Step) -> bool {

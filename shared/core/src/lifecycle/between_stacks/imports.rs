@@ -23,11 +23,11 @@ impl Engine<'_> {
             if import.provenance.as_ref().is_some_and(|provenance| provenance.has_failed) {
                 let problem =
                     format!("AWS could not finish provisioning the resource behind the export `{export}`");
-                return Err(self.unusable_import(&problem, &root_stack_of(&import.producer)));
+                return Err(self.unusable_import_error(&problem, &root_stack_of(&import.producer)));
             }
         }
 
-        for (producer, fingerprints) in unsure_resources(imported) {
+        for (producer, fingerprints) in possibly_unfinished_resources(imported) {
             let Some(record) = self.host.other_stack(&producer).await? else { continue };
             for (logical_id, state) in record.resource_states() {
                 let Some(token) = state.stabilizing() else { continue };
@@ -41,13 +41,13 @@ impl Engine<'_> {
                     Stabilization::Failed => "AWS could not finish provisioning",
                     Stabilization::Unknown => "AWS refused cdkd's request for the status of",
                 };
-                return Err(self.unusable_import(&format!("{problem} `{logical_id}`"), &producer));
+                return Err(self.unusable_import_error(&format!("{problem} `{logical_id}`"), &producer));
             }
         }
         Ok(End::Done)
     }
 
-    fn unusable_import(&self, problem: &str, producer: &RecordKey) -> Error {
+    fn unusable_import_error(&self, problem: &str, producer: &RecordKey) -> Error {
         let importer = &self.key().stack;
         Error::new(
             Code::ProvisioningFailed,
@@ -66,7 +66,7 @@ impl Engine<'_> {
 
 /// Returns the imported resources that may not be finished, by producer. A fingerprint is a hash that identifies a
 /// resource.
-fn unsure_resources(imported: &Imported) -> BTreeMap<RecordKey, BTreeSet<&String>> {
+fn possibly_unfinished_resources(imported: &Imported) -> BTreeMap<RecordKey, BTreeSet<&String>> {
     let mut resources = BTreeMap::<_, BTreeSet<_>>::new();
     for import in imported.exports.values().filter(|import| import.may_be_stabilizing) {
         for fingerprint in import.provenance.iter().flat_map(|provenance| provenance.resources.keys()) {

@@ -24,11 +24,8 @@ impl Engine<'_> {
         new_location: &ResourceLocation,
     ) -> Result<StepEnd> {
         let RecordedResource { address: logical_id, state, .. } = moved;
-        let Some(destination_record) = self
-            .record_of_stack(&new_location.stack)
-            .await?
-            .filter(|destination_record| destination_record.owns(state))
-        else {
+        let destination_record = self.record_of_stack(&new_location.stack).await?;
+        let Some(destination_record) = destination_record.filter(|record| record.owns(state)) else {
             let type_name = state.type_name();
             let id = state.id();
             let warning = format!(
@@ -75,11 +72,9 @@ impl Engine<'_> {
             if is_exempt(&state) {
                 continue;
             }
-            if self
-                .record_of_stack(&new_location.stack)
-                .await?
-                .is_some_and(|destination_record| destination_record.owns(&state))
-            {
+
+            let destination_record = self.record_of_stack(&new_location.stack).await?;
+            if destination_record.is_some_and(|record| record.owns(&state)) {
                 let old_location = ResourceLocation::new(&self.key().stack, address);
                 return Err(old_id_in_use(&old_location, &new_location).detail("logicalId", address));
             }
@@ -89,19 +84,15 @@ impl Engine<'_> {
 
     /// Refuses to delete a moved resource while its former stack still lists the departure. Resources and exports of
     /// that stack may still refer to it. An attachment, which is only a setting of another resource, may always be deleted.
-    pub(crate) async fn check_former_stack(
-        &self,
-        RecordedResource { address: logical_id, state, .. }: &RecordedResource,
-    ) -> Result<()> {
-        let former_stack =
-            if facts(state.type_name()).identity.is_attachment { None } else { state.former_stack() };
-        let Some(former_stack) = former_stack else { return Ok(()) };
+    pub(crate) async fn check_former_stack(&self, moved: &RecordedResource) -> Result<()> {
+        let RecordedResource { address: logical_id, state, .. } = moved;
+        if facts(state.type_name()).identity.is_attachment {
+            return Ok(());
+        }
+        let Some(former_stack) = state.former_stack() else { return Ok(()) };
 
-        if self
-            .record_of_stack(&former_stack)
-            .await?
-            .is_some_and(|former_record| former_record.has_departure_of(state))
-        {
+        let former_record = self.record_of_stack(&former_stack).await?;
+        if former_record.is_some_and(|record| record.has_departure_of(state)) {
             let message = format!(
                 "`{logical_id}` cannot be deleted yet: it was moved from the stack `{former_stack}`, which may \
                  still use it"

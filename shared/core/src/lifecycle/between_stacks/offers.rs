@@ -39,11 +39,10 @@ impl<'d> Offers<'d> {
     /// Finds the outputs that later stacks want, and offers the ones that refer to no resource.
     pub async fn begin(deploy: &'d Deploy<'d>) -> Result<Self> {
         let offers = Self { deploy, waiting: RefCell::default() };
-        let Some(wanted_keys) =
-            deploy.plan.coordination.offers.as_ref().filter(|wanted_keys| !wanted_keys.is_empty())
-        else {
+        let Some(wanted_keys) = deploy.plan.coordination.offers.as_ref() else { return Ok(offers) };
+        if wanted_keys.is_empty() {
             return Ok(offers);
-        };
+        }
 
         let root = deploy.tree.stack(&StackPath::ROOT)?;
         let references = root.template.output_references(&root.conditions);
@@ -62,7 +61,7 @@ impl<'d> Offers<'d> {
             }
         }
 
-        offers.offer().await?;
+        offers.offer_ready_outputs().await?;
         Ok(offers)
     }
 
@@ -80,7 +79,7 @@ impl<'d> Offers<'d> {
                 output.needs.extend(self.unfinished_early_creates(step));
             }
         }
-        self.offer().await
+        self.offer_ready_outputs().await
     }
 
     /// Returns the unfinished early creates on which a step depends. If one of them fails and is repeated, the step's
@@ -103,7 +102,7 @@ impl<'d> Offers<'d> {
     }
 
     /// Evaluates and offers the outputs that wait for no resource any more.
-    async fn offer(&self) -> Result<()> {
+    async fn offer_ready_outputs(&self) -> Result<()> {
         let Deploy { engine, tree, plan, .. } = self.deploy;
         let ready_outputs: Vec<_> =
             self.waiting.borrow_mut().extract_if(.., |_, output| output.needs.is_empty()).collect();
@@ -126,7 +125,8 @@ impl<'d> Offers<'d> {
         let listing = exports::listing(&outputs);
         let origins = Tracer { tree, record: &engine.record(), imports: &plan.imports }
             .origins(&StackPath::ROOT, &listing);
-        match engine.host.offer(Published { origins, ..exports::publish(&outputs)? }).await {
+        let offer = Published { origins, ..exports::publish(&outputs)? };
+        match engine.host.offer(offer).await {
             Err(error) if !ends_invocation(&error) => {
                 // Without the offer, the later stacks only start later.
                 engine.host.log_failure("offer", &error);

@@ -44,10 +44,11 @@ impl GivingUp {
 
     /// Whether this call is to be given up.
     pub fn concerns(&self, intent: &Intent, provider: ProviderKind) -> bool {
-        // `Some` is greater than `None`, so a limit that is not set applies to no call.
-        let called_at = Some(intent.at);
-        called_at <= self.calls_until.get()
-            || provider.responds_by_callback() && called_at <= self.handlers_until.get()
+        let was_made_by = |limit: Option<Timestamp>| limit.is_some_and(|limit| intent.at <= limit);
+        if was_made_by(self.calls_until.get()) {
+            return true;
+        }
+        provider.responds_by_callback() && was_made_by(self.handlers_until.get())
     }
 }
 
@@ -60,7 +61,7 @@ enum Ending {
     Await,
     /// The call is recorded as failed, and the [next call](super::ongoing) for the resource waits until AWS has
     /// finished.
-    Leave,
+    Abandon,
 }
 
 impl GivingUp {
@@ -71,13 +72,13 @@ impl GivingUp {
 
         match intent.operation {
             // Only the polls keep a direct create going, so there is nothing to cancel.
-            Operation::Create if can_be_found && provider == ProviderKind::Service => Ending::Leave,
+            Operation::Create if can_be_found && provider == ProviderKind::Service => Ending::Abandon,
             // Only Cloud Control finishes a call by itself, and tells a later run the outcome.
             _ if !provider.works_unattended() => Ending::Await,
             Operation::Create if can_be_found => Ending::Cancel,
             Operation::Update if facts(&intent.type_name).update.takes_overlapping_updates => Ending::Cancel,
             // The update of an earlier run would delay the plan. One for only a part of a resource is awaited all the same.
-            Operation::Update if self.is_recovering.get() && intent.part.is_empty() => Ending::Leave,
+            Operation::Update if self.is_recovering.get() && intent.part.is_empty() => Ending::Abandon,
             _ => Ending::Await,
         }
     }
@@ -102,7 +103,7 @@ impl Engine<'_> {
     }
 
     /// Gives up a call, and returns the status to use instead of `polled_status`. `is_cancelled` is set once the
-    /// call has been cancelled or left, so that it is cancelled only once.
+    /// call has been cancelled or abandoned, so that it is cancelled only once.
     pub(crate) async fn give_up_call(
         &self,
         intent: &Intent,
@@ -131,7 +132,7 @@ impl Engine<'_> {
                 self.host.provider(provider).cancel(&progress.request_token).await;
             }
             Ending::Await => self.log.begin_wait_for_service(&intent.address),
-            Ending::Leave => {
+            Ending::Abandon => {
                 *is_cancelled = true;
                 let message = format!(
                     "cdkd stopped waiting for the {}, which AWS may still finish",
@@ -190,8 +191,8 @@ mod tests {
         };
         let table = [
             ("AWS::ECS::Service", Operation::Update, [Ending::Cancel, Ending::Cancel]),
-            ("AWS::RDS::DBInstance", Operation::Update, [Ending::Await, Ending::Leave]),
-            ("AWS::ElastiCache::ReplicationGroup", Operation::Update, [Ending::Await, Ending::Leave]),
+            ("AWS::RDS::DBInstance", Operation::Update, [Ending::Await, Ending::Abandon]),
+            ("AWS::ElastiCache::ReplicationGroup", Operation::Update, [Ending::Await, Ending::Abandon]),
             ("AWS::RDS::DBInstance", Operation::Create, [Ending::Cancel, Ending::Cancel]),
             ("AWS::ECS::Service", Operation::Delete, [Ending::Await, Ending::Await]),
         ];
@@ -210,7 +211,7 @@ mod tests {
     #[test]
     fn a_direct_create_is_left_once_its_resource_can_be_found() {
         let table = [
-            (Operation::Create, Some("f"), Ending::Leave),
+            (Operation::Create, Some("f"), Ending::Abandon),
             (Operation::Create, None, Ending::Await),
             (Operation::Update, Some("f"), Ending::Await),
             (Operation::Delete, Some("f"), Ending::Await),

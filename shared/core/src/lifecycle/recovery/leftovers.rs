@@ -22,11 +22,12 @@ use crate::stack_plan::identity::PhysicalResource;
 use crate::stack_plan::ownership::{Ownership, is_provably_same};
 use crate::stack_plan::removal::leftovers::{needs_consent, release_command, removal_hint};
 use crate::stack_plan::{Operation, Plan, Step};
+use crate::state::ResourceState;
 use crate::template::DeletionPolicy;
 
 /// Returns the result of a delete that is left to a later deploy. The deletes of its dependencies wait too, unless it
 /// is a custom resource.
-fn postponed(leftover: &RecordedResource) -> StepEnd {
+fn end_of_postponed_delete(leftover: &RecordedResource) -> StepEnd {
     if leftover.state.is_custom_leftover() { StepEnd::Unchanged } else { StepEnd::Postponed }
 }
 
@@ -44,7 +45,7 @@ impl Engine<'_> {
                 &leftover.address,
                 format!("{description} could not be deleted; {}", self.hint_of_leftover(&leftover)),
             );
-            return Ok(postponed(&leftover));
+            return Ok(end_of_postponed_delete(&leftover));
         }
 
         let error = match self.delete(step).await {
@@ -53,8 +54,9 @@ impl Engine<'_> {
         };
         let Some(leftover) = self.undeleted_resource(step, &error) else { return Err(error) };
 
-        // The delete has failed for the first time, or only within this run.
-        if leftover.state.failed_delete().is_none_or(|nonce| nonce == self.nonce_of_run()) {
+        let has_failed_in_earlier_run =
+            leftover.state.failed_delete().is_some_and(|nonce| nonce != self.nonce_of_run());
+        if !has_failed_in_earlier_run {
             self.note_failed_delete(&leftover).await?;
             return Err(error.hint(self.hint_of_leftover(&leftover)));
         }
@@ -69,22 +71,22 @@ impl Engine<'_> {
 
         self.log
             .warn(&leftover.address, format!("{}; {}", error.message(), self.hint_of_leftover(&leftover)));
-        Ok(postponed(&leftover))
+        Ok(end_of_postponed_delete(&leftover))
     }
 
     /// Returns the remains of a failed create if their delete was refused after the plan was made. The user has not
     /// agreed to another try, so the delete must not be repeated.
     fn tainted_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
         let leftover = self.latest_entry(&RecordedResource::from_delete_step(step)?)?;
+        let is_tainted_delete = step.operation == Operation::Delete && leftover.taint().is_some();
+        if !is_tainted_delete || !needs_consent(&leftover.state) {
+            return None;
+        }
+
         let planned_state =
             plan.delete_of(&leftover.address, &leftover.state).and_then(|planned| planned.before.as_ref());
-        // If the state in the plan needed consent already, the delete had been refused before the plan was made.
-        let may_try_again = planned_state.is_some_and(needs_consent) || self.removes_whole_stack();
-
-        let is_refused = step.operation == Operation::Delete
-            && leftover.taint().is_some()
-            && needs_consent(&leftover.state);
-        if is_refused && !may_try_again { Some(leftover) } else { None }
+        let was_refused_before_plan = planned_state.is_some_and(needs_consent);
+        if was_refused_before_plan || self.removes_whole_stack() { None } else { Some(leftover) }
     }
 
     /// Carries out a step of a destroy. If the delete fails and has failed before, the resource stays in AWS.
@@ -93,11 +95,11 @@ impl Engine<'_> {
             Err(error) => error,
             end => return end,
         };
-        let Some(leftover) =
-            self.undeleted_resource(step, &error).filter(|leftover| leftover.state.failed_delete().is_some())
-        else {
+        let Some(leftover) = self.undeleted_resource(step, &error) else { return Err(error) };
+        let is_first_failure = leftover.state.failed_delete().is_none();
+        if is_first_failure {
             return Err(error);
-        };
+        }
 
         self.abandon(&leftover, &error).await
     }
@@ -115,10 +117,14 @@ impl Engine<'_> {
         let is_stateful =
             needs_consent(state) && !state.is_custom_leftover() && !physical.identity.is_attachment();
         let is_of_earlier_run = state.failed_delete() != Some(self.nonce_of_run());
-        if ownership != Ownership::Own || !is_stateful || !is_of_earlier_run {
-            return Ok(ownership);
+        if ownership == Ownership::Own && is_stateful && is_of_earlier_run {
+            return self.prove_ownership(state, physical).await;
         }
+        Ok(ownership)
+    }
 
+    /// Counts a resource as the stack's own only if something proves that it is still the recorded one.
+    async fn prove_ownership(&self, state: &ResourceState, physical: &PhysicalResource) -> Result<Ownership> {
         let provider = choose(Subject::Existing(state));
         let mut live = Value::Null;
         if !provider.is_opaque() && provider.can_read_type(&physical.type_name) {
@@ -165,7 +171,10 @@ impl Engine<'_> {
     /// Returns the resource of a step if AWS or a handler has refused to delete it.
     pub(crate) fn undeleted_resource(&self, step: &Step, error: &Error) -> Option<RecordedResource> {
         let is_refused = error.code() == Code::ProvisioningFailed && !self.has_open_call(&step.address);
-        self.latest_entry(&RecordedResource::from_delete_step(step)?).filter(|_| is_refused)
+        if !is_refused {
+            return None;
+        }
+        self.latest_entry(&RecordedResource::from_delete_step(step)?)
     }
 
     /// Records this run as the one in which the delete has first failed, unless an earlier run is recorded.
@@ -192,26 +201,28 @@ impl Engine<'_> {
         // The command `release` needs the stored templates of a successful deploy (a revision).
         let can_release = self.record().deploy().is_some_and(|deploy| deploy.revision.is_some());
         let key = self.key();
-        let no_retry_note = if is_custom(leftover.state.type_name()) {
-            "later deploys do not try again by themselves. If you remove the custom resource's provider \
-             from the stack, cdkd forgets the resource without deleting it"
-        } else {
-            "later deploys do not try again by themselves"
-        };
-        let what_follows = match (is_stateless(leftover.state.type_name()), can_release) {
-            (true, true) => format!(
-                "later deploys try the delete again, and only warn if it fails; to leave it in AWS, run \
-                 {}",
-                release_command(key, &leftover.state)
-            ),
-            (true, false) => "later deploys try the delete again, and only warn if it fails".to_owned(),
-            (false, true) => {
-                format!(
-                    "{no_retry_note}. What you can do: {}",
-                    removal_hint(key, &leftover.address, &leftover.state)
-                )
+        let type_name = leftover.state.type_name();
+
+        let what_follows = if is_stateless(type_name) {
+            let retry_note = "later deploys try the delete again, and only warn if it fails";
+            if can_release {
+                format!("{retry_note}; to leave it in AWS, run {}", release_command(key, &leftover.state))
+            } else {
+                retry_note.to_owned()
             }
-            (false, false) => no_retry_note.to_owned(),
+        } else {
+            let no_retry_note = if is_custom(type_name) {
+                "later deploys do not try again by themselves. If you remove the custom resource's provider \
+                 from the stack, cdkd forgets the resource without deleting it"
+            } else {
+                "later deploys do not try again by themselves"
+            };
+            if can_release {
+                let options = removal_hint(key, &leftover.address, &leftover.state);
+                format!("{no_retry_note}. What you can do: {options}")
+            } else {
+                no_retry_note.to_owned()
+            }
         };
         format!(
             "its delete stays pending, which means that the resource is still in AWS and cdkd keeps track \

@@ -16,7 +16,7 @@ use crate::stack_plan::{Plan, Step};
 use crate::state::{Record, ResourceState};
 
 /// How many resources are read at most.
-const MOST_READS: usize = 10;
+const MAX_READS: usize = 10;
 
 /// A resource that may have been deleted.
 struct Suspect {
@@ -28,16 +28,9 @@ struct Suspect {
 impl Engine<'_> {
     /// Replaces the hint of an error if the failed step's resource, or a resource that it refers to, no longer exists.
     pub(crate) async fn with_missing_resource(&self, plan: &Plan, error: Error) -> Error {
-        let detail = |name: &str| error.details().get(name).and_then(|value| value.as_str());
-        let stack = detail("nestedStack").unwrap_or(self.key().stack.as_str());
+        let Some(step) = self.step_refused_by_aws(plan, &error) else { return error };
 
-        let failed = plan
-            .applies
-            .iter()
-            .find(|step| step.stack == stack && detail("logicalId") == Some(&step.id.logical_id()));
-        let Some(step) = failed.filter(|_| detail("awsCode").is_some()) else { return error };
-
-        for Suspect { stack, id, state } in self.suspects(plan, step).await.into_iter().take(MOST_READS) {
+        for Suspect { stack, id, state } in self.suspects(plan, step).await.into_iter().take(MAX_READS) {
             if matches!(self.read(&state, state.type_name(), &self.identifier(&state)).await, Ok(None)) {
                 return error.hint(format!(
                     "`{id}` (`{}`) was deleted outside of cdkd: create it again with {}, and then deploy",
@@ -49,21 +42,27 @@ impl Engine<'_> {
         error
     }
 
-    /// Returns the step's own resource, and each resource of the run's stacks whose id or ARN occurs in the step's
-    /// properties.
-    async fn suspects(&self, plan: &Plan, step: &Step) -> Vec<Suspect> {
-        let is_named = |state: &ResourceState| {
-            let mut names = [state.id().as_str()].into_iter().chain(state.arn());
-            names.any(|name| !name.is_empty() && json::strings(&step.desired).any(|text| text.contains(name)))
-                || step.before.as_ref().is_some_and(|before| before.has_same_id(state))
-        };
+    /// Returns the step that has failed with `error`, if the error comes from AWS.
+    fn step_refused_by_aws<'p>(&self, plan: &'p Plan, error: &Error) -> Option<&'p Step> {
+        let detail = |name: &str| error.details().get(name).and_then(|value| value.as_str());
+        let stack = detail("nestedStack").unwrap_or(self.key().stack.as_str());
+        let failed_step = plan
+            .applies
+            .iter()
+            .find(|step| step.stack == stack && detail("logicalId") == Some(&step.id.logical_id()));
 
+        let is_from_aws = detail("awsCode").is_some();
+        if is_from_aws { failed_step } else { None }
+    }
+
+    /// Returns the resources of the run's stacks that the step uses, and whose existence can be checked.
+    async fn suspects(&self, plan: &Plan, step: &Step) -> Vec<Suspect> {
         let mut suspects = Vec::new();
         let mut visit = |key: &RecordKey, record: &Record| {
-            for (id, state) in record
-                .resource_states()
-                .filter(|(_, state)| key.region == self.key().region && is_named(state))
-            {
+            if key.region != self.key().region {
+                return;
+            }
+            for (id, state) in record.resource_states().filter(|(_, state)| is_used_by(step, state)) {
                 // The test is the same as for a retained resource: one read has to tell whether the resource exists.
                 if Earlier::Retained(state).can_be_read() && !state.is_doubtful() {
                     suspects.push(Suspect {
@@ -83,4 +82,15 @@ impl Engine<'_> {
         }
         suspects
     }
+}
+
+/// Whether a resource is the step's own, or its id or ARN occurs in the step's properties.
+fn is_used_by(step: &Step, state: &ResourceState) -> bool {
+    let id_and_arn = [state.id().as_str()].into_iter().chain(state.arn());
+    for name in id_and_arn {
+        if !name.is_empty() && json::strings(&step.desired).any(|text| text.contains(name)) {
+            return true;
+        }
+    }
+    step.before.as_ref().is_some_and(|before| before.has_same_id(state))
 }

@@ -36,7 +36,9 @@ impl Engine<'_> {
         progress: &Progress,
     ) -> Result<()> {
         let is_cancelled = matches!(&progress.status, Status::Failed { code, .. } if code == CANCELLED);
-        if !is_cancelled || !provider.goes_on_with_creates() || !intent.part.is_empty() {
+        let is_for_whole_resource = intent.part.is_empty();
+        let may_still_run = is_cancelled && provider.goes_on_with_creates();
+        if !may_still_run || !is_for_whole_resource {
             return Ok(());
         }
 
@@ -92,6 +94,7 @@ impl Engine<'_> {
         };
         let changed_properties =
             schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
+        // cdkd waits only for a change that it has begun itself: the one that a rollback undoes, or one that it has given up.
         let follows_own_change = target.goes_back || state.given_up_at().is_some();
 
         loop {
@@ -99,12 +102,9 @@ impl Engine<'_> {
             let database = Database::in_response(&response);
             let pending = database.pending_against(&changed_properties, &target.desired);
 
-            let is_about_to_change = !pending.is_empty()
-                && applies_immediately(state)
-                && state
-                    .given_up_at()
-                    .is_some_and(|given_up_at| self.host.now() < given_up_at + MAX_STATUS_LAG);
-            let has_to_wait = (follows_own_change && database.is_changing()) || is_about_to_change;
+            let is_changing = follows_own_change && database.is_changing();
+            let is_about_to_change = !pending.is_empty() && self.may_status_lag(state);
+            let has_to_wait = is_changing || is_about_to_change;
             if !has_to_wait {
                 self.log.end_wait_for_service(address);
                 return self.report_pending(target, &pending).map(|()| End::Done);
@@ -116,6 +116,12 @@ impl Engine<'_> {
                 return Ok(End::Unfinished);
             }
         }
+    }
+
+    /// Whether RDS may be about to apply an update that was given up, although the database's status does not show it yet.
+    fn may_status_lag(&self, state: &ResourceState) -> bool {
+        let Some(given_up_at) = state.given_up_at() else { return false };
+        applies_immediately(state) && self.host.now() < given_up_at + MAX_STATUS_LAG
     }
 
     /// Fails a rollback, or warns in a deploy, if RDS has `pending` changes that would overwrite the update.
@@ -146,5 +152,6 @@ impl Engine<'_> {
 fn applies_immediately(state: &ResourceState) -> bool {
     const PROPERTY: &str = "ApplyImmediately";
     let attempted = state.attempted().find(|(name, _)| *name == PROPERTY).map(|(_, value)| value);
-    !schema::loosely_equal(attempted.unwrap_or(&state.properties()[PROPERTY]), &false.into())
+    let last_sent = attempted.unwrap_or(&state.properties()[PROPERTY]);
+    !schema::loosely_equal(last_sent, &false.into())
 }

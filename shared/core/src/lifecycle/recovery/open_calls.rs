@@ -13,6 +13,7 @@ use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::host::Reach;
 use crate::lifecycle::phases::Worked;
 use crate::lifecycle::steps::StepEnd;
+use crate::name::PhysicalId;
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, Outcome};
 use crate::protocol::recorded::{RecordedResource, all_recorded, put};
@@ -23,7 +24,7 @@ use crate::repair::exposed_credentials;
 use crate::run::documents::done::{PlannedStep, Work};
 use crate::run::steps::apply::{OtherSteps, ends_invocation};
 use crate::schema;
-use crate::stack_plan::identity::{Described, ResourceIdentity};
+use crate::stack_plan::identity::{Described, PhysicalResource, ResourceIdentity};
 use crate::stack_plan::live::compare::compare;
 use crate::stack_plan::ownership::{Ownership, Taint};
 use crate::stack_plan::rollback::retained::left_by_failed_deploys;
@@ -79,42 +80,53 @@ impl Engine<'_> {
         // Each address is a step of its own, which waits for no other. All steps have the same weight in the schedule.
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
         let end = self.run_steps(OtherSteps::Stop, steps, async |id| {
-            // If a handler has never answered an update, the record is changed so that the next deploy sends it again.
-            let repeat_update = self.record().repeat_of_unanswered_update(id);
-            if let Some(repeat_update) = repeat_update {
-                return_if_unfinished!(self.change_record(vec![repeat_update]).await?);
-            }
-
-            // A failed call of an earlier run does not fail this run.
-            let may_fail = false;
-            return_if_unfinished!(self.recover_calls(id, may_fail).await?);
-            let Some(_locked) = self.lock_and_recover(&self.identities_of(id)).await? else {
-                return Ok(StepEnd::Unfinished);
-            };
-
-            self.record_stabilization(id).await?;
-            self.recheck_all_doubtful(id).await?;
-
-            let has_work = open_intents.iter().any(|intent| intent.address == id)
-                || self.resource(id).is_some_and(|state| state.is_unfinished());
-            if !has_work {
-                if from_failed_deploys.contains(id) {
-                    self.forget_if_gone(id).await?;
-                }
-                return Ok(StepEnd::Unchanged);
-            }
-
-            // A resource whose create has failed half way is deleted, so that the plan creates it again.
-            Ok(self.discard_unfinished(id).await?.did(Work::Recover))
+            self.recover_address(id, &open_intents, &from_failed_deploys).await
         });
 
         let planned_deletes = 0;
         Ok(Worked::from_end(end.await?, planned_deletes))
     }
 
+    /// Recovers the open calls of one address, and corrects its entries in the record. `from_failed_deploys` has the
+    /// retained resources that only failed deploys have had.
+    async fn recover_address(
+        &self,
+        id: &ResourceAddress,
+        open_intents: &[Intent],
+        from_failed_deploys: &BTreeSet<ResourceAddress>,
+    ) -> Result<StepEnd> {
+        // If a handler has never answered an update, the record is changed so that the next deploy sends it again.
+        let repeat_update = self.record().repeat_of_unanswered_update(id);
+        if let Some(repeat_update) = repeat_update {
+            return_if_unfinished!(self.change_record(vec![repeat_update]).await?);
+        }
+
+        // A failed call of an earlier run does not fail this run.
+        let may_fail = false;
+        return_if_unfinished!(self.recover_calls(id, may_fail).await?);
+        let Some(_locked) = self.lock_and_recover(&self.identities_of(id)).await? else {
+            return Ok(StepEnd::Unfinished);
+        };
+
+        self.record_stabilization(id).await?;
+        self.recheck_all_doubtful(id).await?;
+
+        let has_work = open_intents.iter().any(|intent| intent.address == id)
+            || self.resource(id).is_some_and(|state| state.is_unfinished());
+        if !has_work {
+            if from_failed_deploys.contains(id) {
+                self.remove_from_record_if_gone(id).await?;
+            }
+            return Ok(StepEnd::Unchanged);
+        }
+
+        // A resource whose create has failed half way is deleted, so that the plan creates it again.
+        Ok(self.discard_unfinished(id).await?.did(Work::Recover))
+    }
+
     /// Removes a resource from the record if AWS says that it does not exist. Otherwise the record is not written, so a
     /// saved plan stays valid.
-    async fn forget_if_gone(&self, address: &ResourceAddress) -> Result<()> {
+    async fn remove_from_record_if_gone(&self, address: &ResourceAddress) -> Result<()> {
         let Some(state) = self.resource(address) else { return Ok(()) };
         match self.read(&state, state.type_name(), &self.identifier(&state)).await {
             Ok(None) => self
@@ -141,34 +153,36 @@ impl Engine<'_> {
             return Ok(());
         }
 
-        let wanted = Described::from_properties(
-            &intent.type_name,
-            Node::from_document(&intent.body)?.stored().unwrap_or_default(),
-        );
-        let Some(wanted) = wanted else { return Ok(()) };
+        let properties = Node::from_document(&intent.body)?.stored().unwrap_or_default();
+        let Some(wanted) = Described::from_properties(&intent.type_name, properties) else { return Ok(()) };
         let Some(identifier) = self.find_existing(&wanted.type_name, &wanted.properties).await? else {
             return Ok(());
         };
 
-        // An attachment, such as a bucket policy, is written by a single call. If it has other properties, this create
-        // has not written it.
-        let live = if wanted.identity.is_attachment() {
-            self.read(&ResourceState::new(&wanted.type_name, &identifier), &wanted.type_name, &identifier)
-                .await?
-        } else {
-            None
-        };
-        let differs = match (live, schema::lookup(&wanted.type_name)) {
-            (Some(live), Some(schema)) => {
-                !compare(&schema, &wanted.properties, None, &live).deployed.is_empty()
-            }
-            _ => false,
-        };
-
-        if differs || self.other_owner(&wanted.identity, Reach::EveryRecord).await?.is_some() {
+        if self.is_attachment_with_other_content(&wanted, &identifier).await?
+            || self.other_owner(&wanted.identity, Reach::EveryRecord).await?.is_some()
+        {
             self.fail_open_create(intent).await?;
         }
         Ok(())
+    }
+
+    /// Whether an existing resource is an attachment, such as a bucket policy, that lacks the `wanted` properties. A
+    /// single call writes an attachment, so the open create has not written this one.
+    async fn is_attachment_with_other_content(
+        &self,
+        wanted: &Described,
+        identifier: &PhysicalId,
+    ) -> Result<bool> {
+        if !wanted.identity.is_attachment() {
+            return Ok(false);
+        }
+
+        let state = ResourceState::new(&wanted.type_name, identifier);
+        let Some(live) = self.read(&state, &wanted.type_name, identifier).await? else { return Ok(false) };
+        let Some(schema) = schema::lookup(&wanted.type_name) else { return Ok(false) };
+        let differences = compare(&schema, &wanted.properties, None, &live);
+        Ok(!differences.deployed.is_empty())
     }
 
     /// Marks the open create of an API's child as failed if another stack has created an equal child. Sending it again
@@ -226,14 +240,7 @@ impl Engine<'_> {
         }
 
         for physical in self.physical_resources(&recorded.address, &recorded.state) {
-            // A resource that has stayed in an adopted CloudFormation stack is read through that stack, and may exist
-            // although the stack no longer lists it.
-            let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name)
-                && Address::from_state(&state).is_none();
-            // What cannot be read counts as existing, because a resource has to stay on record until it is
-            // deleted.
-            let exists =
-                !is_readable || self.read(&state, &physical.type_name, &physical.identifier).await?.is_some();
+            let exists = self.may_exist(&state, &physical).await?;
 
             // The ownership of an unproven remnant of a failed create is checked later by its delete, which also warns
             // if it stays.
@@ -242,8 +249,10 @@ impl Engine<'_> {
                 continue;
             }
 
-            if !schema::is_expanded(state.type_name()) {
-                return self.change_record(recorded.changes_to_remove()).await.map(|_| None);
+            let consists_of_parts = schema::is_expanded(state.type_name());
+            if !consists_of_parts {
+                self.change_record(recorded.changes_to_remove()).await?;
+                return Ok(None);
             }
             state.remove_part(&physical.identifier, &physical.type_name);
             state.set_incomplete(true);
@@ -252,6 +261,19 @@ impl Engine<'_> {
         state.set_doubtful(false);
         self.change_record(recorded.changes_to_store(state.clone())).await?;
         Ok(Some(state))
+    }
+
+    /// Whether a physical resource exists or cannot be read. A resource has to stay on record until it is deleted, so
+    /// only a read that does not find it counts against it.
+    async fn may_exist(&self, state: &ResourceState, physical: &PhysicalResource) -> Result<bool> {
+        // A resource that has stayed in an adopted CloudFormation stack is read through that stack, and may exist
+        // although the stack no longer lists it.
+        let is_readable = choose(Subject::Existing(state)).can_read_type(&physical.type_name)
+            && Address::from_state(state).is_none();
+        if !is_readable {
+            return Ok(true);
+        }
+        Ok(self.read(state, &physical.type_name, &physical.identifier).await?.is_some())
     }
 
     /// Puts on record what has become of a resource on which AWS still worked when its run ended (requirement

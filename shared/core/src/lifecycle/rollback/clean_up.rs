@@ -47,16 +47,7 @@ impl Rollback<'_> {
             return Err(self.add_that_restore_succeeded(error));
         }
 
-        // A resource that could not be restored still has its new properties, which may name new resources.
-        let unrestored: Vec<ResourceAddress> = self.unrestored.borrow().keys().cloned().collect();
-        let dependencies_of = |address: &ResourceAddress| {
-            self.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
-        };
-        let unrestored_on_record =
-            unrestored.iter().filter(|address| self.engine.resource(address).is_some());
-        let still_needed = reachable(unrestored_on_record.flat_map(dependencies_of), dependencies_of);
-        let is_unrestored = |step: &Step| unrestored.contains(&step.id);
-        deletes.retain(|step| !still_needed.contains(&step.address) && !is_unrestored(step));
+        self.spare_unrestored_and_their_dependencies(&mut deletes);
 
         match self.engine.delete_all(deletes, async |step| self.delete(step).await).await {
             Ok(Worked::Done { .. }) => Ok(End::Done),
@@ -65,10 +56,25 @@ impl Rollback<'_> {
         }
     }
 
+    /// Drops the deletes of the resources that could not be restored, and of their dependencies. Such a resource still
+    /// has its new properties, which may name new resources.
+    fn spare_unrestored_and_their_dependencies(&self, deletes: &mut Vec<Step>) {
+        let unrestored: Vec<ResourceAddress> = self.unrestored.borrow().keys().cloned().collect();
+        let dependencies_of = |address: &ResourceAddress| {
+            self.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
+        };
+
+        let unrestored_on_record =
+            unrestored.iter().filter(|address| self.engine.resource(address).is_some());
+        let still_needed = reachable(unrestored_on_record.flat_map(dependencies_of), dependencies_of);
+        deletes.retain(|step| !still_needed.contains(&step.address) && !unrestored.contains(&step.id));
+    }
+
     /// Adds to an error of the clean-up that the earlier resources were restored, if that is true.
     fn add_that_restore_succeeded(&self, error: Error) -> Error {
-        if !self.unrestored.borrow().is_empty() || self.plan.applies.iter().all(|step| step.before.is_none())
-        {
+        let has_restore_failed = !self.unrestored.borrow().is_empty();
+        let are_all_resources_new = self.plan.applies.iter().all(|step| step.before.is_none());
+        if has_restore_failed || are_all_resources_new {
             return error;
         }
         let message =
@@ -78,33 +84,9 @@ impl Rollback<'_> {
 
     /// Plans the steps for the new resources, for the replacements, and for what failed creates have left.
     fn plan_deletes(&self) -> Result<Vec<Step>> {
-        // A temporary record with only what the run has added. Planning the delete of everything in it gives the right
-        // order.
-        let mut record_of_created = Record::new(&self.plan.key);
-        for step in &self.plan.applies {
-            // The step's dependencies order the deletes, because they include what a handler needs indirectly. A nested
-            // stack is exempt, because its step depends on its own contents.
-            let with_needs = |mut state: ResourceState| {
-                if state.type_name() != NESTED {
-                    state.set_dependencies(&step.needs);
-                }
-                state
-            };
+        let record_of_created = self.record_of_created();
 
-            if let Some(state) = self.engine.resource(&step.id).filter(|_| step.before.is_none()) {
-                record_of_created.put_resource(&step.id, with_needs(state));
-            }
-            for added in self.added_deletes(&step.id) {
-                // Either a failed create has left the resource, or `restore` has undone this replacement, and has stored the
-                // nonce of the run in `undone_by`.
-                if added.taint().is_some()
-                    || added.state.cdkd_metadata().undone_by.as_str() == Some(self.nonce())
-                {
-                    record_of_created.add_pending_delete(&pending(&step.id, &with_needs(added.state)));
-                }
-            }
-        }
-
+        // Planning the delete of everything in that record gives the right order.
         let nothing_is_wanted = |_: &ResourceAddress| false;
         let mut deletes = stack_plan::deletes(&self.plan.key, &record_of_created, nothing_is_wanted)?;
         for step in &mut deletes {
@@ -117,18 +99,56 @@ impl Rollback<'_> {
         Ok(deletes)
     }
 
-    /// Returns the resource of a step if the run has created it, and no policy retains it. A step with a `before` has created its
-    /// resource as a replacement, so `UpdateReplacePolicy` can retain that too.
+    /// Returns a temporary record with only what the run has added.
+    fn record_of_created(&self) -> Record {
+        let mut record_of_created = Record::new(&self.plan.key);
+        for step in &self.plan.applies {
+            if step.before.is_none()
+                && let Some(state) = self.engine.resource(&step.id)
+            {
+                record_of_created.put_resource(&step.id, with_dependencies_of(step, state));
+            }
+
+            for added in self.added_deletes(&step.id) {
+                // When `restore` undoes a replacement, it stores the nonce of the run in `undone_by`.
+                let is_undone_replacement =
+                    added.state.cdkd_metadata().undone_by.as_str() == Some(self.nonce());
+                if added.taint().is_some() || is_undone_replacement {
+                    let state = with_dependencies_of(step, added.state);
+                    record_of_created.add_pending_delete(&pending(&step.id, &state));
+                }
+            }
+        }
+
+        record_of_created
+    }
+
+    /// Returns the resource of a step if the run has created it, and no policy retains it.
     pub(super) fn created_resource_to_delete(&self, step: &Step) -> Option<RecordedResource> {
         let state = self.engine.resource(&step.id)?;
-        let has_existed = step.operation == Operation::Adopt
-            || is_reused(self.plan, &step.id, &state)
-            || self.plan.steps().filter_map(|step| step.before.as_ref()).any(|old| old.has_same_id(&state));
-        let is_retained = state.deletion_policy() == Some(DeletionPolicy::Retain)
-            || self.is_in_retained_stack(&step.id)
-            || step.before.is_some() && state.update_replace_policy() == Some(DeletionPolicy::Retain);
+        if self.has_existed_before_run(step, &state) || self.is_retained(&step.id, &state) {
+            return None;
+        }
 
-        (!has_existed && !is_retained).then(|| RecordedResource::live(&step.id, &state))
+        let is_replacement = step.before.is_some();
+        if is_replacement && state.update_replace_policy() == Some(DeletionPolicy::Retain) {
+            return None;
+        }
+        Some(RecordedResource::live(&step.id, &state))
+    }
+
+    /// Whether the run has imported or reused the resource of a step, or any logical id had it before the run.
+    fn has_existed_before_run(&self, step: &Step, state: &ResourceState) -> bool {
+        if step.operation == Operation::Adopt || is_reused(self.plan, &step.id, state) {
+            return true;
+        }
+        self.plan.steps().filter_map(|step| step.before.as_ref()).any(|old| old.has_same_id(state))
+    }
+
+    /// Whether the deletion policy of a new resource, or of its nested stack, retains it. `RetainExceptOnCreate` does not
+    /// keep what a failed deploy has created (requirement P12).
+    fn is_retained(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(address)
     }
 
     /// Carries out one delete. A permanent failure is recorded, so that the next deploy can continue without the
@@ -138,11 +158,10 @@ impl Rollback<'_> {
             Err(error) => error,
             end => return end,
         };
-        let Some(leftover) =
-            self.engine.undeleted_resource(step, &error).filter(|_| step.operation == Operation::Delete)
-        else {
+        if step.operation != Operation::Delete {
             return Err(error);
-        };
+        }
+        let Some(leftover) = self.engine.undeleted_resource(step, &error) else { return Err(error) };
 
         self.engine.note_failed_delete(&leftover).await?;
         Err(error.hint(self.engine.hint_of_leftover(&leftover)))
@@ -222,9 +241,7 @@ impl Rollback<'_> {
             return Ok(StepEnd::Unchanged);
         }
 
-        // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
-        let is_retained =
-            state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(address);
+        let is_retained = self.is_retained(address, state);
 
         // Some custom resources only delete another resource, such as a log group, when they are deleted themselves. Their handler
         // is not called, because it does not tell whether that other resource has existed before the run.
@@ -241,11 +258,8 @@ impl Rollback<'_> {
 
         if is_retained && !state.is_unfinished() && !self.is_shared(&recorded) {
             // The resource state stays too, so that the next deploy continues with it.
-            return Ok(self
-                .engine
-                .change_record(recorded.changes_to_store(state_of_retained(address, state)))
-                .await?
-                .did(Work::Retain));
+            let changes = recorded.changes_to_store(state_of_retained(address, state));
+            return Ok(self.engine.change_record(changes).await?.did(Work::Retain));
         }
 
         self.engine.dispose(&recorded, DeletionPolicy::Delete).await
@@ -263,6 +277,15 @@ impl Rollback<'_> {
         }
         false
     }
+}
+
+/// Gives a state the dependencies of its step. They order the deletes, because they include what a handler needs
+/// indirectly. A nested stack is exempt, because its step depends on its own contents.
+fn with_dependencies_of(step: &Step, mut state: ResourceState) -> ResourceState {
+    if state.type_name() != NESTED {
+        state.set_dependencies(&step.needs);
+    }
+    state
 }
 
 /// Returns the state to record for a retained resource. AWS may delete the resource together with its dependencies, so

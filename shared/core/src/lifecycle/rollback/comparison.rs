@@ -20,7 +20,8 @@ impl Rollback<'_> {
 
         for step in &self.plan.applies {
             // After an error, new resources are expected to be left.
-            if !errors.is_empty() && (step.before.is_none() || has_error_about(&step.id, errors)) {
+            let is_expected_to_stay = !errors.is_empty() && step.before.is_none();
+            if is_expected_to_stay || has_error_about(&step.id, errors) {
                 continue;
             }
             let Some(difference) = self.difference(step) else { continue };
@@ -83,15 +84,7 @@ impl Rollback<'_> {
             );
         }
 
-        // The generation counts replacements. So the same generation with another physical resource means that the rollback has
-        // created the resource again, and AWS has given it another id.
-        let is_recreated = before.generation() == current.generation()
-            && self.engine.physical_resources(address, before)
-                != self.engine.physical_resources(address, &current);
-        if is_recreated
-            && !choose(Subject::Existing(&current)).is_opaque()
-            && !schema::is_expanded(current.type_name())
-        {
+        if self.is_recreated_with_new_id(address, before, &current) {
             return Some(format!(
                 "has a new physical id. `{}` had to be deleted, and was created again as `{}`. Update \
                  anything outside of the app that uses the old id",
@@ -100,6 +93,24 @@ impl Rollback<'_> {
             ));
         }
         None
+    }
+
+    /// Whether the rollback has created a resource again, and AWS has given it another id.
+    fn is_recreated_with_new_id(
+        &self,
+        address: &ResourceAddress,
+        before: &ResourceState,
+        current: &ResourceState,
+    ) -> bool {
+        // The generation counts replacements, and a resource that the rollback creates again keeps its generation.
+        if before.generation() != current.generation() {
+            return false;
+        }
+        // A handler or CloudFormation chooses the id of an opaque resource, and an expanded one consists of several parts.
+        if choose(Subject::Existing(current)).is_opaque() || schema::is_expanded(current.type_name()) {
+            return false;
+        }
+        self.engine.physical_resources(address, before) != self.engine.physical_resources(address, current)
     }
 }
 
@@ -110,9 +121,14 @@ fn has_error_about(address: &ResourceAddress, errors: &[Error]) -> bool {
         .any(|error| error.details().get("logicalId").is_some_and(|logical_id| logical_id == address))
 }
 
-/// Returns a property that an imported resource had with an unknown value, and that the run has set. `changed_by_hand` lists the
-/// properties whose values in AWS differ from the record. If the resource no longer has any such deviation, the run has written them.
+/// Returns a property that an imported resource had with an unknown value, and that the run has set.
 fn overwritten_since_import<'s>(before: &'s ResourceState, now: &ResourceState) -> Option<&'s str> {
+    // If AWS may still deviate from the record, the run has not written the properties.
+    if !before.is_imported() || now.may_deviate() {
+        return None;
+    }
+
+    // `changed_by_hand` lists the properties whose values in AWS differed from the record.
     let is_unknown = |name: &&str| before.properties().get(name).is_some_and(|value| !can_be_recorded(value));
-    before.changed_by_hand().find(is_unknown).filter(|_| before.is_imported() && !now.may_deviate())
+    before.changed_by_hand().find(is_unknown)
 }

@@ -5,7 +5,7 @@
 //! given it another value, such as the key of a secret or the authorization of a route. And a security group without outbound rules in
 //! its template may or may not have its default rules. So cdkd reads such a property before it sets it for the first time.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::direct_calls::{EGRESS, is_default_rule};
 use crate::error::Result;
@@ -50,16 +50,20 @@ impl Engine<'_> {
 
 /// Returns the properties that an update sets for the first time, and whose earlier values a rollback would otherwise have to guess.
 fn properties_to_read(schema: &TypeSchema, state: &ResourceState, desired: &Value) -> Vec<String> {
-    let is_new = |name: &str| {
-        // After a failed update, AWS may show the value of that update.
-        let was_attempted = state.attempted().any(|(attempted, _)| attempted == name);
-        is_set(desired, name) && !is_set(state.properties(), name) && !was_attempted
-    };
-    let would_be_guessed =
-        |name: &str| is_egress(schema, name) || default_of_readable_property(schema, state, name).is_some();
+    let Some(desired_properties) = desired.as_object() else { return Vec::new() };
 
-    let names = desired.as_object().into_iter().flat_map(Map::keys);
-    names.filter(|name| is_new(name) && would_be_guessed(name)).cloned().collect()
+    let mut names = Vec::new();
+    for name in desired_properties.keys() {
+        let is_new = is_set(desired, name) && !is_set(state.properties(), name);
+        // After a failed update, AWS may show the value of that update.
+        if !is_new || state.attempted().any(|(attempted, _)| attempted == name) {
+            continue;
+        }
+        if is_egress(schema, name) || default_of_readable_property(schema, state, name).is_some() {
+            names.push(name.clone());
+        }
+    }
+    names
 }
 
 /// Returns the value to which a property would be reset, if AWS can be asked for the real one.
@@ -114,6 +118,7 @@ pub(crate) fn forget_found_values(state: &mut ResourceState, desired: &Value) {
     }
 }
 
+/// Whether a property has a value. An empty list counts as none.
 fn is_set(properties: &Value, name: &str) -> bool {
     properties.get(name).is_some_and(|value| *value != json!([]))
 }

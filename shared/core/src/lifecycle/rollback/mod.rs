@@ -25,6 +25,7 @@ use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::protocol::call::End;
 use crate::protocol::recorded::{RecordedResource, all_recorded};
+use crate::provider::Intent;
 use crate::run::steps::apply::{OtherSteps, ends_invocation};
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Operation, Plan, Step};
@@ -117,7 +118,7 @@ impl<'r> Rollback<'r> {
         return_if_unfinished!(set_failure_aside(Box::pin(self.delete_created()).await, &mut errors)?);
 
         // The deletes may have freed a name that a restore needs, so both phases get a second try.
-        if self.may_have_made_room(&seen_resources) {
+        if self.may_have_freed_needed_name(&seen_resources) {
             errors.clear();
             return_if_unfinished!(set_failure_aside(Box::pin(self.restore_all()).await, &mut errors)?);
             return_if_unfinished!(set_failure_aside(Box::pin(self.delete_created()).await, &mut errors)?);
@@ -164,31 +165,34 @@ impl<'r> Rollback<'r> {
                 Some(engine.open.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>());
             if open_calls != previous_open_calls {
                 // Errors are dropped here. Once all calls have ended, `run` restores everything again, and reports what still fails.
-                return_if_unfinished!(set_failure_aside(
-                    Box::pin(self.restore_idle()).await,
-                    &mut Vec::new()
-                )?);
+                let mut dropped_errors = Vec::new();
+                let restored = Box::pin(self.restore_idle()).await;
+                return_if_unfinished!(set_failure_aside(restored, &mut dropped_errors)?);
                 previous_open_calls = open_calls;
             }
         }
     }
 
-    /// Whether a restore may have failed because its name was taken, and one of the `seen_resources` has left the record since. The
-    /// signs of a taken name are the words of the error, or that the logical id has no resource at all.
-    fn may_have_made_room(&self, seen_resources: &[RecordedResource]) -> bool {
-        let has_collided = |(id, error): (&ResourceAddress, &Error)| {
-            let message = error.message().to_lowercase();
-            self.engine.resource(id).is_none()
-                || ["already", "conflict", "in use"].iter().any(|sign| message.contains(sign))
-        };
-        let is_gone = |seen: &RecordedResource| {
-            self.engine
-                .resources_of(&seen.address)
-                .iter()
-                .all(|current| !current.state.is_same_resource(&seen.state))
-        };
+    /// Whether a restore may have failed because its name was taken, and one of the `seen_resources` has left the record since.
+    fn may_have_freed_needed_name(&self, seen_resources: &[RecordedResource]) -> bool {
+        let has_collision = self
+            .unrestored
+            .borrow()
+            .iter()
+            .any(|(address, error)| self.may_be_name_collision(address, error));
+        has_collision && seen_resources.iter().any(|seen| !self.is_still_on_record(seen))
+    }
 
-        self.unrestored.borrow().iter().any(has_collided) && seen_resources.iter().any(is_gone)
+    /// Whether the error of a restore sounds like a taken name, or the logical id has no resource at all.
+    fn may_be_name_collision(&self, address: &ResourceAddress, error: &Error) -> bool {
+        let message = error.message().to_lowercase();
+        self.engine.resource(address).is_none()
+            || ["already", "conflict", "in use"].iter().any(|sign| message.contains(sign))
+    }
+
+    fn is_still_on_record(&self, resource: &RecordedResource) -> bool {
+        let entries = self.engine.resources_of(&resource.address);
+        entries.iter().any(|entry| entry.state.is_same_resource(&resource.state))
     }
 
     /// Recovers the open calls of the selected steps, because their outcomes decide what there is to roll back. The
@@ -220,23 +224,16 @@ impl<'r> Rollback<'r> {
 
     /// Fails if an earlier invocation has begun a rollback call for this resource, and that call has failed.
     fn check_earlier_call(&self, address: &ResourceAddress) -> Result<()> {
-        self.failed_calls.borrow_mut().remove(address).map_or(Ok(()), Err)
+        match self.failed_calls.borrow_mut().remove(address) {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 
     /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
     fn is_rolling_back(&self, step: &Step) -> bool {
-        let restores_earlier_properties = |change: &Change| match (change, &step.before) {
-            (Change::Put { state, .. }, Some(before)) => before.properties() == state.properties(),
-            _ => false,
-        };
-
-        let open = self.engine.open.borrow();
-        let mut intents =
-            open.iter().map(|open| &open.intent).filter(|intent| intent.address == step.address);
-        intents.any(|intent| {
-            intent.operation == crate::direct_calls::Operation::Delete
-                || intent.then.iter().any(restores_earlier_properties)
-        })
+        let open_calls = self.engine.open.borrow();
+        open_calls.iter().any(|call| call.intent.address == step.address && undoes_step(&call.intent, step))
     }
 
     /// Returns the pending deletes that this run has added for a logical id. The older ones are either among the deletes of the plan,
@@ -288,6 +285,19 @@ impl<'r> Rollback<'r> {
     }
 }
 
+/// Whether a call deletes the resource of a step, or gives it the properties that it had before the run.
+fn undoes_step(intent: &Intent, step: &Step) -> bool {
+    if intent.operation == crate::direct_calls::Operation::Delete {
+        return true;
+    }
+
+    let Some(before) = &step.before else { return false };
+    // `then` has the changes of the record that follow a successful call.
+    intent.then.iter().any(
+        |change| matches!(change, Change::Put { state, .. } if before.properties() == state.properties()),
+    )
+}
+
 /// Returns the property that generates a secret's value, if the run has changed it.
 fn changed_generator(before: &ResourceState, current: &ResourceState) -> Option<&'static str> {
     stack_plan::changed_generator(current.type_name(), current.properties(), before.properties())
@@ -306,9 +316,13 @@ fn earlier_delete<'p>(
 
 /// Whether the run has reused a resource of an earlier deploy, and so has not created it.
 fn is_reused(plan: &Plan, address: &ResourceAddress, state: &ResourceState) -> bool {
-    plan.step(address).is_ok_and(|step| step.restores.as_ref() == Some(state.id()))
-        || plan
-            .reused
-            .get(address)
-            .is_some_and(|retained| retained.has_same_id(state) && retained.token() == state.token())
+    let is_reused_by_rollback =
+        plan.step(address).is_ok_and(|step| step.restores.as_ref() == Some(state.id()));
+    if is_reused_by_rollback {
+        return true;
+    }
+
+    // The token tells a retained resource from a later one of the same name.
+    let Some(retained) = plan.reused.get(address) else { return false };
+    retained.has_same_id(state) && retained.token() == state.token()
 }

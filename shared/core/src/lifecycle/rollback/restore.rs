@@ -97,26 +97,29 @@ impl Rollback<'_> {
         let mut record_before = Record::new(&self.plan.key);
 
         for step in &self.plan.applies {
-            let Some(mut state) = step.before.clone() else { continue };
-            // The same type and generation mean that cdkd has not replaced the resource. CloudFormation still may have, if this run has
-            // imported the resource into a CloudFormation stack.
-            if let Some(current) = self.engine.resource(&step.id).filter(|current| {
-                (current.type_name(), current.generation()) == (state.type_name(), state.generation())
-            }) {
-                keep_cloudformation_stack(&mut state, &current);
-
-                // An earlier invocation of the rollback may have restored the resource under another id, which has to stay. Either it has
-                // created the resource again, which changes its `token`, or a handler has returned that id, which sets `undone_by`.
-                let is_created_again =
-                    current.token() != state.token() && !schema::is_expanded(state.type_name());
-                if is_created_again || current.cdkd_metadata().undone_by.as_str() == Some(self.nonce()) {
-                    state = current;
-                }
-            }
+            let Some(before) = &step.before else { continue };
+            let state = self.state_to_restore(&step.id, before);
             self.engine.index_state(&step.id, &state);
             record_before.put_resource(&step.id, state);
         }
         record_before
+    }
+
+    /// Returns the state to which one resource goes back. That is `before`, unless the resource has to keep a newer id.
+    fn state_to_restore(&self, address: &ResourceAddress, before: &ResourceState) -> ResourceState {
+        let mut state = before.clone();
+        let Some(current) = self.engine.resource(address) else { return state };
+        let is_replaced_by_cdkd =
+            current.type_name() != state.type_name() || current.generation() != state.generation();
+        if is_replaced_by_cdkd {
+            return state;
+        }
+        keep_cloudformation_stack(&mut state, &current);
+
+        // An earlier invocation of the rollback may have restored the resource under another id, which has to stay.
+        let is_created_again = current.token() != state.token() && !schema::is_expanded(state.type_name());
+        let has_new_id_from_handler = current.cdkd_metadata().undone_by.as_str() == Some(self.nonce());
+        if is_created_again || has_new_id_from_handler { current } else { state }
     }
 
     /// Whether a new resource has taken an API stage from an earlier resource, or overwritten an attachment such as a
@@ -163,10 +166,13 @@ impl Rollback<'_> {
         return_if_unfinished!(end.end());
 
         // The resource existed before the run, but was deleted to make room for its replacement.
-        match record_before.view(id).filter(|state| !state.is_doubtful() && engine.resource(id).is_none()) {
-            Some(lost) => Box::pin(self.recreate(id, lost)).await,
-            None => Ok(end),
+        if let Some(before) = record_before.view(id)
+            && !before.is_doubtful()
+            && engine.resource(id).is_none()
+        {
+            return Box::pin(self.recreate(id, before)).await;
         }
+        Ok(end)
     }
 
     /// Returns an earlier state with the `NoEcho` values that handlers have returned for the rollback. A property refers to such a
@@ -174,26 +180,24 @@ impl Rollback<'_> {
     /// references are redirected to it.
     fn with_present_responses(&self, before: &ResourceState) -> ResourceState {
         let mut state = before.clone();
+        let is_unadopted_custom_resource = before.stack().is_some() && schema::is_custom(before.type_name());
+
+        // Any resource of the plan may be the source of such a value.
         for step in &self.plan.applies {
-            if let Some(source_before) = &step.before
-                && let Some(earlier_response) = source_before.response()
-                && let Some(current) = self
-                    .engine
-                    .resource(&step.id)
-                    .filter(|current| current.properties() == source_before.properties())
-                && let Some(present_response) = current.response()
+            let Some(source_before) = &step.before else { continue };
+
+            if let Some(earlier_response) = source_before.response()
+                && let Some(source_now) = self.engine.resource(&step.id)
+                && source_now.properties() == source_before.properties()
+                && let Some(present_response) = source_now.response()
             {
                 state.use_response(earlier_response, present_response);
             }
 
             // If a custom resource has stayed in its CloudFormation stack, CloudFormation passes it the current
             // attributes of the others.
-            if before.stack().is_some()
-                && schema::is_custom(before.type_name())
-                && let Some(source_before) = &step.before
-                && let Some(current) = self.engine.resource(&step.id)
-            {
-                state.follow_hidden_attributes(source_before, &current);
+            if is_unadopted_custom_resource && let Some(source_now) = self.engine.resource(&step.id) {
+                state.follow_hidden_attributes(source_before, &source_now);
             }
         }
         state
@@ -218,15 +222,15 @@ impl Rollback<'_> {
         let Some(current) = self.engine.resource(address) else { return Ok(End::Done) };
         let retained =
             self.plan.reused.get(address).or_else(|| self.earlier_resources?.retained.get(address));
-        let retained =
-            retained.filter(|state| state.has_same_id(&current) && Earlier::Retained(state).has_properties());
+        let Some(retained) = retained else { return Ok(End::Done) };
 
-        match retained {
-            Some(retained) if retained.properties() != current.properties() || current.may_deviate() => {
-                Ok(Box::pin(self.restore(address, retained)).await?.end())
-            }
-            _ => Ok(End::Done),
+        let are_properties_known =
+            retained.has_same_id(&current) && Earlier::Retained(retained).has_properties();
+        let may_differ = retained.properties() != current.properties() || current.may_deviate();
+        if are_properties_known && may_differ {
+            return Ok(Box::pin(self.restore(address, retained)).await?.end());
         }
+        Ok(End::Done)
     }
 
     /// Makes the old resource the current one of its logical id again, and retains the replacement or leaves it to the
@@ -240,27 +244,23 @@ impl Rollback<'_> {
         return_if_unfinished!(self.restore_retained(address).await?);
         let replacement = &self.engine.resource(address).unwrap_or_else(|| replacement.clone());
 
-        let new_resource = RecordedResource::live(address, replacement);
         // The old resource normally waits as a pending delete. It is gone if it had to be deleted to make room.
         let old_pending = self.engine.latest_entry(&RecordedResource::pending(address, before));
-        let replace_policy = replacement.update_replace_policy();
-        let is_old_gone = old_pending.is_none()
-            && (before.is_doubtful()
-                || stack_plan::is_deleted_first(replace_policy, before, replacement.type_name()));
-        if old_pending.is_none() && !is_old_gone && state::is_same(before, replacement) {
+        let is_old_gone = old_pending.is_none() && was_deleted_to_make_room(before, replacement);
+        let is_old_overwritten = old_pending.is_none() && !is_old_gone && state::is_same(before, replacement);
+        if is_old_overwritten {
             // The create of the replacement has only overwritten the old resource, so an update undoes it (requirement P8).
             return self.restore(address, before).await;
         }
 
-        let mut changes = match &old_pending {
-            // An update may have failed half way before the resource was replaced.
-            Some(old) => [
-                old.changes_to_remove(),
-                vec![put(address, Target::from_state(address, before)?.state_with_new_policies(&old.state))],
-            ]
-            .concat(),
+        let changes = match &old_pending {
+            Some(old) => {
+                // The state comes from the pending delete, because an update may have failed half way before the replacement.
+                let state = Target::from_state(address, before)?.state_with_new_policies(&old.state);
+                [old.changes_to_remove(), vec![put(address, state)]].concat()
+            }
             // `recreate` creates the old resource again if it was deleted to make room.
-            None if is_old_gone => new_resource.changes_to_remove(),
+            None if is_old_gone => RecordedResource::live(address, replacement).changes_to_remove(),
             None => vec![put(address, before.clone())],
         };
 
@@ -268,28 +268,7 @@ impl Rollback<'_> {
             Box::pin(self.engine.hand_stage_over(address, replacement, Some(before))).await?
         );
 
-        // The replacement becomes a pending delete again if it was one before the run. Otherwise it is retained, or
-        // left to the clean-up.
-        let policies = [replace_policy, replacement.deletion_policy()];
-        let is_retained = || {
-            policies.contains(&Some(DeletionPolicy::Retain))
-                && !self.is_shared(&new_resource)
-                && Safeguard::RetainOnRollback.is_on()
-        };
-        let end = if let Some(state_as_pending_delete) = earlier_delete(self.plan, address, replacement) {
-            self.roll_back_reuse(address, state_as_pending_delete, changes).await?
-        } else if is_reused(self.plan, address, replacement) || is_retained() {
-            // The next deploy reuses the replacement, or reports it and removes it from the record.
-            let mut state = state_of_retained(address, replacement);
-            state.set_deletion_policy(Some(DeletionPolicy::Retain));
-            changes.push(Change::Later(pending(address, &state)));
-            for physical in self.engine.physical_resources(address, &state).iter().filter(|_| is_old_gone) {
-                self.engine.warn_that_it_stays(&new_resource, physical, "its removal policy retains it");
-            }
-            self.engine.change_record(changes).await?.did(Work::Retain)
-        } else {
-            self.discard_replacement(new_resource, is_old_gone, changes).await?
-        };
+        let end = self.set_replacement_aside(address, replacement, is_old_gone, changes).await?;
         return_if_unfinished!(end.end());
 
         // The old resource is the current one again, but a failed update may have changed it.
@@ -297,6 +276,46 @@ impl Rollback<'_> {
             return_if_unfinished!(self.restore(address, before).await?.end());
         }
         Ok(end)
+    }
+
+    /// Decides what becomes of a replacement that is rolled back, and stores that together with `changes`. It becomes a
+    /// pending delete again if it was one before the run. Otherwise it is retained, or left to the clean-up.
+    async fn set_replacement_aside(
+        &self,
+        address: &ResourceAddress,
+        replacement: &ResourceState,
+        is_old_gone: bool,
+        mut changes: Vec<Change>,
+    ) -> Result<StepEnd> {
+        if let Some(state_as_pending_delete) = earlier_delete(self.plan, address, replacement) {
+            return self.roll_back_reuse(address, state_as_pending_delete, changes).await;
+        }
+
+        let new_resource = RecordedResource::live(address, replacement);
+        let stays_in_aws =
+            is_reused(self.plan, address, replacement) || self.is_replacement_retained(&new_resource);
+        if !stays_in_aws {
+            return self.discard_replacement(new_resource, is_old_gone, changes).await;
+        }
+
+        // The next deploy reuses the replacement, or reports it and removes it from the record.
+        let mut state = state_of_retained(address, replacement);
+        state.set_deletion_policy(Some(DeletionPolicy::Retain));
+        changes.push(Change::Later(pending(address, &state)));
+        if is_old_gone {
+            for physical in self.engine.physical_resources(address, &state) {
+                self.engine.warn_that_it_stays(&new_resource, &physical, "its removal policy retains it");
+            }
+        }
+        Ok(self.engine.change_record(changes).await?.did(Work::Retain))
+    }
+
+    /// Whether one of its two policies keeps a replacement in AWS. They do not apply to a shared resource.
+    fn is_replacement_retained(&self, replacement: &RecordedResource) -> bool {
+        let policies = [replacement.state.update_replace_policy(), replacement.state.deletion_policy()];
+        policies.contains(&Some(DeletionPolicy::Retain))
+            && !self.is_shared(replacement)
+            && Safeguard::RetainOnRollback.is_on()
     }
 
     /// Makes a replacement a pending delete, and stores that together with `changes`. A shared attachment gets its
@@ -315,9 +334,9 @@ impl Rollback<'_> {
             Taint::Proven.note(&mut state);
         }
 
-        let final_snapshot_policy =
-            state.update_replace_policy().filter(|policy| *policy == DeletionPolicy::Snapshot);
-        state.set_deletion_policy(final_snapshot_policy.or(Some(DeletionPolicy::Delete)));
+        let needs_final_snapshot = state.update_replace_policy() == Some(DeletionPolicy::Snapshot);
+        let policy = if needs_final_snapshot { DeletionPolicy::Snapshot } else { DeletionPolicy::Delete };
+        state.set_deletion_policy(Some(policy));
         state.change_cdkd_metadata(|metadata| metadata.undone_by.set(Some(self.nonce().to_owned())));
         changes.push(Change::Later(pending(&logical_id, &state)));
         self.engine.change_record(changes).await?;
@@ -349,7 +368,7 @@ impl Rollback<'_> {
         if let Some(current) =
             self.engine.resource(address).filter(|current| schema::is_custom(current.type_name()))
         {
-            self.warn_of_other_response(address, before, &current);
+            self.warn_of_changed_response(address, before, &current);
         }
         Ok(StepEnd::Did(Work::Restore))
     }
@@ -363,30 +382,8 @@ impl Rollback<'_> {
                 state.clear_deviations();
             }
 
-            let mut attributes = current.attributes();
-            if schema::is_custom(current.type_name()) {
-                // Many handlers return their data only for a create, and the earlier template still needs it.
-                for (name, value) in before.attributes() {
-                    attributes.entry(name).or_insert(value);
-                }
-            }
-            state.set_attributes(attributes);
-            if !current.attributes().is_empty() {
-                // The id of the handler's response has to match the attributes, which are the current ones.
-                state.set_answered_as(&current);
-            }
-
-            state.change_cdkd_metadata(|metadata| {
-                // These fields describe what AWS has now. `residue` lists the properties that the rollback could not remove, and
-                // `attempted` those that a failed update may have changed.
-                metadata.parts.clone_from(&current.cdkd_metadata().parts);
-                metadata.residue.clone_from(&current.cdkd_metadata().residue);
-                metadata.attribute_store.clone_from(&current.cdkd_metadata().attribute_store);
-                metadata.stack.clone_from(&current.cdkd_metadata().stack);
-                if current.failed_call().is_none() {
-                    metadata.attempted.clone_from(&current.cdkd_metadata().attempted);
-                }
-            });
+            keep_current_attributes(&mut state, &current);
+            keep_current_metadata(&mut state, &current);
 
             if choose(Subject::Existing(&current)).is_opaque() {
                 // The handler or CloudFormation may have returned another physical id during the rollback.
@@ -425,7 +422,7 @@ impl Rollback<'_> {
 
     /// Warns if the handler of a custom resource has answered the rollback with new values, and names the resources
     /// that still use the old ones.
-    fn warn_of_other_response(
+    fn warn_of_changed_response(
         &self,
         address: &ResourceAddress,
         before: &ResourceState,
@@ -435,18 +432,26 @@ impl Rollback<'_> {
         let changed =
             before.attributes().into_iter().filter(|(name, value)| attributes.get(name) != Some(value));
         let mut changed_names: Vec<String> = changed.map(|(name, _)| name).collect();
-        changed_names.extend((!before.has_same_id(current)).then(|| "the physical id".to_owned()));
+        if !before.has_same_id(current) {
+            changed_names.push("the physical id".to_owned());
+        }
         if changed_names.is_empty() {
             return;
         }
 
-        let record = self.engine.record();
-        let has_used_it = |(user, state): &(&ResourceAddress, &ResourceState)| {
-            let earlier = self.plan.step(user).map_or(Some(*state), |step| step.before.as_ref());
-            earlier.is_some_and(|state| state.depends_on().any(|dependency| dependency == address))
-        };
-        let mut users: Vec<String> =
-            record.resource_states().filter(has_used_it).map(|(user, _)| format!("`{user}`")).collect();
+        let mut users = Vec::new();
+        for (user, state) in self.engine.record().resource_states() {
+            // A resource without a step is as it was before the run.
+            let state_before_run = match self.plan.step(user) {
+                Ok(step) => step.before.as_ref(),
+                Err(_) => Some(state),
+            };
+            if let Some(earlier) = state_before_run
+                && earlier.depends_on().any(|dependency| dependency == address)
+            {
+                users.push(format!("`{user}`"));
+            }
+        }
         users.push("the outputs of the stack".to_owned());
 
         let warning = format!(
@@ -459,6 +464,44 @@ impl Rollback<'_> {
     }
 }
 
+/// Whether an old resource that is no pending delete has been deleted before the create of its replacement, or may have been.
+fn was_deleted_to_make_room(before: &ResourceState, replacement: &ResourceState) -> bool {
+    before.is_doubtful()
+        || stack_plan::is_deleted_first(replacement.update_replace_policy(), before, replacement.type_name())
+}
+
+/// Gives the state from before the run the attributes that the resource has now.
+fn keep_current_attributes(state: &mut ResourceState, current: &ResourceState) {
+    let mut attributes = current.attributes();
+    if schema::is_custom(current.type_name()) {
+        // Many handlers return their data only for a create, and the earlier template still needs it.
+        for (name, value) in state.attributes() {
+            attributes.entry(name).or_insert(value);
+        }
+    }
+    state.set_attributes(attributes);
+
+    if !current.attributes().is_empty() {
+        // The id of the handler's response has to match the attributes, which are the current ones.
+        state.set_answered_as(current);
+    }
+}
+
+/// Copies the metadata that describes what AWS has now into the state from before the run.
+fn keep_current_metadata(state: &mut ResourceState, current: &ResourceState) {
+    state.change_cdkd_metadata(|metadata| {
+        metadata.parts.clone_from(&current.cdkd_metadata().parts);
+        // `residue` lists the properties that the rollback could not remove.
+        metadata.residue.clone_from(&current.cdkd_metadata().residue);
+        metadata.attribute_store.clone_from(&current.cdkd_metadata().attribute_store);
+        metadata.stack.clone_from(&current.cdkd_metadata().stack);
+        // `attempted` lists the properties that a failed update may have changed.
+        if current.failed_call().is_none() {
+            metadata.attempted.clone_from(&current.cdkd_metadata().attempted);
+        }
+    });
+}
+
 /// Returns the earlier state of a secret, but with its current settings for generating the value. Restoring the earlier
 /// settings would generate a third value, and push the first one out of the versions that AWS keeps.
 fn with_present_generator(before: &ResourceState, current: &ResourceState) -> ResourceState {
@@ -466,7 +509,9 @@ fn with_present_generator(before: &ResourceState, current: &ResourceState) -> Re
     if let Some(name) = changed_generator(before, current) {
         let mut properties = before.properties().as_object().cloned().unwrap_or_default();
         properties.shift_remove(name);
-        properties.extend(current.properties().get(name).map(|present| (name.to_owned(), present.clone())));
+        if let Some(present) = current.properties().get(name) {
+            properties.insert(name.to_owned(), present.clone());
+        }
         state.set_properties(properties.into());
     }
     state
@@ -475,7 +520,9 @@ fn with_present_generator(before: &ResourceState, current: &ResourceState) -> Re
 /// Copies the CloudFormation stack through which cdkd manages a resource into the state that a rollback restores.
 /// CloudFormation may have imported the resource only in the failed run, and keeps it. It may also have replaced it.
 fn keep_cloudformation_stack(state: &mut ResourceState, current: &ResourceState) {
-    if let Some(stack) = current.stack().filter(|_| !schema::is_custom(current.type_name())) {
+    if let Some(stack) = current.stack()
+        && !schema::is_custom(current.type_name())
+    {
         state.set_stack(stack);
         state.set_physical_id(current.id());
         state.set_attributes(current.attributes());

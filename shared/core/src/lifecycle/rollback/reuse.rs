@@ -31,7 +31,7 @@ use crate::stack_plan::ownership::{Ownership, by_marks, can_be_marked, has_gener
 use crate::stack_plan::rollback::resources::{Earlier, no_longer_fits};
 use crate::stack_plan::rollback::retained::{attachments, is_on_record};
 use crate::stack_plan::{RequiredChange, Step, identity};
-use crate::state::{DeletionPolicy, ResourceState};
+use crate::state::{DeletionPolicy, Record, ResourceState};
 use crate::text::quoted;
 
 /// An earlier resource that exists, and that is still the stack's own.
@@ -59,13 +59,11 @@ impl Deploy<'_> {
         }
 
         let record = engine.record().clone();
-        // A retained resource is ruled out if it is in use already, would have to be replaced, or was changed by
-        // others.
         let earlier = match retained {
-            Some(kept) if record.view(id).is_some_and(|state| state.has_same_id(kept)) => None,
-            Some(kept) if matches!(target.required_change(kept), RequiredChange::Replace { .. }) => None,
-            Some(kept) if !engine.are_attachments_untouched(target, kept).await? => None,
-            Some(kept) => Some(Earlier::Retained(kept)),
+            Some(kept) if engine.can_reuse_retained(target, kept, &record).await? => {
+                Some(Earlier::Retained(kept))
+            }
+            Some(_) => None,
             None => self
                 .rollback_resources
                 .and_then(|rollback_resources| rollback_resources.find_earlier(id, &record)),
@@ -97,31 +95,32 @@ impl Deploy<'_> {
             return Ok(None);
         };
 
-        // If the earlier resource no longer fits the template, the step goes on without it. But a rollback
-        // must not put an empty resource in the place of one with data.
-        match target.required_change(&reusable.state) {
-            RequiredChange::Replace { .. } if retained.is_some() || !holds_data(target.type_name()) => {
-                Ok(None)
-            }
-            // A resource is dispensable if the app does not need its data, and it stays in AWS.
-            RequiredChange::Replace { because: replacing_properties } if earlier.is_dispensable() => {
-                let replacing_properties = replacing_properties.join(", ");
-                engine.log.warn(
-                    id,
-                    format!(
-                        "`{id}` used `{physical_id}` in an earlier deploy, but cannot reuse it, because \
-                         the template now has a different {replacing_properties}. The deploy continues without that \
-                         resource and its data. The old resource stays in AWS; delete it yourself if \
-                         you do not need it"
-                    ),
-                );
-                Ok(None)
-            }
-            RequiredChange::Replace { because: replacing_properties } => {
-                Err(no_longer_fits(&reusable.state, &replacing_properties).detail("logicalId", id))
-            }
-            _ => Ok(Some(reusable)),
+        let RequiredChange::Replace { because: replacing_properties } =
+            target.required_change(&reusable.state)
+        else {
+            return Ok(Some(reusable));
+        };
+
+        // The earlier resource no longer fits the template, so the step goes on without it. But a rollback must not put
+        // an empty resource in the place of one with data.
+        let is_rollback_of_data = retained.is_none() && holds_data(target.type_name());
+        if !is_rollback_of_data {
+            return Ok(None);
         }
+        // A resource is dispensable if the app does not need its data, and it stays in AWS.
+        if !earlier.is_dispensable() {
+            return Err(no_longer_fits(&reusable.state, &replacing_properties).detail("logicalId", id));
+        }
+
+        let replacing_properties = replacing_properties.join(", ");
+        let warning = format!(
+            "`{id}` used `{physical_id}` in an earlier deploy, but cannot reuse it, because \
+             the template now has a different {replacing_properties}. The deploy continues without that \
+             resource and its data. The old resource stays in AWS; delete it yourself if \
+             you do not need it"
+        );
+        engine.log.warn(id, warning);
+        Ok(None)
     }
 
     /// Lambda refuses to publish a version that equals the last one. Returns that last version if this stack has
@@ -187,21 +186,33 @@ impl Engine<'_> {
 
         for earlier in self.resources_of(target.address) {
             let state = &earlier.state;
-            let fits = earlier.is_pending
-                && earlier.taint().is_none()
-                && state.type_name() == target.type_name()
-                && !state.is_unfinished()
-                && !is_outdated(state)
-                // An API deployment gets its stage only when it is created.
-                && served_stage(state).is_none()
-                && !choose(Subject::Existing(state)).is_opaque()
-                && !matches!(target.required_change(state), RequiredChange::Replace { .. })
-                && !target.schema.may_replace(state.properties(), &target.desired);
-            if fits && let Some(reusable) = self.find_pending(target, &earlier).await? {
+            let is_intact_pending_delete =
+                earlier.is_pending && earlier.taint().is_none() && !state.is_unfinished();
+            if !is_intact_pending_delete || state.type_name() != target.type_name() || is_outdated(state) {
+                continue;
+            }
+
+            if can_be_updated_to_fit(target, state)
+                && let Some(reusable) = self.find_pending(target, &earlier).await?
+            {
                 return Ok(Some(reusable));
             }
         }
         Ok(None)
+    }
+
+    /// Whether a retained resource is not in use already, need not be replaced, and has not been changed by others.
+    async fn can_reuse_retained(
+        &self,
+        target: &Target<'_>,
+        retained: &ResourceState,
+        record: &Record,
+    ) -> Result<bool> {
+        let is_in_use = record.view(target.address).is_some_and(|state| state.has_same_id(retained));
+        if is_in_use || matches!(target.required_change(retained), RequiredChange::Replace { .. }) {
+            return Ok(false);
+        }
+        self.are_attachments_untouched(target, retained).await
     }
 
     /// Whether the template still wants the attachments of a retained resource (such as inline policies), and they are
@@ -272,7 +283,8 @@ impl Engine<'_> {
                 state.set_stale(&part.identifier);
             }
             state.set_incomplete(true);
-            return Ok(self.other_stack_with(target, &state).await?.is_none().then_some(state));
+            let other_owner = self.other_stack_with(target, &state).await?;
+            return Ok(if other_owner.is_some() { None } else { Some(state) });
         }
 
         let Some(live) = self.live_model(&state, &self.identifier(&state)).await? else { return Ok(None) };
@@ -338,4 +350,19 @@ impl Engine<'_> {
         }
         Ok(None)
     }
+}
+
+/// Whether an update in place certainly gives an earlier resource the desired properties.
+fn can_be_updated_to_fit(target: &Target<'_>, state: &ResourceState) -> bool {
+    // An API deployment gets its stage only when it is created.
+    if served_stage(state).is_some() {
+        return false;
+    }
+    // A handler or CloudFormation decides by itself whether it replaces an opaque resource.
+    if choose(Subject::Existing(state)).is_opaque() {
+        return false;
+    }
+
+    let needs_replacement = matches!(target.required_change(state), RequiredChange::Replace { .. });
+    !needs_replacement && !target.schema.may_replace(state.properties(), &target.desired)
 }

@@ -6,11 +6,16 @@
 //! highest [rank](ResourceState::rank). When it is deleted or rolled back, the one with the next rank writes its
 //! properties again.
 //!
-//! The entry points are `write_shared_attachment` (a resource that is one attachment), `write_parts` (a resource of
-//! several attachments), `merge_shared_items` (a resource with attachments in a list) and `leave_to_other_users` (a
-//! delete). In a request, `then` are the changes of the record after a success, and `otherwise` those after a failure.
-//! A *stale* part may not have the recorded properties, and an *incomplete* resource may be only partly written. The argument
-//! `further_changes` has changes of the record that are stored together with the state of the resource.
+//! | entry point | is for |
+//! |---|---|
+//! | `write_shared_attachment` | a resource that is one attachment, such as a bucket policy |
+//! | `write_parts` | a resource of several attachments (*parts*), such as an `AWS::IAM::Policy` for two roles |
+//! | `merge_shared_items` | a resource with attachments in a list, such as the `Policies` of a role |
+//! | `leave_to_other_users` | the delete of a shared resource |
+//!
+//! A request carries the changes of the record: `then` for a success, and `otherwise` for a failure. A failed write may
+//! still have taken effect. So it marks its part as *stale* (AWS may not have the recorded properties), and its resource
+//! as *incomplete* (only partly written).
 
 use serde_json::{Value, json};
 
@@ -18,17 +23,32 @@ use crate::direct_calls::Operation;
 use crate::error::Result;
 use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::target::{Target, with_placeholders};
-use crate::name::PhysicalId;
+use crate::name::{PhysicalId, ResourceType};
 use crate::protocol::call::{End, Request, attributes_of_identifier};
 use crate::protocol::recorded::{RecordedResource, put};
 use crate::provider::{Fault, ProviderKind};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath};
+use crate::secrets::placeholders::SecretPlaceholders;
 use crate::stack_plan::identity::{self, Described, PhysicalResource, ResourceIdentity};
 use crate::state::{Change, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::value::Node;
+
+/// A part that the template wants.
+struct WantedPart {
+    /// The key under which the resource state lists the part.
+    key: String,
+    physical: PhysicalResource,
+}
+
+/// What has to happen to one part of a resource.
+#[derive(Clone, Copy)]
+enum PartChange<'p> {
+    Write { key: &'p str, part: &'p PhysicalResource },
+    Delete(&'p PhysicalResource),
+}
 
 /// Returns the properties that a resource state gives an attachment.
 fn properties_of_attachment(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
@@ -63,17 +83,65 @@ fn last_written<'r>(
 
 /// Whether the record proves that an attachment has the `wanted` properties already, so that no call is needed.
 fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted: &Node) -> bool {
-    // No sharer may be unsure of what it has written, and those with the highest rank must have the wanted properties.
-    let highest_rank = sharers.iter().map(|sharer| sharer.state.rank()).max();
-    let agrees = |recorded: &RecordedResource| {
-        let state = &recorded.state;
-        let is_sure = recorded.taint().is_none() && !state.is_stale(&physical.identifier);
-        is_sure
-            && (Some(state.rank()) != highest_rank
-                || properties_of_attachment(state, &physical.identity)
-                    .is_some_and(|content| content == *wanted))
-    };
-    highest_rank.is_some() && sharers.iter().all(agrees)
+    let Some(highest_rank) = sharers.iter().map(|sharer| sharer.state.rank()).max() else { return false };
+
+    for sharer in sharers {
+        let state = &sharer.state;
+        let is_content_uncertain = sharer.taint().is_some() || state.is_stale(&physical.identifier);
+        if is_content_uncertain {
+            return false;
+        }
+
+        let has_written_last = state.rank() == highest_rank;
+        if has_written_last && properties_of_attachment(state, &physical.identity).as_ref() != Some(wanted) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Returns the parts that the desired properties of a resource describe.
+fn wanted_parts(target: &Target<'_>) -> Vec<WantedPart> {
+    let mut wanted = Vec::new();
+    for part in schema::expand(target.type_name(), &target.desired).unwrap_or_default() {
+        let type_name: ResourceType = part.type_name.into();
+        let Some(identifier) = part.identifier else { continue };
+        let identifier: PhysicalId = identifier.into();
+
+        if let Some(identity) =
+            ResourceIdentity::from_properties(&type_name, Some(&identifier), &part.desired)
+        {
+            wanted.push(WantedPart {
+                key: part.key,
+                physical: PhysicalResource { identity, type_name, identifier },
+            });
+        }
+    }
+    wanted
+}
+
+/// Lists the writes of the wanted parts that are not up to date, and then the deletes of the unwanted parts.
+fn plan_part_changes<'p>(
+    wanted: &'p [WantedPart],
+    existing: &'p [PhysicalResource],
+    up_to_date: &[&PhysicalResource],
+) -> Vec<PartChange<'p>> {
+    let mut changes = Vec::new();
+    for WantedPart { key, physical } in wanted {
+        if up_to_date.iter().any(|part| part.identity == physical.identity) {
+            continue;
+        }
+        let existing_part = existing.iter().find(|part| part.identity == physical.identity);
+        changes.push(PartChange::Write { key, part: existing_part.unwrap_or(physical) });
+    }
+
+    for part in existing {
+        let is_wanted = wanted.iter().any(|wanted_part| wanted_part.physical.identity == part.identity);
+        if !is_wanted {
+            changes.push(PartChange::Delete(part));
+        }
+    }
+    changes
 }
 
 impl Engine<'_> {
@@ -85,8 +153,8 @@ impl Engine<'_> {
         }
         let recorded = RecordedResource::live(target.address, state);
         let wanted = Described::from_properties(target.type_name(), target.desired.clone())?;
-        (state.is_incomplete() || !self.other_entries_for(&wanted.identity, &recorded).is_empty())
-            .then_some(wanted)
+        let is_shared = !self.other_entries_for(&wanted.identity, &recorded).is_empty();
+        if is_shared || state.is_incomplete() { Some(wanted) } else { None }
     }
 
     /// Gives a state a higher rank than all others that share these attachments, so that its properties win. A rollback
@@ -162,7 +230,7 @@ impl Engine<'_> {
 
     /// Creates or updates a resource that consists of several *parts*, such as an `AWS::IAM::Policy` with one inline
     /// policy per role. Unwanted parts are deleted last. The first call records the desired properties, and marks the
-    /// parts that do not have them yet as stale.
+    /// parts that do not have them yet as stale. It also records the `further_changes`.
     pub(crate) async fn write_parts(
         &self,
         target: &Target<'_>,
@@ -170,30 +238,13 @@ impl Engine<'_> {
         mut further_changes: Vec<Change>,
     ) -> Result<End> {
         let id = target.address;
-
-        // The parts that the template wants, each with the key under which the state lists it.
-        let parts = schema::expand(target.type_name(), &target.desired).unwrap_or_default();
-        let mut wanted: Vec<(String, PhysicalResource)> = parts
-            .into_iter()
-            .filter_map(|part| {
-                let identity = ResourceIdentity::from_properties(
-                    &part.type_name.into(),
-                    part.identifier.as_ref().map(PhysicalId::borrowed),
-                    &part.desired,
-                )?;
-                let type_name = part.type_name.to_owned();
-                let identifier = part.identifier?;
-                Some((
-                    part.key,
-                    PhysicalResource { identity, type_name: type_name.into(), identifier: identifier.into() },
-                ))
-            })
-            .collect();
+        let mut wanted = wanted_parts(target);
 
         // A rollback returns to the parts that existed, even if those were not all.
         let parts_in_template = wanted.len();
-        if let Some(earlier_identities) = target.restores.map(|before| identity::identities(id, before)) {
-            wanted.retain(|(_, part)| earlier_identities.contains(&part.identity));
+        if let Some(before) = target.restores {
+            let earlier_identities = identity::identities(id, before);
+            wanted.retain(|part| earlier_identities.contains(&part.physical.identity));
         }
         let lacks_parts = wanted.len() < parts_in_template;
 
@@ -201,7 +252,7 @@ impl Engine<'_> {
         let mut next_state = target.state_after(state);
         next_state.set_incomplete(lacks_parts);
         next_state.copy_parts(state);
-        self.raise_rank(target, &mut next_state, wanted.iter().map(|(_, part)| &part.identity));
+        self.raise_rank(target, &mut next_state, wanted.iter().map(|part| &part.physical.identity));
         if let Some(name) = target.desired["PolicyName"].as_str()
             && state.properties()["PolicyName"] != name
         {
@@ -219,21 +270,7 @@ impl Engine<'_> {
         let (up_to_date, outdated): (Vec<_>, Vec<_>) =
             existing.iter().partition(|physical| is_up_to_date(physical));
 
-        // The parts to write come with their key. The parts to delete have none.
-        let mut parts_to_change: Vec<(Option<&str>, &PhysicalResource)> = Vec::new();
-        for (key, part) in wanted
-            .iter()
-            .filter(|(_, part)| up_to_date.iter().all(|physical| physical.identity != part.identity))
-        {
-            parts_to_change.push((
-                Some(key),
-                existing.iter().find(|physical| physical.identity == part.identity).unwrap_or(part),
-            ));
-        }
-        let unwanted = existing
-            .iter()
-            .filter(|physical| wanted.iter().all(|(_, part)| part.identity != physical.identity));
-        parts_to_change.extend(unwanted.map(|physical| (None, physical)));
+        let parts_to_change = plan_part_changes(&wanted, &existing, &up_to_date);
         for part in outdated {
             next_state.set_stale(&part.identifier);
         }
@@ -243,29 +280,33 @@ impl Engine<'_> {
         }
 
         let mut recorded = RecordedResource::live(id, state);
-        for (position, (key, part)) in parts_to_change.iter().enumerate() {
+        for (position, change) in parts_to_change.iter().enumerate() {
             let changes_for =
                 |state: &ResourceState| [vec![put(id, state.clone())], further_changes.clone()].concat();
-            next_state.set_incomplete(lacks_parts || position + 1 < parts_to_change.len());
-            if let Some(key) = key {
-                next_state.set_part(key, &part.type_name, &part.identifier);
-                let mut after_failure = next_state.clone();
-                after_failure.set_stale(&part.identifier);
-                after_failure.set_incomplete(true);
-                let request = Request {
-                    part: (*key).to_owned(),
-                    otherwise: changes_for(&after_failure),
-                    ..target.request(Operation::Update, Value::Null, changes_for(&next_state))
-                };
-                return_if_unfinished!(self.write_part(target, &recorded, &next_state, part, request).await?);
-            } else {
-                next_state.remove_part(&part.identifier, &part.type_name);
-                return_if_unfinished!(
-                    self.dispose_physical(&recorded, part, DeletionPolicy::Delete, changes_for(&next_state))
-                        .await?
-                        .end()
-                );
-            }
+            let is_last = position + 1 == parts_to_change.len();
+            next_state.set_incomplete(lacks_parts || !is_last);
+
+            let end = match *change {
+                PartChange::Write { key, part } => {
+                    next_state.set_part(key, &part.type_name, &part.identifier);
+                    let mut after_failure = next_state.clone();
+                    after_failure.set_stale(&part.identifier);
+                    after_failure.set_incomplete(true);
+
+                    let request = Request {
+                        part: key.to_owned(),
+                        otherwise: changes_for(&after_failure),
+                        ..target.request(Operation::Update, Value::Null, changes_for(&next_state))
+                    };
+                    self.write_part(target, &recorded, &next_state, part, request).await?
+                }
+                PartChange::Delete(part) => {
+                    next_state.remove_part(&part.identifier, &part.type_name);
+                    let changes = changes_for(&next_state);
+                    self.dispose_physical(&recorded, part, DeletionPolicy::Delete, changes).await?.end()
+                }
+            };
+            return_if_unfinished!(end);
 
             // These changes have gone on record with the first call, and must not be made again.
             further_changes.clear();
@@ -286,11 +327,11 @@ impl Engine<'_> {
         if let Some(end) = self.update_attachment(recorded, Some(after), part, request.clone()).await? {
             return Ok(end);
         }
-        let (body, placeholders) = properties_of_attachment(after, &part.identity)
-            .as_ref()
-            .map(with_placeholders)
-            .transpose()?
-            .unwrap_or_default();
+
+        let (body, placeholders) = match properties_of_attachment(after, &part.identity) {
+            Some(properties) => with_placeholders(&properties)?,
+            None => (Value::Null, SecretPlaceholders::default()),
+        };
         let operation = Operation::Create;
         let type_name = part.type_name.clone();
         let request = Request { operation, type_name, body, placeholders, otherwise: Vec::new(), ..request };
@@ -347,11 +388,11 @@ impl Engine<'_> {
 
         // The writer is a sharer too if it has the attachment on record. Without any sharer, the stack has not written
         // it yet.
-        sharers.extend(
-            self.latest_entry(writer).filter(|recorded| {
-                identity::identities(&recorded.address, &recorded.state).contains(identity)
-            }),
-        );
+        if let Some(recorded) = self.latest_entry(writer)
+            && identity::identities(&recorded.address, &recorded.state).contains(identity)
+        {
+            sharers.push(recorded);
+        }
         if sharers.is_empty() {
             return Ok(None);
         }
@@ -361,26 +402,9 @@ impl Engine<'_> {
         }
 
         let (properties, placeholders) = with_placeholders(&wanted)?;
-        let schema = schema::lookup(type_name).unwrap_or_default();
-        // The patch sets every property that an update can change.
-        let is_updatable = |name: &str| {
-            let path = PropertyPath::new([name]);
-            !schema.is_create_only(&path) && !schema.is_read_only(&path)
+        let Some(patch) = self.patch_for_attachment(&writer.state, physical, &properties).await? else {
+            return Ok(None);
         };
-        let updatable_properties =
-            properties.as_object().into_iter().flatten().filter(|(name, _)| is_updatable(name));
-        let mut patch: Vec<Value> = updatable_properties
-            .map(|(name, value)| json!({ "op": "add", "path": format!("/{name}"), "value": value }))
-            .collect();
-
-        let is_unset = |name: &str| is_updatable(name) && properties.get(name).is_none();
-        if schema.attribute_names().into_iter().any(is_unset) {
-            // Another resource state may have set what this one leaves out.
-            let Some(live) = self.read(&writer.state, type_name, identifier).await? else { return Ok(None) };
-            let unset = live.as_object().into_iter().flatten().filter(|(name, _)| is_unset(name));
-            patch.extend(unset.map(|(name, _)| json!({ "op": "remove", "path": format!("/{name}") })));
-        }
-
         if patch.is_empty() {
             return self.change_record(request.then).await.map(Some);
         }
@@ -398,6 +422,36 @@ impl Engine<'_> {
             Err(error) if Fault::from_error(&error) == Fault::NotFound => Ok(None),
             end => end.map(Some),
         }
+    }
+
+    /// Returns a patch that sets each of the `properties` that an update can change, and removes the others. Returns
+    /// `None` if a read shows that the attachment does not exist.
+    async fn patch_for_attachment(
+        &self,
+        writer: &ResourceState,
+        physical: &PhysicalResource,
+        properties: &Value,
+    ) -> Result<Option<Vec<Value>>> {
+        let PhysicalResource { type_name, identifier, .. } = physical;
+        let schema = schema::lookup(type_name).unwrap_or_default();
+        let is_updatable = |name: &str| {
+            let path = PropertyPath::new([name]);
+            !schema.is_create_only(&path) && !schema.is_read_only(&path)
+        };
+        let updatable_properties =
+            properties.as_object().into_iter().flatten().filter(|(name, _)| is_updatable(name));
+        let mut patch: Vec<Value> = updatable_properties
+            .map(|(name, value)| json!({ "op": "add", "path": format!("/{name}"), "value": value }))
+            .collect();
+
+        let is_unset = |name: &str| is_updatable(name) && properties.get(name).is_none();
+        if schema.attribute_names().into_iter().any(is_unset) {
+            // Another resource state may have set what this one leaves out.
+            let Some(live) = self.read(writer, type_name, identifier).await? else { return Ok(None) };
+            let unset = live.as_object().into_iter().flatten().filter(|(name, _)| is_unset(name));
+            patch.extend(unset.map(|(name, _)| json!({ "op": "remove", "path": format!("/{name}") })));
+        }
+        Ok(Some(patch))
     }
 
     /// Prepares the update of a resource that has attachments in a list property, such as the `Policies` of a role. A
@@ -437,31 +491,20 @@ impl Engine<'_> {
 
         self.raise_rank(sent, after, &identities);
         // The list to send has the shared items, followed by the other items that the template wants.
-        let identities_to_send: Vec<&ResourceIdentity> = identities
-            .iter()
-            .chain(
-                wanted_items
-                    .iter()
-                    .map(|physical| &physical.identity)
-                    .filter(|identity| !identities.contains(identity)),
-            )
-            .collect();
-        let winning_item = |identity: &ResourceIdentity| {
+        let wanted_identities = wanted_items.iter().map(|item| &item.identity);
+        let unshared_identities = wanted_identities.filter(|identity| !identities.contains(identity));
+        let mut items = Vec::new();
+        for identity in identities.iter().chain(unshared_identities) {
             let others = self.other_entries_for(identity, &recorded);
-            let Node::Map(mut item) =
-                last_written(others.iter().map(|other| &other.state).chain([&*after]), identity)?
-            else {
-                return None;
-            };
-            item.retain(|name, _| embedded.fields.contains(&name.as_str()));
-            Some(Node::Map(item))
-        };
+            let writers = others.iter().map(|other| &other.state).chain([&*after]);
+            if let Some(Node::Map(mut item)) = last_written(writers, identity) {
+                item.retain(|name, _| embedded.fields.contains(&name.as_str()));
+                items.push(Node::Map(item));
+            }
+        }
 
         let Node::Map(mut properties) = sent.desired_node() else { return Ok(()) };
-        properties.insert(
-            embedded.list.to_owned(),
-            Node::List(identities_to_send.into_iter().filter_map(winning_item).collect()),
-        );
+        properties.insert(embedded.list.to_owned(), Node::List(items));
         (sent.body, sent.placeholders) = with_placeholders(&Node::Map(properties))?;
         sent.desired = sent.placeholders.stored(&sent.body);
 

@@ -13,6 +13,7 @@ use crate::resource_types::OnDelete;
 use crate::stack_plan::ownership::Ownership;
 use crate::stack_plan::removal::companions::{deleted_target, on_delete, works_on};
 use crate::stack_plan::{Operation, Step};
+use crate::state::ResourceState;
 
 impl Engine<'_> {
     /// Notes the resources that a clean-up or a destroy deletes.
@@ -33,10 +34,9 @@ impl Engine<'_> {
     /// Whether this stack or another one has a resource on record, and is not about to delete it.
     async fn is_kept_by_a_stack(&self, resource: &RecordedResource) -> Result<bool> {
         for physical in self.physical_resources(&resource.address, &resource.state) {
-            if self
-                .other_entries_for(&physical.identity, resource)
-                .iter()
-                .any(|user| !self.is_about_to_be_deleted(user))
+            let other_entries = self.other_entries_for(&physical.identity, resource);
+            let is_kept_by_this_stack = other_entries.iter().any(|entry| !self.is_about_to_be_deleted(entry));
+            if is_kept_by_this_stack
                 || self.other_owner(&physical.identity, Reach::StackCatalog).await?.is_some()
             {
                 return Ok(true);
@@ -48,22 +48,8 @@ impl Engine<'_> {
     /// Whether the delete of a companion would empty or delete a resource that has to stay.
     pub(crate) async fn would_empty_what_stays(&self, companion: &RecordedResource) -> Result<bool> {
         let state = &companion.state;
-        // The companion deletes its target, such as a log group. A successor is another companion of that target which stays.
         if let Some(target) = deleted_target(state) {
-            let has_successor = self.record().resource_states().any(|(id, other)| {
-                let other = RecordedResource::live(id, other);
-                works_on(&other.state, &target)
-                    && !other.is(companion)
-                    && !self.is_about_to_be_deleted(&other)
-            });
-
-            // If the create of the companion has failed, nobody knows whether the target has existed before. The target is no entry of
-            // the record, so it is looked up under the empty (`detached`) address.
-            return Ok(companion.taint().is_some()
-                || has_successor
-                || self
-                    .is_kept_by_a_stack(&RecordedResource::live(ResourceAddress::detached(), &target))
-                    .await?);
+            return self.must_deleted_target_stay(companion, &target).await;
         }
 
         // The companion empties its target, which is right only if this stack is about to delete the target.
@@ -81,5 +67,29 @@ impl Engine<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// Whether the `target` that a companion would delete, such as a log group, has to stay.
+    async fn must_deleted_target_stay(
+        &self,
+        companion: &RecordedResource,
+        target: &ResourceState,
+    ) -> Result<bool> {
+        // If the create of the companion has failed, nobody knows whether the target has existed before.
+        if companion.taint().is_some() {
+            return Ok(true);
+        }
+
+        // A successor is another companion of the target that stays.
+        let has_successor = self.record().resource_states().any(|(id, other)| {
+            let other = RecordedResource::live(id, other);
+            works_on(&other.state, target) && !other.is(companion) && !self.is_about_to_be_deleted(&other)
+        });
+        if has_successor {
+            return Ok(true);
+        }
+
+        // The target is no entry of the record, so it is looked up under the empty (`detached`) address.
+        self.is_kept_by_a_stack(&RecordedResource::live(ResourceAddress::detached(), target)).await
     }
 }

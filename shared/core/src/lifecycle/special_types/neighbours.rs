@@ -22,10 +22,9 @@ impl Engine<'_> {
         deleted: &ResourceState,
     ) -> Result<()> {
         let type_name = deleted.type_name();
-        let Some((setting, companion)) = facts(type_name).delete.shared_setting.zip(companion(type_name))
-        else {
-            return Ok(());
-        };
+        let Some(setting) = facts(type_name).delete.shared_setting else { return Ok(()) };
+        // The facts about a companion (a custom resource that works on another resource) say how it names its target.
+        let Some(companion) = companion(type_name) else { return Ok(()) };
 
         let is_about_to_be_deleted = |address: &ResourceAddress| {
             self.to_delete.borrow().iter().any(|doomed| doomed.address == address && !doomed.is_pending)
@@ -52,9 +51,6 @@ impl Engine<'_> {
 
     /// Updates the marked neighbours, so that they write their settings again.
     pub(crate) async fn write_shared_settings(&self) -> Result<End> {
-        let has_lost_setting = |state: &ResourceState| {
-            state.changed_by_hand().any(|name| facts(state.type_name()).delete.shared_setting == Some(name))
-        };
         let ids: Vec<ResourceAddress> = self
             .record()
             .resource_states()
@@ -70,4 +66,9 @@ impl Engine<'_> {
         }
         Ok(End::Done)
     }
+}
+
+/// Whether [`Engine::note_shared_setting`] has marked a custom resource.
+fn has_lost_setting(state: &ResourceState) -> bool {
+    state.changed_by_hand().any(|name| facts(state.type_name()).delete.shared_setting == Some(name))
 }

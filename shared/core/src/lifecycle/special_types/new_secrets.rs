@@ -19,7 +19,7 @@ const RETRIES: u32 = 4;
 
 /// Whether a secret is an attribute of a custom resource. Each call of its handler writes these attributes to Secrets
 /// Manager.
-fn is_of_handler(secret: &Secret) -> bool {
+fn is_custom_resource_attribute(secret: &Secret) -> bool {
     is_kept(secret) || secret.minted.as_ref().is_some_and(|minted| schema::is_custom(&minted.type_name))
 }
 
@@ -36,7 +36,7 @@ impl Engine<'_> {
         let read = || self.host.read_secrets(request);
         let body = request.placeholders.node(&request.body);
 
-        if request.has_new_dependencies || body.secrets().into_iter().any(is_of_handler) {
+        if request.has_new_dependencies || body.secrets().into_iter().any(is_custom_resource_attribute) {
             self.read_new_secret(read).await
         } else {
             read().await
@@ -48,9 +48,10 @@ impl Engine<'_> {
         &self,
         read: impl Fn() -> Pending<'a, Result<T>>,
     ) -> Result<T> {
+        let with_jitter = false;
         for retry in 0..RETRIES {
             match read().await {
-                Err(error) if is_missing(&error) => self.host.sleep(backoff(retry), false).await,
+                Err(error) if is_missing(&error) => self.host.sleep(backoff(retry), with_jitter).await,
                 result => return result,
             }
         }

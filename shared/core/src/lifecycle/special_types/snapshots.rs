@@ -7,7 +7,7 @@
 
 use crate::address::ResourceAddress;
 use crate::direct_calls::lambda_version::names_other_version;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::lifecycle::apply::Deploy;
 use crate::lifecycle::engine::Engine;
 use crate::lifecycle::phases::{DeployOptions, Worked};
@@ -48,19 +48,13 @@ impl Deploy<'_> {
     /// Returns the changes that [`Self::complete_snapshots`] makes.
     fn missing_digests(&self) -> Vec<Change> {
         let record = self.engine.record();
-        let changes_resource_of_type = |type_name: &str| {
-            let mut steps = self.plan.applies.iter().filter(|step| step.type_name == type_name);
-            steps.any(|step| !matches!(step.operation, Operation::Adopt | Operation::Note))
-        };
-
         let mut changes = Vec::new();
         for (address, state) in record.resource_states() {
             let Some(facts) = snapshot(state.type_name()) else { continue };
 
-            // The snapshot's own type counts too, because a source that is only removed has no step in `applies`, but its snapshot has.
-            if !facts.sources.iter().any(|source| changes_resource_of_type(source))
-                && !changes_resource_of_type(state.type_name())
-            {
+            let may_change_source = facts.sources.iter().any(|source| self.changes_resource_of_type(source));
+            // The snapshot's own type counts too. A source that is only removed has no step in `applies`, but its snapshot has one.
+            if !may_change_source && !self.changes_resource_of_type(state.type_name()) {
                 continue;
             }
 
@@ -72,6 +66,12 @@ impl Deploy<'_> {
             }
         }
         changes
+    }
+
+    /// Whether a step of the plan may change a resource of this type in AWS.
+    fn changes_resource_of_type(&self, type_name: &str) -> bool {
+        let mut steps = self.plan.applies.iter().filter(|step| step.type_name == type_name);
+        steps.any(|step| !matches!(step.operation, Operation::Adopt | Operation::Note))
     }
 
     /// Whether a resource state is that of a snapshot which shows an earlier state of its sources.
@@ -101,9 +101,8 @@ impl Deploy<'_> {
 
         // A deploy may replace only the resource that its plan has named.
         let may_replace = step.operation == Operation::Replace || step.may_replace;
-        if !may_replace
-            || !step.before.as_ref().is_some_and(|state_in_plan| state_in_plan.is_same_resource(state))
-        {
+        let is_planned_resource = step.before.as_ref().is_some_and(|planned| planned.is_same_resource(state));
+        if !may_replace || !is_planned_resource {
             return Ok(None);
         }
 
@@ -113,13 +112,8 @@ impl Deploy<'_> {
         }
 
         match self.replace(step, target, state).await {
-            // Lambda refuses a version that equals the last one. If the last one is the recorded version, it is up to
-            // date after all, and only its digest is renewed.
-            Err(error)
-                if Fault::from_error(&error) == Fault::AlreadyExists
-                    && !names_other_version(error.message(), state.id())
-                    && target.required_change(state) == stack_plan::RequiredChange::Same =>
-            {
+            // The snapshot is up to date after all, so only its digest is renewed.
+            Err(error) if is_recorded_version_current(&error, target, state) => {
                 let mut state = target.state_with_new_policies(state);
                 self.note_sources(target, &mut state);
                 Ok(Some(self.engine.change_record(vec![put(target.address, state)]).await?.did(Work::Note)))
@@ -127,6 +121,18 @@ impl Deploy<'_> {
             end => end.map(Some),
         }
     }
+}
+
+/// Whether Lambda has refused a new version because it equals the last one, and that last one is the recorded version.
+fn is_recorded_version_current(error: &Error, target: &Target<'_>, state: &ResourceState) -> bool {
+    Fault::from_error(error) == Fault::AlreadyExists
+        && !names_other_version(error.message(), state.id())
+        && target.required_change(state) == stack_plan::RequiredChange::Same
+}
+
+/// Whether a resource is an API deployment, which is the only kind of snapshot that has a parent.
+fn is_api_deployment(state: &ResourceState) -> bool {
+    snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some())
 }
 
 impl Engine<'_> {
@@ -140,11 +146,9 @@ impl Engine<'_> {
     ) -> Result<Worked> {
         // An earlier invocation may have replaced an API deployment, and not yet pointed the stage at the new one. That has to happen
         // before the old one, which is a pending delete, is deleted.
-        let is_api_deployment =
-            |state: &ResourceState| snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
-        if self.pending_deletes().iter().any(|recorded| is_api_deployment(&recorded.state))
-            && self.renew_snapshots(tree, plan, options).await? == End::Unfinished
-        {
+        let has_old_api_deployment =
+            self.pending_deletes().iter().any(|recorded| is_api_deployment(&recorded.state));
+        if has_old_api_deployment && self.renew_snapshots(tree, plan, options).await? == End::Unfinished {
             return Ok(Worked::Unfinished { deletes: 0 });
         }
 
@@ -165,12 +169,14 @@ impl Engine<'_> {
             return Ok(Worked::Unfinished { deletes: 0 });
         }
 
-        // A snapshot that still shows a deleted source is made anew, and then the old one is deleted.
         let worked = worked?;
-        let shows_deleted_source = |(_, state): (&ResourceAddress, &ResourceState)| has_leftovers(state);
-        if !matches!(worked, Worked::Done { .. })
-            || !self.record().resource_states().any(shows_deleted_source)
-        {
+        if !matches!(worked, Worked::Done { .. }) {
+            return Ok(worked);
+        }
+
+        // A snapshot that still shows a deleted source is made anew, and then the old one is deleted.
+        let shows_deleted_source = self.record().resource_states().any(|(_, state)| has_leftovers(state));
+        if !shows_deleted_source {
             return Ok(worked);
         }
         match self.renew_snapshots(tree, plan, options).await? {
@@ -196,8 +202,7 @@ impl Engine<'_> {
         Ok(deletes)
     }
 
-    /// Plans the stack again, and carries out the steps of snapshots and the updates of what refers to them. An exported snapshot
-    /// waits for the next deploy, which looks for its consumers.
+    /// Plans the stack again, and carries out the steps of snapshots and the updates of what refers to them.
     async fn renew_snapshots(
         &self,
         tree: &StackTree<'_>,
@@ -205,20 +210,16 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<End> {
         let needs = tree.dependencies()?;
-        let is_renewable_snapshot = |address: &ResourceAddress| {
-            tree.resource(address).is_some_and(|(stack, resource)| {
-                has_sources(&resource.type_name)
-                    && !exported_resources(&stack.template, &stack.conditions).contains(&address.logical_id())
-            })
-        };
-
         let nothing_to_recreate = &[];
         let mut new_plan = stack_plan::build(tree, &self.record(), &plan.imports, nothing_to_recreate)?;
         new_plan.imports = plan.imports.clone();
         new_plan.applies.retain(|step| {
+            if is_renewable_snapshot(tree, &step.id) {
+                return true;
+            }
             let is_safe_update = step.operation == Operation::Update && !step.may_replace;
             let mut dependencies = needs.get(&step.id).into_iter().flatten();
-            is_renewable_snapshot(&step.id) || is_safe_update && dependencies.any(is_renewable_snapshot)
+            is_safe_update && dependencies.any(|dependency| is_renewable_snapshot(tree, dependency))
         });
 
         // A step cannot wait for one that was left out.
@@ -230,4 +231,12 @@ impl Engine<'_> {
 
         Box::pin(self.apply_steps(tree, &new_plan, options)).await
     }
+}
+
+/// Whether a resource is a snapshot that the clean-up may replace. An exported snapshot waits for the next deploy, which
+/// looks for its consumers.
+fn is_renewable_snapshot(tree: &StackTree<'_>, address: &ResourceAddress) -> bool {
+    let Some((stack, resource)) = tree.resource(address) else { return false };
+    has_sources(&resource.type_name)
+        && !exported_resources(&stack.template, &stack.conditions).contains(&address.logical_id())
 }

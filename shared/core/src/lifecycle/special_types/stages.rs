@@ -44,14 +44,14 @@ pub(crate) fn served_stage(state: &ResourceState) -> Option<(&'static str, Strin
 /// Returns the other deployments on a record that have the same stage.
 fn other_deployments_of_stage(record: &Record, deployment: &ResourceState) -> Vec<RecordedResource> {
     let Some(stage) = served_stage(deployment) else { return Vec::new() };
-    let has_same_stage = |(_, state): &(&ResourceAddress, &ResourceState)| {
-        !state.has_same_id(deployment) && served_stage(state).as_ref() == Some(&stage)
-    };
-    record
-        .resource_states()
-        .filter(has_same_stage)
-        .map(|(id, state)| RecordedResource::live(id, state))
-        .collect()
+
+    let mut deployments = Vec::new();
+    for (address, state) in record.resource_states() {
+        if !state.has_same_id(deployment) && served_stage(state).as_ref() == Some(&stage) {
+            deployments.push(RecordedResource::live(address, state));
+        }
+    }
+    deployments
 }
 
 /// If one of the `states` is the stage of `deployment`, returns the `DeploymentId` that this stage declares.
@@ -110,11 +110,8 @@ impl Engine<'_> {
 
     /// Notes that a new deployment is the last one that has taken its stage.
     pub(crate) fn outrank_deployments(&self, new_deployment: &mut ResourceState) {
-        if let Some(highest_rank) = other_deployments_of_stage(&self.record(), new_deployment)
-            .iter()
-            .map(|other| other.state.rank())
-            .max()
-        {
+        let others = other_deployments_of_stage(&self.record(), new_deployment);
+        if let Some(highest_rank) = others.iter().map(|other| other.state.rank()).max() {
             new_deployment.set_rank(highest_rank + 1);
         }
     }
@@ -125,11 +122,8 @@ impl Engine<'_> {
         // No deployment that leaves the stack may get a stage.
         self.expect_removals(deletes.iter());
         for step in deletes.iter().filter(|step| step.operation == stack_plan::Operation::Retain) {
-            if let Some(state) = step
-                .before
-                .as_ref()
-                .filter(|state| served_stage(state).is_some() && !stack_plan::is_deleted(state))
-            {
+            let Some(state) = &step.before else { continue };
+            if served_stage(state).is_some() && !stack_plan::is_deleted(state) {
                 return_if_unfinished!(self.resume_calls(&step.address).await?);
                 return_if_unfinished!(self.hand_stage_over(&step.address, state, None).await?);
             }
@@ -160,11 +154,15 @@ impl Engine<'_> {
         let mut competing = Vec::new();
         let mut declared_ids = Vec::new();
         let mut visit = |key: &RecordKey, record: &Record| {
-            if key.region == self.key().region {
-                competing
-                    .extend(other_deployments_of_stage(record, leaving).into_iter().map(|other| other.state));
-                declared_ids
-                    .extend(declared_deployment(record.resource_states().map(|(_, state)| state), leaving));
+            if key.region != self.key().region {
+                return;
+            }
+            for other in other_deployments_of_stage(record, leaving) {
+                competing.push(other.state);
+            }
+            let states = record.resource_states().map(|(_, state)| state);
+            if let Some(declared_id) = declared_deployment(states, leaving) {
+                declared_ids.push(declared_id);
             }
         };
         self.host.other_stacks(Reach::StackCatalog, &mut visit).await?;
@@ -202,11 +200,8 @@ impl Engine<'_> {
         staying_resources.retain(|recorded| !recorded.is_pending && !self.is_about_to_be_deleted(recorded));
         let declared = declared_deployment(staying_resources.iter().map(|recorded| &recorded.state), leaving);
         let elsewhere = self.deployments_elsewhere(leaving).await?;
-        self.first_existing_deployment(
-            leaving,
-            declared.into_iter().chain(elsewhere).chain(served_before_this_stack(leaving)),
-        )
-        .await
+        let fallbacks = declared.into_iter().chain(elsewhere).chain(served_before_this_stack(leaving));
+        self.first_existing_deployment(leaving, fallbacks).await
     }
 
     /// If the stage still serves `leaving`, points it at a deployment that stays. `returning` is an earlier deployment
