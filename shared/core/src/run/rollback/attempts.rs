@@ -5,9 +5,10 @@
 //! *complete* if all its stacks were deployed successfully. A *redeploy* only repeats the stored templates, and is
 //! never an attempt.
 //!
-//! `log.runs` has the newest run first. Of a run, `changed` has the stacks in which it has a history entry, without followers, and
-//! `owner` is a digest of its app or caller. The key of an entry has the kind of its run (`occasion`), and what that run has found
-//! (`before`): a revision, no deployed stack (`New`), or a stack without a revision (`Other`).
+//! The log lists the newest run first. Each run has written a history entry in the stacks that it has `changed`. The
+//! field `before` of an entry says what the run has found: a *revision* (the templates and settings of an earlier
+//! deploy), no deployed stack (`New`), or a stack without a revision (`Other`). The `owner` of a run is a digest of
+//! its app, or of its caller if the app has no name.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ use crate::input::options::OnDataLoss;
 use crate::name::RecordKey;
 use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::revision::log::{Log, LoggedRun, RollbackPoint};
-use crate::run::documents::deploy_summary::DeploySummary;
+use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use crate::run::documents::history::StoredEntry;
 use crate::state::Record;
 use crate::text::{format_time, listed};
@@ -87,9 +88,9 @@ impl<'l> Attempts<'l> {
     ) -> Result<Option<Self>, R::Error> {
         let (run, summary) = first;
         let stacks = connected_stacks(named, summary);
-        let later_deploys = || log.runs.iter().filter(|other| other.at > run.at && other.is_deploy());
-        let latest_in_stacks = later_deploys().find(|other| !other.changed.is_disjoint(&stacks));
-        let latest_of_owner = later_deploys().find(|other| other.owner == run.owner);
+        let later_deploys = || log.runs.iter().filter(|later| later.at > run.at && later.is_deploy());
+        let latest_in_stacks = later_deploys().find(|later| !later.changed.is_disjoint(&stacks));
+        let latest_of_owner = later_deploys().find(|later| later.owner == run.owner);
 
         // An incomplete run may have been retried. Collect the attempts of each possible last retry, and see whether
         // they begin with this run.
@@ -102,7 +103,11 @@ impl<'l> Attempts<'l> {
                 }
             }
         }
-        Ok(latest_in_stacks.is_none().then(|| Self::only(first.clone())))
+
+        if latest_in_stacks.is_some() {
+            return Ok(None);
+        }
+        Ok(Some(Self::only(first.clone())))
     }
 
     /// Returns the latest run before the known attempts that has changed one of their stacks, together with its own
@@ -115,13 +120,16 @@ impl<'l> Attempts<'l> {
     ) -> Result<Option<Vec<ReadRun<'l>>>, R::Error> {
         // A redeploy is skipped, because it only repeats the state that it finds, complete or not.
         let runs_before_last =
-            || log.runs.iter().filter(|run| run.kind != RunKind::Redeploy && run.at < self.last.0.at);
+            || log.runs.iter().filter(|run| run.kind != RunKind::Redeploy && run.at < self.last_run().at);
         let stacks: BTreeSet<RecordKey> =
             self.all().flat_map(|(_, summary)| connected_stacks(named, summary)).collect();
 
         let previous =
             runs_before_last().find(|run| run.at < self.first().at && !run.changed.is_disjoint(&stacks));
-        let Some(previous) = previous.filter(|run| !log.is_marked_complete(run)) else { return Ok(None) };
+        let Some(previous) = previous else { return Ok(None) };
+        if log.is_marked_complete(previous) {
+            return Ok(None);
+        }
         let summary = reader.read_summary(previous).await?;
         if !self.is_unconfirmed_attempt(previous, &summary, named, log, reader).await? {
             return Ok(None);
@@ -129,9 +137,8 @@ impl<'l> Attempts<'l> {
 
         // The runs after `previous` that concern its stacks are its retries. They have to be attempts too.
         let previous_stacks = connected_stacks(named, &summary);
-        let possible_retries: Vec<&LoggedRun> = runs_before_last()
-            .filter(|run| run.at > previous.at && self.all().all(|(attempt, _)| attempt != run))
-            .collect();
+        let possible_retries: Vec<&LoggedRun> =
+            runs_before_last().filter(|run| run.at > previous.at && !self.contains(run)).collect();
         let mut attempts = vec![(previous, summary)];
         for run in possible_retries {
             let has_changed_same_stacks = !run.changed.is_disjoint(&previous_stacks);
@@ -140,17 +147,19 @@ impl<'l> Attempts<'l> {
             }
 
             let summary = reader.read_summary(run).await?;
-            if has_changed_same_stacks || !summary.keys().is_disjoint(&previous.changed) {
-                if !self.is_unconfirmed_attempt(run, &summary, named, log, reader).await? {
-                    return Ok(None);
-                }
-                attempts.push((run, summary));
+            let is_retry = has_changed_same_stacks || !summary.keys().is_disjoint(&previous.changed);
+            if !is_retry {
+                continue;
             }
+            if !self.is_unconfirmed_attempt(run, &summary, named, log, reader).await? {
+                return Ok(None);
+            }
+            attempts.push((run, summary));
         }
         Ok(Some(attempts))
     }
 
-    /// Whether a run is an incomplete run of the same app, which no later deploy has confirmed.
+    /// Whether a run is an incomplete run of the same app, which no later deploy has confirmed (see `is_confirmed`).
     async fn is_unconfirmed_attempt<R: LogReader>(
         &self,
         run: &LoggedRun,
@@ -159,11 +168,9 @@ impl<'l> Attempts<'l> {
         log: &Log,
         reader: &R,
     ) -> Result<bool, R::Error> {
-        if summary
-            .app
-            .as_ref()
-            .zip(self.last.1.app.as_ref())
-            .is_some_and(|(app_of_run, app_of_last)| app_of_run != app_of_last)
+        let (_, last_summary) = &self.last;
+        if let (Some(app_of_run), Some(app_of_last)) = (&summary.app, &last_summary.app)
+            && app_of_run != app_of_last
         {
             return Ok(false);
         }
@@ -180,12 +187,22 @@ impl<'l> Attempts<'l> {
         if is_complete(&run, &summary, log, reader).await? {
             return Ok(false);
         }
-        Ok(!is_confirmed(&run, &summary, self.last.0, log, reader).await?)
+        Ok(!is_confirmed(&run, &summary, self.last_run(), log, reader).await?)
     }
 
     /// Returns all attempts, the newest first.
     fn all(&self) -> impl Iterator<Item = &ReadRun<'l>> {
         std::iter::once(&self.last).chain(&self.earlier)
+    }
+
+    /// Whether a run is one of the attempts.
+    fn contains(&self, run: &LoggedRun) -> bool {
+        self.all().any(|(attempt, _)| *attempt == run)
+    }
+
+    /// Returns the newest attempt.
+    const fn last_run(&self) -> &'l LoggedRun {
+        self.last.0
     }
 
     /// Returns the earliest attempt.
@@ -201,8 +218,9 @@ impl<'l> Attempts<'l> {
 
     /// Returns one run that stands for all attempts. It describes each stack as the earliest attempt found it.
     pub fn merged(&self) -> (LoggedRun, DeploySummary) {
-        let mut merged_run = self.last.0.clone();
-        let mut merged_summary = self.last.1.clone();
+        let (last_run, last_summary) = &self.last;
+        let mut merged_run = LoggedRun::clone(last_run);
+        let mut merged_summary = last_summary.clone();
 
         for (run, summary) in &self.earlier {
             merged_run.changed.extend(run.changed.iter().cloned());
@@ -240,17 +258,20 @@ impl<'l> Attempts<'l> {
         // collect the other stacks with live changes.
         let mut still_changed = BTreeSet::new();
         for (run, _) in self.all() {
-            for (stack, key, _) in entries_of(run, log) {
-                if log.is_marked_complete(run) || !reader.read_entry(stack, key).await?.is_rolled_back {
-                    if named.have(stack) {
-                        return Ok(None);
-                    }
-                    still_changed.insert(stack.stack.to_string());
+            for RunEntry { stack, key, .. } in entries_of(run, log) {
+                let is_live =
+                    log.is_marked_complete(run) || !reader.read_entry(stack, key).await?.is_rolled_back;
+                if !is_live {
+                    continue;
                 }
+                if named.have(stack) {
+                    return Ok(None);
+                }
+                still_changed.insert(stack.stack.to_string());
             }
         }
 
-        let failed = self.last.0;
+        let failed = self.last_run();
         let stacks: BTreeSet<RecordKey> =
             self.all().flat_map(|(_, summary)| summary.keys()).filter(|key| named.have(key)).collect();
         if !still_changed.is_empty() {
@@ -265,13 +286,7 @@ impl<'l> Attempts<'l> {
         }
 
         // Everything was undone, so the last deploy before the attempts is live.
-        let mut runs_before_attempts =
-            log.runs.iter().filter(|run| run.at < self.first().at && run.kind != RunKind::Redeploy);
-        let Some(live) =
-            runs_before_attempts.find(|run| !run.changed.is_disjoint(&stacks)).filter(|run| run.is_deploy())
-        else {
-            return Ok(None);
-        };
+        let Some(live) = self.preceding_deploy(&stacks, log) else { return Ok(None) };
         Ok(Some(format!(
             "the deploy `{}` was already rolled back, so the deploy `{}` of {}{} is live{}",
             failed.name,
@@ -280,6 +295,15 @@ impl<'l> Attempts<'l> {
             reader.read_summary(live).await?.claims.as_suffix(),
             self.advice_to_roll_back(live, on_data_loss, log, reader).await?
         )))
+    }
+
+    /// Returns the last run before the attempts that has changed one of `stacks`, unless that run is a rollback.
+    /// Redeploys are skipped.
+    fn preceding_deploy(&self, stacks: &BTreeSet<RecordKey>, log: &'l Log) -> Option<&'l LoggedRun> {
+        let mut runs_before_attempts =
+            log.runs.iter().filter(|run| run.at < self.first().at && run.kind != RunKind::Redeploy);
+        let run = runs_before_attempts.find(|run| !run.changed.is_disjoint(stacks))?;
+        run.is_deploy().then_some(run)
     }
 
     /// Returns a clause with the command that rolls back `run`. The command omits the stacks that later runs, other
@@ -293,7 +317,7 @@ impl<'l> Attempts<'l> {
     ) -> Result<String, R::Error> {
         let mut changed_since = BTreeSet::new();
         for later in log.runs.iter().filter(|later| later.at > run.at && later.kind != RunKind::Redeploy) {
-            if self.all().all(|(attempt, _)| *attempt != later) {
+            if !self.contains(later) {
                 changed_since.extend(&later.changed);
             }
         }
@@ -306,20 +330,7 @@ impl<'l> Attempts<'l> {
                 }
 
                 let summary = reader.read_summary(run).await?;
-                let is_new = |key: &&RecordKey| summary.stack(key).is_some_and(|stack| stack.is_new);
-                let new_stack_names: Vec<&str> =
-                    stacks.iter().filter(is_new).map(|key| key.stack.as_str()).collect();
-                let destroy_clause = if new_stack_names.is_empty() {
-                    String::new()
-                } else {
-                    format!(", which destroys {}", listed(&new_stack_names))
-                };
-
-                let mut command = super::before_run(&stacks, &before);
-                if on_data_loss == OnDataLoss::Refuse {
-                    command = command.with_switch("--refuse-data-loss");
-                }
-                format!("; to roll that back{destroy_clause}, run {command}")
+                rollback_advice(&stacks, &before, &summary, on_data_loss)
             }
             Some(way_back) if way_back.stacks().iter().all(|key| !changed_since.contains(key)) => {
                 format!("; {}", way_back.advice())
@@ -330,16 +341,17 @@ impl<'l> Attempts<'l> {
 
     /// Returns a line for each attempt, with its time, its author and its commit.
     pub fn notices(&self) -> Vec<String> {
-        let notice = |(position, (run, summary)): (usize, &ReadRun<'_>)| {
+        let mut notices = Vec::new();
+        for (position, (run, summary)) in self.all().enumerate() {
             let noun = if position == 0 { "run" } else { "incomplete run" };
-            format!(
+            notices.push(format!(
                 "this undoes the {noun} `{}` of {}{}",
                 run.name,
                 format_time(run.at),
                 summary.claims.as_suffix()
-            )
-        };
-        self.all().enumerate().map(notice).collect()
+            ));
+        }
+        notices
     }
 
     /// Returns the logical ids of the existing resources that the attempts have imported, and that stay imported.
@@ -353,7 +365,7 @@ impl<'l> Attempts<'l> {
     ) -> Result<BTreeSet<String>, R::Error> {
         let mut ids = BTreeSet::new();
         for (run, _) in self.all() {
-            for (stack, key, _) in entries_of(run, log) {
+            for RunEntry { stack, key, .. } in entries_of(run, log) {
                 ids.extend(imported_ids(&reader.read_entry(stack, key).await?));
             }
         }
@@ -371,7 +383,7 @@ impl<'l> Attempts<'l> {
         reader: &R,
     ) -> Result<Option<&'l LoggedRun>, R::Error> {
         for (run, _) in self.earlier.iter().rev() {
-            for (stack, key, _) in entries_of(run, log) {
+            for RunEntry { stack, key, .. } in entries_of(run, log) {
                 if matches!(key.before, Before::Revision(_))
                     && !reader.read_entry(stack, key).await?.is_rolled_back
                 {
@@ -381,6 +393,29 @@ impl<'l> Attempts<'l> {
         }
         Ok(None)
     }
+}
+
+/// Returns a clause with the command that rolls `stacks` back to before the run `before`. The clause names the stacks
+/// that this would destroy, because they are new in the deploy of `summary`.
+fn rollback_advice(
+    stacks: &BTreeSet<RecordKey>,
+    before: &str,
+    summary: &DeploySummary,
+    on_data_loss: OnDataLoss,
+) -> String {
+    let is_new = |key: &&RecordKey| summary.stack(key).is_some_and(|stack| stack.is_new);
+    let new_stack_names: Vec<&str> = stacks.iter().filter(is_new).map(|key| key.stack.as_str()).collect();
+    let destroy_clause = if new_stack_names.is_empty() {
+        String::new()
+    } else {
+        format!(", which destroys {}", listed(&new_stack_names))
+    };
+
+    let mut command = super::before_run(stacks, before);
+    if on_data_loss == OnDataLoss::Refuse {
+        command = command.with_switch("--refuse-data-loss");
+    }
+    format!("; to roll that back{destroy_clause}, run {command}")
 }
 
 /// Returns the named stacks of a run with their direct and indirect producers and consumers. Two stacks are not
@@ -436,16 +471,24 @@ pub(super) async fn is_confirmed<R: LogReader>(
     Ok(false)
 }
 
-/// Returns the history entries of a run, each with its stack and with the next entry of that stack.
-fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<(&'l RecordKey, &'l EntryKey, Option<&'l EntryKey>)> {
+/// The history entry that a run has written in one stack.
+struct RunEntry<'l> {
+    stack: &'l RecordKey,
+    key: &'l EntryKey,
+    /// The entry of the next run that has changed the stack.
+    next_entry: Option<&'l EntryKey>,
+}
+
+/// Returns the history entries of a run.
+fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<RunEntry<'l>> {
     let is_before = true;
     let point = run.point(is_before);
 
     let mut run_entries = Vec::new();
     for (stack, history) in &log.histories {
         let mut entries = history.entries.iter().skip_while(|entry| !point.is_of(entry));
-        if let Some(entry_of_run) = entries.next() {
-            run_entries.push((stack, entry_of_run, entries.next()));
+        if let Some(key) = entries.next() {
+            run_entries.push(RunEntry { stack, key, next_entry: entries.next() });
         }
     }
     run_entries
@@ -468,18 +511,14 @@ pub(super) async fn is_complete<R: LogReader>(
 
     // First check the stacks that the run was to change, but that have no entry of it.
     for stack in summary.stacks.iter().filter(|stack| stack.changes && !run.changed.contains(&stack.key())) {
-        // A missing entry proves nothing unless there is an older one, because old history may have been deleted.
-        let oldest_entry = log.histories.get(&stack.key()).and_then(|history| history.entries.first());
-        let was_not_reached = oldest_entry
-            .is_some_and(|oldest| oldest.time() < run.at || stack.is_new && oldest.before == Before::New);
-        if was_not_reached || summary.marks_completion {
+        if was_not_reached(stack, run, log) || summary.marks_completion {
             return Ok(false);
         }
     }
 
-    for (stack, key, next_entry) in entries_of(run, log) {
-        // The caller may ask about only some of the stacks. Followers are always checked, because no summary lists
-        // them.
+    for RunEntry { stack, key, next_entry } in entries_of(run, log) {
+        // The caller may ask about only some of the stacks. Followers (stacks that are redeployed to get new values)
+        // are always checked, because no summary lists them.
         if key.occasion != RunKind::Follow && !run.changed.contains(stack) {
             continue;
         }
@@ -496,23 +535,33 @@ pub(super) async fn is_complete<R: LogReader>(
 
         // The revision is unchanged. That is a failure, unless the run has deployed the same revision again.
         let stored = reader.read_entry(stack, key).await?;
-        let wanted_other_revision = stored.entry.revision.map_or(Before::New, Before::Revision) != key.before;
-        if wanted_other_revision || stored.is_rolled_back || summary.marks_completion {
+        let wanted_revision = stored.entry.revision.map_or(Before::New, Before::Revision);
+        if wanted_revision != key.before || stored.is_rolled_back || summary.marks_completion {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
+/// Whether it is certain that a run has ended before it reached a stack, which has no entry of that run. The missing
+/// entry alone proves nothing, because old history may have been deleted.
+fn was_not_reached(stack: &LoggedStack, run: &LoggedRun, log: &Log) -> bool {
+    let Some(history) = log.histories.get(&stack.key()) else { return false };
+    let Some(oldest) = history.entries.first() else { return false };
+
+    let has_older_entry = oldest.time() < run.at;
+    let was_created_by_other_run = stack.is_new && oldest.before == Before::New;
+    has_older_entry || was_created_by_other_run
+}
+
 /// Returns the state of a stack from the body of its record, in the form in which a history entry describes it.
 pub(super) fn present_revision(stack: &RecordKey, body: Option<&[u8]>) -> Before {
-    match body.map(|body| Record::parse(body, stack)) {
-        None => Before::New,
-        Some(Err(_)) => Before::Other,
-        Some(Ok(record)) => match record.deploy().and_then(|deploy| deploy.revision) {
-            Some(digest) => Before::Revision(digest),
-            None if record.is_new() => Before::New,
-            None => Before::Other,
-        },
+    let Some(body) = body else { return Before::New };
+    let Ok(record) = Record::parse(body, stack) else { return Before::Other };
+
+    match record.deploy().and_then(|deploy| deploy.revision) {
+        Some(digest) => Before::Revision(digest),
+        None if record.is_new() => Before::New,
+        None => Before::Other,
     }
 }

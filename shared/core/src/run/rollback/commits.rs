@@ -14,7 +14,7 @@ use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::abridged;
 use crate::revision::log::{BEFORE, Log, LoggedRun, owner_of};
-use crate::run::documents::deploy_summary::LoggedStack;
+use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 
 /// How many digits of a commit are enough. Git prints as many.
 const MIN_COMMIT_DIGITS: usize = 7;
@@ -48,15 +48,7 @@ impl CommitSearch<'_> {
             return Ok(rollback_to.to_owned());
         }
 
-        let with_summary = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
-        let candidates = log.runs.iter().filter(|run| self.is_candidate(run));
-        let mut runs: Vec<ReadRun<'_>> =
-            stream::iter(candidates).map(with_summary).buffered(CONCURRENT_READS).try_collect().await?;
-        runs.retain(|(_, summary)| {
-            summary.claims.commit.to_ascii_lowercase().starts_with(&commit)
-                && summary.chosen().any(|stack| self.stacks.have(&stack.key()))
-        });
-
+        let runs = self.deploys_of(&commit, log, reader).await?;
         let Some(oldest) = runs.last() else {
             let message = format!("the history has no run or commit `{commit}` to roll back to");
             return Err(refusal(message)
@@ -69,18 +61,38 @@ impl CommitSearch<'_> {
         let chosen = if is_before { oldest } else { newest_complete(&commit, &runs, log, reader).await? };
 
         self.check_covers_all_runs(&commit, chosen, &runs)?;
-        Ok(chosen.0.point(is_before).name())
+        let (chosen_run, _) = chosen;
+        Ok(chosen_run.point(is_before).name())
     }
 
-    /// Whether a run is a deploy of this app that has changed a stack.
+    /// Returns the runs that have deployed one of the named stacks from a commit, the newest first.
+    async fn deploys_of<'l, R: LogReader>(
+        &self,
+        commit: &str,
+        log: &'l Log,
+        reader: &R,
+    ) -> Result<Vec<ReadRun<'l>>, R::Error> {
+        let with_summary = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
+        let candidates = log.runs.iter().filter(|run| self.is_candidate(run));
+        let mut runs: Vec<ReadRun<'l>> =
+            stream::iter(candidates).map(with_summary).buffered(CONCURRENT_READS).try_collect().await?;
+
+        runs.retain(|(_, summary)| {
+            summary.claims.commit.to_ascii_lowercase().starts_with(commit)
+                && summary.chosen().any(|stack| self.stacks.have(&stack.key()))
+        });
+        Ok(runs)
+    }
+
+    /// Whether a run is a deploy that has changed a stack. Unless stacks are named, it must not be of another app.
     fn is_candidate(&self, run: &LoggedRun) -> bool {
-        let is_of_other_app = match (self.app, &run.owner) {
-            (Some(name), Some(owner)) => {
-                self.stacks.patterns.is_empty() && *owner != owner_of(Some(name), "")
-            }
-            _ => false,
-        };
-        run.is_deploy() && !run.changed.is_empty() && !is_of_other_app
+        if !run.is_deploy() || run.changed.is_empty() {
+            return false;
+        }
+        match (self.app, &run.owner) {
+            (Some(app), Some(owner)) if self.stacks.patterns.is_empty() => *owner == owner_of(Some(app), ""),
+            _ => true,
+        }
     }
 
     /// Refuses a commit whose runs have different stacks, as when a pipeline deploys it to each stage separately. The
@@ -92,11 +104,7 @@ impl CommitSearch<'_> {
         runs: &[ReadRun<'_>],
     ) -> Result<(), Error> {
         let (_, chosen_summary) = chosen;
-        let is_covered = |key: &RecordKey| !self.stacks.have(key) || chosen_summary.stack(key).is_some();
-        let is_covered_by_chosen = |(run, other_summary): &ReadRun<'_>| {
-            other_summary.claims.commit == chosen_summary.claims.commit && run.changed.iter().all(is_covered)
-        };
-        if runs.iter().all(is_covered_by_chosen) {
+        if runs.iter().all(|run| self.is_covered_by(run, chosen_summary)) {
             return Ok(());
         }
 
@@ -112,6 +120,14 @@ impl CommitSearch<'_> {
         );
         Err(refusal(message)
             .hint("name the stacks of one of them, such as `'Prod/*'`, or pass the name of one to `--to`"))
+    }
+
+    /// Whether the chosen run has the same full commit as `other`, and all named stacks that `other` has changed.
+    fn is_covered_by(&self, other: &ReadRun<'_>, chosen: &DeploySummary) -> bool {
+        let (run, summary) = other;
+        let mut changed_named_stacks = run.changed.iter().filter(|key| self.stacks.have(key));
+        summary.claims.commit == chosen.claims.commit
+            && changed_named_stacks.all(|key| chosen.stack(key).is_some())
     }
 }
 

@@ -1,9 +1,8 @@
 //! Finds out from the log of deploys what is live: the Git commit of each stack, and the deploys that have succeeded
 //! in only some of their stacks. `cdkdctl` shows both, so that users know what a rollback would undo.
 //!
-//! A *revision* is the templates and settings with which a stack was deployed.
-//!
-//! Each history entry says which revision its run has found (`before`), and which one it was to deploy.
+//! A *revision* is the templates and settings with which a stack was deployed. Each history entry says which
+//! revision its run has found (`before`), and which one it was to deploy. Its `occasion` is the kind of that run.
 
 use std::collections::BTreeSet;
 
@@ -50,10 +49,10 @@ pub async fn live_commit<R: LogReader>(
     for key in history.entries.iter().rev() {
         if *revision_after_run == live_revision && key.occasion == RunKind::Deploy {
             let stored = reader.read_entry(stack, key).await?;
-            if !stored.is_rolled_back
-                && stored.entry.revision.map(Before::Revision).as_ref() == Some(&live_revision)
-            {
-                return Ok(Some(stored.entry.claims.commit).filter(|commit| !commit.is_empty()));
+            let deployed_revision = stored.entry.revision.map(Before::Revision);
+            if !stored.is_rolled_back && deployed_revision.as_ref() == Some(&live_revision) {
+                let commit = stored.entry.claims.commit;
+                return Ok(if commit.is_empty() { None } else { Some(commit) });
             }
         }
         revision_after_run = &key.before;
@@ -71,8 +70,8 @@ pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<
     for run in log.runs.iter().filter(|run| !log.is_marked_complete(run)) {
         // Only a complete run supersedes this one. A retry that was rolled back leaves the stacks as this run left
         // them.
-        let is_not_superseded = |stack: &RecordKey| !has_complete_run_since(stack, run, log);
-        if run.kind == RunKind::Redeploy || !run.changed.iter().any(is_not_superseded) {
+        let is_superseded = |stack: &RecordKey| has_complete_run_since(stack, run, log);
+        if run.kind == RunKind::Redeploy || run.changed.iter().all(is_superseded) {
             continue;
         }
 
@@ -89,8 +88,17 @@ pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<
 
 /// Returns the history entries of a stack from the time of `run` on, including that of `run` itself.
 fn entries_since<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> &'l [EntryKey] {
-    let entries = log.histories.get(stack).map(|history| history.entries.as_slice()).unwrap_or_default();
-    entries.split_at(entries.partition_point(|entry| entry.time() < run.at)).1
+    let Some(history) = log.histories.get(stack) else { return &[] };
+    let first = history.entries.partition_point(|entry| entry.time() < run.at);
+    let (_, since_run) = history.entries.split_at(first);
+    since_run
+}
+
+/// Returns the history entry that `run` has written in a stack.
+fn entry_of_run<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> Option<&'l EntryKey> {
+    let entry = entries_since(stack, run, log).first()?;
+    let is_before = true;
+    run.point(is_before).is_of(entry).then_some(entry)
 }
 
 /// Whether a complete run has changed the stack since `run`. Runs that only repeat its stored templates do not count.
@@ -135,13 +143,13 @@ async fn as_partial_deploy<R: LogReader>(
 
     for planned in &summary.stacks {
         let stack = planned.key();
-        if !planned.changes && !run.changed.contains(&stack) || has_complete_run_since(&stack, run, log) {
+        let is_affected = planned.changes || run.changed.contains(&stack);
+        if !is_affected || has_complete_run_since(&stack, run, log) {
             continue;
         }
 
-        // A stack without an entry of this run was not reached. The argument of `point` is `is_before`, which `is_of` ignores.
-        let Some(key) = entries_since(&stack, run, log).first().filter(|key| run.point(true).is_of(key))
-        else {
+        // A stack without an entry of this run was not reached.
+        let Some(key) = entry_of_run(&stack, run, log) else {
             unfinished.insert(stack);
             continue;
         };
@@ -151,9 +159,8 @@ async fn as_partial_deploy<R: LogReader>(
 
         // The stack has either the revision of this run, or still the earlier one. A stack with a third revision is
         // ignored.
-        if !stored.is_rolled_back
-            && live_revision == stored.entry.revision.map_or(Before::New, Before::Revision)
-        {
+        let wanted_revision = stored.entry.revision.map_or(Before::New, Before::Revision);
+        if !stored.is_rolled_back && live_revision == wanted_revision {
             has_live_changes = true;
             finished.insert(stack);
         } else if live_revision == key.before {

@@ -62,9 +62,9 @@ pub struct StackToRestore {
 
 /// Returns a notice if one of the runs to roll back has deleted a resource with data.
 pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r StackToRestore>) -> Option<String> {
-    let mut entries =
-        stacks.into_iter().flat_map(|stack| &stack.rolled_back).filter(|(_, stored)| !stored.is_rolled_back);
-    let has_lost_data = entries.any(|(_, stored)| has_deleted_data(stored));
+    let entries = stacks.into_iter().flat_map(|stack| &stack.rolled_back);
+    let mut live_entries = entries.filter(|(_, stored)| !stored.is_rolled_back);
+    let has_lost_data = live_entries.any(|(_, stored)| has_deleted_data(stored));
     has_lost_data.then(|| {
         "resources that later deploys have deleted are recreated, but their data is not restored; \
          restore it from your backups"
@@ -90,23 +90,24 @@ fn has_deleted_data(stored: &StoredEntry) -> bool {
 /// Returns a notice if a revision looks up SSM parameters, because a rollback uses their current values, not the
 /// earlier ones.
 pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String> {
-    let has_ssm_lookup = |template: &Value| {
-        let mut parameters = template["Parameters"].as_object().into_iter().flatten();
-        let is_lookup = |(name, parameter): (&String, &Value)| {
-            name != "BootstrapVersion"
-                && parameter["Type"]
-                    .as_str()
-                    .is_some_and(|kind| kind.starts_with("AWS::SSM::Parameter::Value"))
-        };
-        parameters.any(is_lookup) || json::strings(template).any(|text| text.contains("{{resolve:ssm:"))
-    };
-
     revision.templates.values().any(has_ssm_lookup).then(|| {
         format!(
             "{key} looks up SSM parameters, and gets their current values: the rollback does not \
              restore their earlier ones. If you need those, set the parameters back first"
         )
     })
+}
+
+/// Whether a template reads from SSM, through a parameter or a dynamic reference. CDK adds `BootstrapVersion` by
+/// itself, so that parameter does not count.
+fn has_ssm_lookup(template: &Value) -> bool {
+    for (name, parameter) in template["Parameters"].as_object().into_iter().flatten() {
+        let parameter_type = parameter["Type"].as_str().unwrap_or_default();
+        if name != "BootstrapVersion" && parameter_type.starts_with("AWS::SSM::Parameter::Value") {
+            return true;
+        }
+    }
+    json::strings(template).any(|text| text.contains("{{resolve:ssm:"))
 }
 
 impl RollbackPoint {
@@ -123,10 +124,9 @@ impl RollbackPoint {
 
         // Old entries may have been trimmed. The history is known to be long enough if it has an entry that stays, or
         // the entry of the target run.
-        if kept.is_empty()
-            && history.is_trimmed
-            && rolled_back.first().is_some_and(|first| !self.is_of(first))
-        {
+        let begins_after_point =
+            kept.is_empty() && rolled_back.first().is_some_and(|first| !self.is_of(first));
+        if history.is_trimmed && begins_after_point {
             return Err(refusal(format!(
                 "the history of {key} no longer reaches back to the deploy `{}`",
                 self.run
@@ -141,7 +141,10 @@ impl RollbackPoint {
 
     /// Whether a run has changed a stack since this point, or its history is too short to tell.
     pub fn has_changed(&self, key: &RecordKey, history: &History) -> bool {
-        !self.rolled_back(key, history).is_ok_and(<[_]>::is_empty)
+        match self.rolled_back(key, history) {
+            Ok(entries) => !entries.is_empty(),
+            Err(_) => true,
+        }
     }
 }
 

@@ -28,6 +28,12 @@ impl RestoredStack<'_> {
     pub fn is_displaced(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         self.earlier_resources.get(address) != Some(&identity_of(state))
     }
+
+    /// Whether a resource is in the region of this stack, and has the type that the earlier templates want at `address`.
+    fn can_take_back(&self, resource: &Misplaced<'_>, address: &ResourceAddress) -> bool {
+        resource.key.region == self.key.region
+            && self.wanted.get(address).is_some_and(|wanted_type| wanted_type == resource.state.type_name())
+    }
 }
 
 /// A resource that is not where the earlier deploy had it.
@@ -38,6 +44,7 @@ pub(crate) struct Misplaced<'s> {
     pub state: &'s ResourceState,
     key: &'s RecordKey,
     identity: String,
+    /// Whether it is a *pending delete*: it has left the template, and waits to be deleted.
     is_pending: bool,
 }
 
@@ -92,15 +99,10 @@ pub(crate) fn moves_back<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<MoveBa
                 continue;
             }
 
-            let is_earlier_resource = |candidate: &Misplaced<'_>| {
-                candidate.identity == *identity
-                    && candidate.key.region == target.key.region
-                    && target
-                        .wanted
-                        .get(address)
-                        .is_some_and(|wanted_type| wanted_type == candidate.state.type_name())
-            };
-            let Some(position) = misplaced.iter().position(is_earlier_resource) else { continue };
+            let position = misplaced.iter().position(|candidate| {
+                candidate.identity == *identity && target.can_take_back(candidate, address)
+            });
+            let Some(position) = position else { continue };
             let from = misplaced.remove(position);
 
             // A pending delete in the same stack needs no move, because the plan for its logical id reuses it.

@@ -47,8 +47,8 @@ impl<'l> Target<'l> {
         }
 
         let stacks = &search.stacks;
-        let (run, point) =
-            log.find(&CommitSearch { app, stacks }.resolve(rollback_to, log, reader).await?)?;
+        let point_name = CommitSearch { app, stacks }.resolve(rollback_to, log, reader).await?;
+        let (run, point) = log.find(&point_name)?;
         let named_run = (run, reader.read_summary(run).await?);
 
         // If the named run begins the last deploy, going back before it means the same as `previous`.

@@ -43,16 +43,17 @@ pub fn resources_by_stack(
     let mut resources_by_stack = BTreeMap::new();
     let mut errors = Vec::new();
 
-    // The runs of all stacks are collected. A stack that has only created resources early has no history entry of
-    // that run, but its producer has one.
+    // Each stack gets the runs of all stacks. A new stack may have created resources while it waited for another
+    // stack, and then only that other stack has a history entry of the run.
     let rolled_back = stacks.values().flat_map(|stack| &stack.rolled_back);
     let rolled_back_runs: BTreeSet<String> = rolled_back.map(|(key, _)| key.run.clone()).collect();
 
     // Resources move only within a region, so each region is traced by itself.
-    for region in stacks.keys().map(|key| &key.region).collect::<BTreeSet<_>>() {
+    let regions: BTreeSet<&Region> = stacks.keys().map(|key| &key.region).collect();
+    for region in regions {
         let in_region = stacks.iter().filter(|(key, _)| key.region == *region);
-        let replay =
-            Replay::from_stacks(region, in_region.clone().map(|(key, stack)| (&key.stack, stack)).collect());
+        let stacks_by_name = in_region.clone().map(|(key, stack)| (&key.stack, stack)).collect();
+        let replay = Replay::from_stacks(region, stacks_by_name);
         let has_moves = replay.has_moves();
 
         for (key, stack) in in_region {
@@ -73,7 +74,8 @@ pub fn resources_by_stack(
         }
         errors.extend(replay.refusals_of_arrivals(point, log));
     }
-    Error::all(errors).map(|()| resources_by_stack)
+    Error::all(errors)?;
+    Ok(resources_by_stack)
 }
 
 /// Lets each resource that the input names with `--adopt` replace the one that the earlier deploy had.
@@ -101,11 +103,25 @@ impl StackToRestore {
 
     /// Returns the resources of the earlier deploy, if the history or the record lists them.
     fn listed_earlier_resources(&self) -> Option<ResourceIdentities> {
+        if self.revision.is_none() {
+            return Some(ResourceIdentities::new());
+        }
         match self.rolled_back.first() {
-            _ if self.revision.is_none() => Some(ResourceIdentities::new()),
             Some((_, first)) => first.found.clone(),
             None => published_resources(&self.record),
         }
+    }
+
+    /// Whether the earlier resources are listed, so that they need not be traced.
+    fn has_resource_list(&self) -> bool {
+        self.listed_earlier_resources().is_some()
+    }
+
+    /// Whether the list of the earlier resources has this physical resource.
+    fn lists_resource(&self, state: &ResourceState) -> bool {
+        let Some(listed) = self.listed_earlier_resources() else { return false };
+        let identity = identity_of(state);
+        listed.values().any(|listed_identity| *listed_identity == identity)
     }
 }
 
@@ -116,6 +132,13 @@ struct Trace {
     original: ResourceLocation,
     /// The last create, replacement or adoption by a rolled-back run, if there was one.
     last_step: Option<Operation>,
+}
+
+/// A resource that a stack of the rollback has on record.
+struct RecordedResource<'p> {
+    present_location: ResourceLocation,
+    state: &'p ResourceState,
+    trace: Trace,
 }
 
 /// A replay of the history entries of the rolled-back runs, for the stacks of one region.
@@ -138,10 +161,6 @@ fn hint_of_earlier_move(run: &str) -> String {
     format!("the move began in an earlier deploy; to undo that too, run {}", super::before_run([], run))
 }
 
-fn location(stack: &StackName, address: &ResourceAddress) -> ResourceLocation {
-    ResourceLocation::new(stack, address)
-}
-
 impl<'p> Replay<'p> {
     fn from_stacks(region: &'p Region, stacks: BTreeMap<&'p StackName, &'p StackToRestore>) -> Self {
         let mut entries = Vec::new();
@@ -149,11 +168,12 @@ impl<'p> Replay<'p> {
         for (name, stack) in &stacks {
             entries.extend(stack.rolled_back.iter().map(|(key, entry)| (key.at, *name, entry)));
             let states = stack.record.resource_states().chain(stack.record.pending_resources());
-            owned_identities.extend(
-                states
-                    .filter(|(_, state)| state.destination().is_none())
-                    .map(|(_, state)| identity_of(state)),
-            );
+            for (_, state) in states {
+                // A resource with a destination is on its way to another stack.
+                if state.destination().is_none() {
+                    owned_identities.insert(identity_of(state));
+                }
+            }
         }
 
         entries.sort_by_key(|(at, ..)| *at);
@@ -177,11 +197,10 @@ impl<'p> Replay<'p> {
     /// Returns the trace of the resource that is now at a location. It is empty if no rolled-back run has touched the
     /// location.
     fn trace(&self, present_location: &ResourceLocation) -> Trace {
-        let found = self.traces.iter().find(|(location, _)| location == present_location);
-        found.map_or_else(
-            || Trace { original: present_location.clone(), last_step: None },
-            |(_, trace)| trace.clone(),
-        )
+        match self.traces.iter().find(|(location, _)| location == present_location) {
+            Some((_, trace)) => trace.clone(),
+            None => Trace { original: present_location.clone(), last_step: None },
+        }
     }
 
     fn set_trace(&mut self, present_location: ResourceLocation, trace: Trace) {
@@ -203,7 +222,8 @@ impl<'p> Replay<'p> {
         }
 
         for change in &stored.entry.changes {
-            let present_location = location(stack, ResourceAddress::borrowed(&change.logical_id));
+            let present_location =
+                ResourceLocation::new(stack, ResourceAddress::borrowed(&change.logical_id));
             let trace = self.trace(&present_location);
 
             // If a rolled-back run had already put another resource here, the retained resource is not that of the
@@ -220,33 +240,54 @@ impl<'p> Replay<'p> {
 
     /// Whether the rollback may have to move resources.
     fn has_moves(&self) -> bool {
-        // A resource with a fixed name may have been deleted in one stack, and created in another. Only a move brings
-        // it back without a conflict of names.
-        let mut earlier_stacks = BTreeMap::new();
-        for (name, stack) in &self.stacks {
-            earlier_stacks.extend(
-                stack.listed_earlier_resources().into_iter().flatten().map(|(_, identity)| (identity, *name)),
-            );
-        }
-        let is_elsewhere = |(present_location, state, _): (ResourceLocation, &ResourceState, Trace)| {
-            earlier_stacks
-                .get(&identity_of(state))
-                .is_some_and(|earlier_stack| **earlier_stack != present_location.stack)
-        };
-        self.recorded_resources().any(is_elsewhere)
+        self.has_resource_in_other_stack()
             || self.entries.iter().any(|(_, stored)| !stored.entry.moves.is_empty())
             || self.stacks.values().any(|stack| stack.record.has_unfinished_moves())
     }
 
-    /// Returns the recorded resources, each with its location and its trace.
-    fn recorded_resources(&self) -> impl Iterator<Item = (ResourceLocation, &'p ResourceState, Trace)> {
-        let resources_of = |(name, stack): (&&'p StackName, &&'p StackToRestore)| {
-            let states = stack.record.resource_states().filter(|(_, state)| state.type_name() != NESTED);
-            states
-                .map(|(id, state)| (location(name, id), state, self.trace(&location(name, id))))
-                .collect::<Vec<_>>()
-        };
-        self.stacks.iter().flat_map(resources_of)
+    /// Whether a resource is in another stack than in the earlier deploy. That can happen without a move: a resource
+    /// with a fixed name may have been deleted in one stack, and created in another. Only a move brings it back
+    /// without a conflict of names.
+    fn has_resource_in_other_stack(&self) -> bool {
+        let mut earlier_stacks: BTreeMap<String, &StackName> = BTreeMap::new();
+        for (&name, stack) in &self.stacks {
+            for identity in stack.listed_earlier_resources().unwrap_or_default().into_values() {
+                earlier_stacks.insert(identity, name);
+            }
+        }
+
+        for RecordedResource { present_location, state, .. } in self.recorded_resources() {
+            if let Some(&earlier_stack) = earlier_stacks.get(&identity_of(state))
+                && *earlier_stack != present_location.stack
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns the resources that the stacks have on record, except the nested stacks themselves.
+    fn recorded_resources(&self) -> Vec<RecordedResource<'p>> {
+        let mut resources = Vec::new();
+        for (&name, &stack) in &self.stacks {
+            for (id, state) in stack.record.resource_states().filter(|(_, state)| state.type_name() != NESTED)
+            {
+                let present_location = ResourceLocation::new(name, id);
+                let trace = self.trace(&present_location);
+                resources.push(RecordedResource { present_location, state, trace });
+            }
+        }
+        resources
+    }
+
+    /// Returns a stack of the rollback if its earlier resources are not listed, and so have to be traced.
+    fn stack_without_list(&self, stack_name: &StackName) -> Option<&'p StackToRestore> {
+        let stack = *self.stacks.get(stack_name)?;
+        if stack.has_resource_list() { None } else { Some(stack) }
+    }
+
+    fn record_key(&self, stack_name: &StackName) -> RecordKey {
+        RecordKey::new(stack_name.clone(), self.region.clone())
     }
 
     /// Returns the resources that a stack had in the earlier deploy.
@@ -257,10 +298,10 @@ impl<'p> Replay<'p> {
         // Without a list, only a resource that no rolled-back run has created, replaced or adopted is certain to
         // be the earlier one.
         let mut resources = ResourceIdentities::new();
-        for (_, state, trace) in self
-            .recorded_resources()
-            .filter(|(_, _, trace)| trace.original.stack == *stack_name && trace.last_step.is_none())
-        {
+        for RecordedResource { state, trace, .. } in self.recorded_resources() {
+            if trace.original.stack != *stack_name || trace.last_step.is_some() {
+                continue;
+            }
             if stack.earlier_type(trace.original.address()) == Some(state.type_name()) {
                 resources.insert(trace.original.address().clone(), identity_of(state));
             }
@@ -271,16 +312,20 @@ impl<'p> Replay<'p> {
     /// Returns what became of a resource when it last left a stack: it was deleted, retained or moved. Moves between
     /// stacks of the rollback are skipped, because what happened in the new stack matters.
     fn removal(&self, identity: &str) -> Option<&'p Removal> {
-        let removals_newest_first =
-            || self.entries.iter().rev().filter_map(|(_, stored)| stored.removed.get(identity));
-        removals_newest_first().find(
-            |removal| !matches!(removal, Removal::Moved { to, .. } if self.stacks.contains_key(&to.stack)),
-        )
+        for (_, stored) in self.entries.iter().rev() {
+            let Some(removal) = stored.removed.get(identity) else { continue };
+            let is_move_within_rollback =
+                matches!(removal, Removal::Moved { to, .. } if self.stacks.contains_key(&to.stack));
+            if !is_move_within_rollback {
+                return Some(removal);
+            }
+        }
+        None
     }
 
     /// Whether the log has a history for a stack of this region. A destroy deletes the history.
     fn has_history(&self, stack_name: &StackName, log: &Log) -> bool {
-        log.histories.contains_key(&RecordKey::new(stack_name.clone(), self.region.clone()))
+        log.histories.contains_key(&self.record_key(stack_name))
     }
 
     /// Returns the resources of the earlier deploy that have left the records and stayed in AWS, by their ids.
@@ -291,9 +336,10 @@ impl<'p> Replay<'p> {
         log: &Log,
     ) -> BTreeMap<ResourceAddress, ResourceState> {
         let mut retained = BTreeMap::new();
-        for (id, identity) in
-            resources.iter().filter(|(_, identity)| !self.owned_identities.contains(*identity))
-        {
+        for (id, identity) in resources {
+            if self.owned_identities.contains(identity) {
+                continue;
+            }
             let state = match self.removal(identity) {
                 Some(Removal::Retained(state)) => state,
                 // The new stack was destroyed together with its history, so the resource may still exist. The plan
@@ -311,41 +357,47 @@ impl<'p> Replay<'p> {
             retained.insert(id.clone(), state);
         }
 
-        // Old history entries list no resources. Their planned changes still give the physical ids of the
-        // retained ones.
-        let Some(stack) =
-            self.stacks.get(stack_name).filter(|stack| stack.listed_earlier_resources().is_none())
-        else {
-            return retained;
-        };
-        for (original, change) in
-            self.retaining_changes.iter().filter(|(original, _)| original.stack == *stack_name)
-        {
+        self.add_retained_without_list(stack_name, resources, &mut retained);
+        retained
+    }
+
+    /// Adds the retained resources of a stack whose history entries list no resources. The planned changes in these
+    /// entries still give the physical ids.
+    fn add_retained_without_list(
+        &self,
+        stack_name: &StackName,
+        resources: &ResourceIdentities,
+        retained: &mut BTreeMap<ResourceAddress, ResourceState>,
+    ) {
+        let Some(stack) = self.stack_without_list(stack_name) else { return };
+
+        for (original, change) in &self.retaining_changes {
+            if original.stack != *stack_name {
+                continue;
+            }
+            let Some(physical_id) = change.retained.as_ref() else { continue };
+
             let id = original.address();
             let is_missing = stack.earlier_type(id) == Some(&change.type_name) && !resources.contains_key(id);
-            if let Some(physical_id) = change.retained.as_ref()
-                && is_missing
-            {
+            if is_missing {
                 retained
                     .entry(id.clone())
                     .or_insert_with(|| ResourceState::new(&change.type_name, physical_id));
             }
         }
-        retained
     }
 
     /// Returns the identities of the resources of a stack that a rolled-back run has created, and whose recorded
     /// states do not name their origin.
     fn created(&self, stack_name: &StackName) -> BTreeSet<String> {
-        let is_created =
-            |trace: &Trace| matches!(trace.last_step, Some(Operation::Create | Operation::Replace));
-        let without_origin = self.recorded_resources().filter(|(present_location, state, _)| {
-            present_location.stack == *stack_name && state.origin().is_none()
-        });
-        without_origin
-            .filter(|(.., trace)| is_created(trace))
-            .map(|(_, state, _)| identity_of(state))
-            .collect()
+        let mut identities = BTreeSet::new();
+        for RecordedResource { present_location, state, trace } in self.recorded_resources() {
+            let is_created = matches!(trace.last_step, Some(Operation::Create | Operation::Replace));
+            if is_created && present_location.stack == *stack_name && state.origin().is_none() {
+                identities.insert(identity_of(state));
+            }
+        }
+        identities
     }
 
     /// Returns an error for each resource that has moved to a stack outside of the rollback, and so would be created
@@ -357,40 +409,45 @@ impl<'p> Replay<'p> {
         log: &Log,
     ) -> Vec<Error> {
         let mut errors = Vec::new();
-        for (id, identity) in rollback_resources
-            .resources
-            .iter()
-            .filter(|(_, identity)| !self.owned_identities.contains(*identity))
-        {
-            let Some(Removal::Moved { to, .. }) = self.removal(identity) else { continue };
-            let is_attachment = |stack: &&StackToRestore| {
-                stack.earlier_type(id).is_some_and(|type_name| facts(type_name).identity.is_attachment)
-            };
-            if self.has_history(&to.stack, log)
-                && !rollback_resources.retained.contains_key(id)
-                && !self.stacks.get(stack_name).is_some_and(is_attachment)
-            {
-                let message = format!(
-                    "the rollback would have to move a resource back: `{}` has moved to `{to}`, and its \
-                     new stack is not part of the rollback",
-                    location(stack_name, id)
-                );
-                let hint = if let Some(run) =
-                    self.last_run_if_unchanged(&to.stack, &rollback_resources.point, log)
-                {
-                    hint_of_earlier_move(run)
-                } else {
-                    let both_stacks = [stack_name, &to.stack]
-                        .map(|stack| RecordKey::new(stack.clone(), self.region.clone()));
-                    format!(
-                        "roll back both stacks together: {}",
-                        NextCommand::rollback_to(&both_stacks, &rollback_resources.point.name())
-                    )
-                };
-                errors.push(refusal(message).hint(hint));
+        for (id, identity) in &rollback_resources.resources {
+            if self.owned_identities.contains(identity) || rollback_resources.retained.contains_key(id) {
+                continue;
             }
+            let Some(Removal::Moved { to, .. }) = self.removal(identity) else { continue };
+            if !self.has_history(&to.stack, log) || self.is_attachment(stack_name, id) {
+                continue;
+            }
+
+            let message = format!(
+                "the rollback would have to move a resource back: `{}` has moved to `{to}`, and its \
+                 new stack is not part of the rollback",
+                ResourceLocation::new(stack_name, id)
+            );
+            let hint = self.hint_of_departure(stack_name, &to.stack, &rollback_resources.point, log);
+            errors.push(refusal(message).hint(hint));
         }
         errors
+    }
+
+    /// Whether a resource of the earlier revision is only a setting of another one, such as a policy.
+    fn is_attachment(&self, stack_name: &StackName, id: &ResourceAddress) -> bool {
+        let Some(stack) = self.stacks.get(stack_name) else { return false };
+        stack.earlier_type(id).is_some_and(|type_name| facts(type_name).identity.is_attachment)
+    }
+
+    /// Returns how to undo a move from a stack of the rollback to a stack outside of it.
+    fn hint_of_departure(
+        &self,
+        from: &StackName,
+        to: &StackName,
+        point: &RollbackPoint,
+        log: &Log,
+    ) -> String {
+        if let Some(run) = self.last_run_if_unchanged(to, point, log) {
+            return hint_of_earlier_move(run);
+        }
+        let both_stacks = [self.record_key(from), self.record_key(to)];
+        format!("roll back both stacks together: {}", NextCommand::rollback_to(&both_stacks, &point.name()))
     }
 
     /// Returns the last run of a stack, if no run has changed that stack since the rollback point. Adding such a stack to the
@@ -401,8 +458,11 @@ impl<'p> Replay<'p> {
         point: &RollbackPoint,
         log: &'l Log,
     ) -> Option<&'l str> {
-        let key = RecordKey::new(stack_name.clone(), self.region.clone());
-        let history = log.histories.get(&key).filter(|history| !point.has_changed(&key, history))?;
+        let key = self.record_key(stack_name);
+        let history = log.histories.get(&key)?;
+        if point.has_changed(&key, history) {
+            return None;
+        }
         Some(&history.entries.last()?.run)
     }
 
@@ -413,9 +473,11 @@ impl<'p> Replay<'p> {
         point: &RollbackPoint,
         log: &'l Log,
     ) -> Option<&'l str> {
-        let key = RecordKey::new(stack_name.clone(), self.region.clone());
+        let key = self.record_key(stack_name);
         let history = log.histories.get(&key)?;
-        Some(&history.entries.iter().rev().nth(point.rolled_back(&key, history).ok()?.len())?.run)
+        let rolled_back = point.rolled_back(&key, history).ok()?;
+        let last_kept = history.entries.iter().rev().nth(rolled_back.len())?;
+        Some(&last_kept.run)
     }
 
     /// Returns an error for each resource that has moved here from a stack which does not take it back, so that the
@@ -423,65 +485,68 @@ impl<'p> Replay<'p> {
     /// middle of the move.
     fn refusals_of_arrivals(&self, point: &RollbackPoint, log: &Log) -> Vec<Error> {
         let mut errors = Vec::new();
-        for (present_location, state, trace) in self
-            .recorded_resources()
-            .filter(|(present_location, _, trace)| trace.original.stack != present_location.stack)
-        {
-            // `source` is the stack from which the resource came, if that stack is in the rollback. Then there is no problem if
-            // the resource need not go back: it is a snapshot, or a rolled-back run has put another resource in its place. Nor is
-            // there one if `source` has no list of its earlier resources, because `earlier_resources` then follows the trace.
-            let source = self.stacks.get(&trace.original.stack);
-            let is_disposable = trace.last_step.is_some() || snapshot(state.type_name()).is_some();
-            if source.is_some_and(|source| is_disposable || source.listed_earlier_resources().is_none()) {
-                continue;
-            }
-
-            // There is no problem either if some stack of the rollback keeps the resource.
-            let had_address = |stack: &&StackToRestore| {
-                stack.earlier_type(present_location.address()) == Some(state.type_name())
-            };
-            let is_listed = |stack: &StackToRestore| {
-                stack
-                    .listed_earlier_resources()
-                    .is_some_and(|listed| listed.values().any(|identity| *identity == identity_of(state)))
-            };
-
-            // If a rolled-back run has created a resource here, it is not the one that had moved here.
-            let is_created_here = trace.last_step == Some(Operation::Create);
-            let keeps_address = |stack: &&StackToRestore| {
-                had_address(stack) && (stack.listed_earlier_resources().is_none() || is_created_here)
-            };
-            let is_kept_by_a_stack = self.stacks.values().copied().any(is_listed)
-                || self.stacks.get(&present_location.stack).is_some_and(keeps_address);
-            if is_kept_by_a_stack {
-                continue;
-            }
-
-            if source.is_some() {
-                let message = format!(
-                    "the rollback was refused, because it would remove `{present_location}` from its stack without \
-                     moving it back to `{}`. It would return to a point in the middle of that move, so \
-                     neither stack would have the resource",
-                    trace.original
-                );
-                let run = self.last_kept_run(&trace.original.stack, point, log).unwrap_or("RUN");
-                errors.push(refusal(message).hint(hint_of_earlier_move(run)));
-            } else {
-                let message = format!(
-                    "the rollback would have to move a resource back: `{present_location}` was moved from `{}`, and \
-                     its former stack is not part of the rollback",
-                    trace.original
-                );
-                let stacks = self.stacks.keys().copied().chain([&trace.original.stack]);
-                let keys: Vec<RecordKey> =
-                    stacks.map(|stack| RecordKey::new(stack.clone(), self.region.clone())).collect();
-                errors.push(refusal(message).hint(format!(
-                    "roll back the former stack too, even if the app has renamed it since: {}",
-                    NextCommand::rollback_to(&keys, &point.name())
-                )));
+        for resource in self.recorded_resources() {
+            let has_arrived = resource.trace.original.stack != resource.present_location.stack;
+            if has_arrived && !self.is_handled_by_former_stack(&resource) && !self.is_kept(&resource) {
+                errors.push(self.refusal_of_arrival(&resource, point, log));
             }
         }
         errors
+    }
+
+    /// Whether the stack from which a resource has moved is in the rollback, and either takes the resource back by its
+    /// trace, or does not need it.
+    fn is_handled_by_former_stack(&self, resource: &RecordedResource<'_>) -> bool {
+        let Some(former_stack) = self.stacks.get(&resource.trace.original.stack) else { return false };
+
+        // A resource need not go back if a rolled-back run has put it in the place of the one that had moved. Nor
+        // does a snapshot of other resources, such as a Lambda version.
+        let is_disposable =
+            resource.trace.last_step.is_some() || snapshot(resource.state.type_name()).is_some();
+        is_disposable || !former_stack.has_resource_list()
+    }
+
+    /// Whether some stack has a moved resource after the rollback.
+    fn is_kept(&self, resource: &RecordedResource<'_>) -> bool {
+        if self.stacks.values().any(|stack| stack.lists_resource(resource.state)) {
+            return true;
+        }
+
+        let location = &resource.present_location;
+        let Some(stack) = self.stacks.get(&location.stack) else { return false };
+        let had_address = stack.earlier_type(location.address()) == Some(resource.state.type_name());
+        // If a rolled-back run has created a resource here, it is not the one that had moved here.
+        let is_created_here = resource.trace.last_step == Some(Operation::Create);
+        had_address && (is_created_here || !stack.has_resource_list())
+    }
+
+    /// Returns the error for a moved resource that no stack would have after the rollback.
+    fn refusal_of_arrival(&self, resource: &RecordedResource<'_>, point: &RollbackPoint, log: &Log) -> Error {
+        let RecordedResource { present_location, trace, .. } = resource;
+        let former_stack = &trace.original.stack;
+
+        if self.stacks.contains_key(former_stack) {
+            let message = format!(
+                "the rollback was refused, because it would remove `{present_location}` from its stack without \
+                 moving it back to `{}`. It would return to a point in the middle of that move, so \
+                 neither stack would have the resource",
+                trace.original
+            );
+            let run = self.last_kept_run(former_stack, point, log).unwrap_or("RUN");
+            return refusal(message).hint(hint_of_earlier_move(run));
+        }
+
+        let message = format!(
+            "the rollback would have to move a resource back: `{present_location}` was moved from `{}`, and \
+             its former stack is not part of the rollback",
+            trace.original
+        );
+        let stacks = self.stacks.keys().copied().chain([former_stack]);
+        let keys: Vec<RecordKey> = stacks.map(|stack| self.record_key(stack)).collect();
+        refusal(message).hint(format!(
+            "roll back the former stack too, even if the app has renamed it since: {}",
+            NextCommand::rollback_to(&keys, &point.name())
+        ))
     }
 
     /// Refuses to replace a resource with data whose predecessor was retained, if the history does not say which one that is.
@@ -490,23 +555,22 @@ impl<'p> Replay<'p> {
         stack_name: &StackName,
         rollback_resources: &RollbackResources,
     ) -> Vec<Error> {
-        let Some(stack) =
-            self.stacks.get(stack_name).filter(|stack| stack.listed_earlier_resources().is_none())
-        else {
-            return Vec::new();
-        };
+        let Some(stack) = self.stack_without_list(stack_name) else { return Vec::new() };
+
         let mut errors = Vec::new();
-        for (_, state, trace) in
-            self.recorded_resources().filter(|(.., trace)| trace.original.stack == *stack_name)
-        {
+        for RecordedResource { state, trace, .. } in self.recorded_resources() {
+            if trace.original.stack != *stack_name {
+                continue;
+            }
+
             let id = trace.original.address();
             let type_name = state.type_name();
             let was_retained = trace.last_step == Some(Operation::Replace)
                 && holds_data(type_name)
                 && replacement_policy(None, state, type_name).retains();
-            let is_known = rollback_resources.retained.contains_key(id)
+            let is_predecessor_known = rollback_resources.retained.contains_key(id)
                 || stack.record.pending_resources().any(|(pending_id, _)| pending_id == id);
-            if was_retained && !is_known && stack.earlier_type(id) == Some(type_name) {
+            if was_retained && !is_predecessor_known && stack.earlier_type(id) == Some(type_name) {
                 let message = format!(
                     "`{}` was replaced and the earlier {type_name} was retained; the rollback needs the physical id of \
                      the retained one, which cdkd did not save",

@@ -6,15 +6,16 @@
 //! them names the revision to restore. `read-assembly` reads the histories, and asks [`RollbackScope`] about each
 //! stack.
 //!
-//! In a run, a stack is *chosen* if it was selected itself, and not only included as a dependency. The *owner* of a run
-//! is a digest of its app, or of its caller if the app has no name. The owner of a stack (`owner_of`) is the name of an app.
+//! For example, the runs `a`, `b` and `c` have changed a stack. `--to a` undoes the entries of `b` and `c`, and
+//! restores what the entry of `b` has found `before`: a revision, or no deployed stack (`New`).
 //!
-//! The key of an entry has the kind of its run (`occasion`), and what that run has found (`before`): a revision, no deployed stack
-//! (`New`), or a stack without a revision (`Other`). `is_deploy` is true for a deploy or an adoption, not for a redeploy or a rollback.
+//! In a run, a stack is *chosen* if it was selected itself, and not only included as a dependency. The *owner* of a
+//! run is a digest of its app, or of its caller if the app has no name. The `occasion` of an entry is the kind of its
+//! run. Only deploys and adoptions count as `is_deploy`; redeploys and rollbacks do not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::target::{NamedStacks, SEARCHED};
+use super::target::{MAX_SUMMARIES_SEARCHED, NamedStacks};
 use super::way_back::{destroy_except, imported_ids};
 use super::{StackToRestore, refusal};
 use crate::address::ResourceAddress;
@@ -64,17 +65,24 @@ pub fn check_named(log: &Log, named: &NamedStacks) -> Result<()> {
 }
 
 /// Returns the app that owns a stack. A stack that no longer exists belongs to the app of its last run.
-fn owner_of(record: &Record, rolled_back: &[(EntryKey, StoredEntry)]) -> Option<String> {
+fn owning_app(record: &Record, rolled_back: &[(EntryKey, StoredEntry)]) -> Option<String> {
     match record.deploy() {
         Some(deploy) => deploy.app.map(|app| app.name),
         None => rolled_back.last().and_then(|(_, stored)| stored.entry.app.clone()),
     }
 }
 
+fn shares_owner_or_stack(run: &LoggedRun, other: &LoggedRun) -> bool {
+    run.owner == other.owner || !run.changed.is_disjoint(&other.changed)
+}
+
 impl<'a> RollbackScope<'a> {
     /// Whether the target deploy has changed a stack. Unless only the last deploy is rolled back, its unchanged stacks count too.
     fn is_in_target_deploy(&self, key: &RecordKey) -> bool {
-        self.run.changed.contains(key) || !self.is_last && self.summary.stack(key).is_some()
+        if self.run.changed.contains(key) {
+            return true;
+        }
+        !self.is_last && self.summary.stack(key).is_some()
     }
 
     fn is_entry_of_attempt(&self, entry: &EntryKey) -> bool {
@@ -105,22 +113,21 @@ impl<'a> RollbackScope<'a> {
             return Vec::new();
         }
 
-        let with_creating_run = |(key, history): (&'a RecordKey, &'a History)| {
-            let creation = self
-                .point
-                .rolled_back(key, history)
-                .ok()?
-                .first()
-                .filter(|entry| entry.before == Before::New)?;
-            Some((key, self.log.run_of(creation)?))
-        };
+        let mut creators = Vec::new();
+        for (key, history) in &self.log.histories {
+            if !self.is_in_target_deploy(key)
+                && let Some(run) = self.creator_after_point(key, history)
+            {
+                creators.push((key, run));
+            }
+        }
+        creators
+    }
 
-        self.log
-            .histories
-            .iter()
-            .filter(|(key, _)| !self.is_in_target_deploy(key))
-            .filter_map(with_creating_run)
-            .collect()
+    /// Returns the run that has created a stack, if the stack did not exist at the rollback point.
+    fn creator_after_point(&self, key: &RecordKey, history: &History) -> Option<&'a LoggedRun> {
+        let first = self.point.rolled_back(key, history).ok()?.first()?;
+        if first.before == Before::New { self.log.run_of(first) } else { None }
     }
 
     /// Whether the rollback includes a stack that a later run has created. That run must be of the same app
@@ -153,14 +160,12 @@ impl<'a> RollbackScope<'a> {
 
         let creator = self.log.run_of(creation);
         let is_related = |run: &&LoggedRun| {
-            let shares_owner_or_stack =
-                |other: &LoggedRun| run.owner == other.owner || !run.changed.is_disjoint(&other.changed);
             run.at == self.point.at
-                || shares_owner_or_stack(self.run)
-                || creator.is_some_and(shares_owner_or_stack)
+                || shares_owner_or_stack(run, self.run)
+                || creator.is_some_and(|creator| shares_owner_or_stack(run, creator))
         };
         let earlier = self.log.runs.iter().filter(|run| run.at <= self.point.at && run.owner.is_some());
-        earlier.filter(is_related).take(SEARCHED).collect()
+        earlier.filter(is_related).take(MAX_SUMMARIES_SEARCHED).collect()
     }
 
     /// Returns whether a stack existed at the rollback point according to `run`, or `None` if that run does not show
@@ -177,16 +182,23 @@ impl<'a> RollbackScope<'a> {
         }
 
         // A first deploy that has failed may have left nothing.
-        (!stack.is_new || self.log.is_marked_complete(run)).then_some(!stack.leaves)
+        if stack.is_new && !self.log.is_marked_complete(run) {
+            return None;
+        }
+        Some(!stack.leaves)
     }
 
     /// Returns the stacks that may go back, each with its history. `joined` are those of `creators` for which `has_joined` is true.
     pub fn candidates(&self, joined: &BTreeSet<RecordKey>) -> Vec<(&'a RecordKey, &'a History)> {
-        let is_in_scope = |key: &RecordKey| {
-            self.has_named_stacks() || self.is_in_target_deploy(key) || joined.contains(key)
-        };
-        let in_scope = self.log.histories.iter().filter(|(key, _)| self.named.have(key) && is_in_scope(key));
-        in_scope.filter(|(key, history)| !self.was_deployed_between_attempts(key, history)).collect()
+        let mut candidates = Vec::new();
+        for (key, history) in &self.log.histories {
+            let is_in_scope =
+                self.has_named_stacks() || self.is_in_target_deploy(key) || joined.contains(key);
+            if is_in_scope && self.named.have(key) && !self.was_deployed_between_attempts(key, history) {
+                candidates.push((key, history));
+            }
+        }
+        candidates
     }
 
     /// Returns the entries that the rollback reverses in a stack.
@@ -226,10 +238,10 @@ impl<'a> RollbackScope<'a> {
              with the same name"
                 .to_owned()
         } else if self.is_of_other_app(key, record, rolled_back) {
-            owner_of(record, rolled_back).map_or_else(
-                || "another app has deployed it since".to_owned(),
-                |app| format!("it belongs to the app `{app}`"),
-            )
+            match owning_app(record, rolled_back) {
+                Some(app) => format!("it belongs to the app `{app}`"),
+                None => "another app has deployed it since".to_owned(),
+            }
         } else {
             return None;
         };
@@ -251,18 +263,28 @@ impl<'a> RollbackScope<'a> {
         // again. It is still the same stack if its own app or a rollback has brought it back.
         rolled_back.windows(2).any(|pair| {
             let [(_, removing), (creating_key, creating)] = pair else { return false };
-            let is_other_chosen_stack =
-                |other: RecordKey| other != *key && self.summary.chosen().any(|stack| stack.key() == other);
-            let is_same_app = match (&creating.entry.app, &removing.entry.app) {
-                (Some(app), Some(earlier)) => app == earlier,
-                _ => creating.entry.keys().any(is_other_chosen_stack),
-            };
-
-            removing.entry.revision.is_none()
-                && !matches!(creating_key.before, Before::Revision(_))
+            let is_recreated =
+                removing.entry.revision.is_none() && !matches!(creating_key.before, Before::Revision(_));
+            is_recreated
                 && creating_key.occasion != RunKind::Rollback
-                && !is_same_app
+                && !self.is_recreated_by_same_app(key, removing, creating)
         })
+    }
+
+    /// Whether the app that has removed a stack has also created it again. If one of the two apps has no name, the
+    /// creating run must have another chosen stack of the target deploy.
+    fn is_recreated_by_same_app(
+        &self,
+        key: &RecordKey,
+        removing: &StoredEntry,
+        creating: &StoredEntry,
+    ) -> bool {
+        if let (Some(app), Some(earlier_app)) = (&creating.entry.app, &removing.entry.app) {
+            return app == earlier_app;
+        }
+        let is_other_chosen_stack =
+            |other: RecordKey| other != *key && self.summary.chosen().any(|stack| stack.key() == other);
+        creating.entry.keys().any(is_other_chosen_stack)
     }
 
     /// Whether another app than that of the target deploy owns the stack now, so that the rollback has to leave it
@@ -273,31 +295,45 @@ impl<'a> RollbackScope<'a> {
         record: &Record,
         rolled_back: &[(EntryKey, StoredEntry)],
     ) -> bool {
-        let owner = owner_of(record, rolled_back);
-        let in_target_deploy = self.summary.stack(key);
-        let is_chosen = in_target_deploy.is_none_or(|stack| !stack.is_dependency);
-
-        // The caller's app is accepted as owner only for a deploy from before the app had a name, or for named
-        // stacks. Otherwise the rollback of a pull request, started in the folder of the app, would roll back
-        // production.
-        let is_of_caller = owner.is_some()
-            && owner.as_deref() == self.app
-            && (self.summary.app.is_none() && is_chosen || self.has_named_stacks());
-        let has_same_owner = owner == self.summary.app
-            || is_of_caller
-            || owner.is_none() && is_chosen
-            || self.has_named_stacks() && in_target_deploy.is_some_and(|stack| stack.app == owner);
+        if self.counts_as_target_app(key, owning_app(record, rolled_back).as_deref()) {
+            return false;
+        }
 
         // A stack of another app is rolled back if only this app has deployed it since, as a dependency.
-        let is_by_target_app = |entry: &EntryKey| {
-            self.is_entry_of_attempt(entry)
-                || self.run.owner.is_some()
-                    && self.log.run_of(entry).is_some_and(|run| run.owner == self.run.owner)
-        };
+        rolled_back.iter().any(|(entry, _)| entry.occasion.is_deploy() && !self.is_by_target_app(entry))
+    }
 
-        let mut deploys =
-            rolled_back.iter().map(|(entry, _)| entry).filter(|entry| entry.occasion.is_deploy());
-        !has_same_owner && !deploys.all(is_by_target_app)
+    /// Whether `present_app`, which owns the stack `key` now, counts as the app of the target deploy.
+    fn counts_as_target_app(&self, key: &RecordKey, present_app: Option<&str>) -> bool {
+        if present_app == self.summary.app.as_deref() {
+            return true;
+        }
+
+        // A named stack may belong to any app that already owned it in the target deploy.
+        let in_target_deploy = self.summary.stack(key);
+        let is_app_unchanged = in_target_deploy.is_some_and(|stack| stack.app.as_deref() == present_app);
+        if self.has_named_stacks() && is_app_unchanged {
+            return true;
+        }
+
+        // A stack without an app counts, unless the target deploy had it only as a dependency.
+        let is_chosen = in_target_deploy.is_none_or(|stack| !stack.is_dependency);
+        if present_app.is_none() {
+            return is_chosen;
+        }
+
+        // The caller's app is accepted only for a deploy from before the app had a name, or for named stacks.
+        // Otherwise the rollback of a pull request, started in the folder of the app, would roll back production.
+        let predates_app_name = self.summary.app.is_none() && is_chosen;
+        present_app == self.app && (predates_app_name || self.has_named_stacks())
+    }
+
+    /// Whether an entry is of an attempt, or of another run with the owner of the target deploy.
+    fn is_by_target_app(&self, entry: &EntryKey) -> bool {
+        if self.is_entry_of_attempt(entry) {
+            return true;
+        }
+        self.run.owner.is_some() && self.log.run_of(entry).is_some_and(|run| run.owner == self.run.owner)
     }
 
     /// Refuses to roll back a deploy of another app than the caller's, unless the caller names stacks.
@@ -313,7 +349,7 @@ impl<'a> RollbackScope<'a> {
         }
 
         let is_of_app =
-            |stack: &StackToRestore| owner_of(&stack.record, &stack.rolled_back).as_deref() == Some(app);
+            |stack: &StackToRestore| owning_app(&stack.record, &stack.rolled_back).as_deref() == Some(app);
         if self.summary.app.as_deref() == Some(app) || stacks.values().any(is_of_app) {
             return Ok(());
         }
@@ -339,18 +375,18 @@ impl<'a> RollbackScope<'a> {
 
     /// Returns a warning for each stack of the target deploy that a run has changed since, and that the input does not select.
     pub fn unselected(&self) -> Vec<String> {
-        let histories = self.log.histories.iter().filter(|(key, _)| self.summary.stack(key).is_some());
-        let omitted =
-            histories.filter(|(key, history)| !self.named.have(key) && self.point.has_changed(key, history));
-        omitted
-            .map(|(key, _)| {
-                self.left_behind(
+        let mut warnings = Vec::new();
+        for (key, history) in &self.log.histories {
+            let is_omitted = self.summary.stack(key).is_some() && !self.named.have(key);
+            if is_omitted && self.point.has_changed(key, history) {
+                warnings.push(self.left_behind(
                     key,
                     "this command does not name it, so it keeps its newer version. If that is not what you \
-                 want, add it to the command",
-                )
-            })
-            .collect()
+                     want, add it to the command",
+                ));
+            }
+        }
+        warnings
     }
 
     /// Returns the stacks that existed at the rollback point, and have no history. They have been destroyed,

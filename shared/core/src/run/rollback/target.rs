@@ -24,7 +24,7 @@ use crate::timestamp::Timestamp;
 /// The shortest prefix of a run's name that is accepted, if it is unique.
 const MIN_NAME_PREFIX: usize = 8;
 /// The most summaries that are read of runs whose keys alone do not make them likely matches.
-pub(super) const SEARCHED: usize = 500;
+pub(super) const MAX_SUMMARIES_SEARCHED: usize = 500;
 /// How many summaries are read at once.
 const CONCURRENT_READS: usize = 8;
 /// How many apps, and how many stacks of each, a refusal names.
@@ -39,13 +39,14 @@ impl Log {
     /// # Errors
     /// Returns `CannotRollBack` unless exactly one name matches.
     pub fn find(&self, rollback_to: &str) -> Result<(&LoggedRun, RollbackPoint)> {
-        let (name, is_before) =
-            rollback_to.strip_suffix(BEFORE).map_or((rollback_to, false), |name| (name, true));
+        let is_before = rollback_to.ends_with(BEFORE);
+        let name = rollback_to.strip_suffix(BEFORE).unwrap_or(rollback_to);
+
         // A full name wins, even if it is also the beginning of a longer one.
-        let is_exact = self.runs.iter().any(|run| run.name == name);
-        let is_match = |run: &&LoggedRun| {
-            run.name == name || !is_exact && name.len() >= MIN_NAME_PREFIX && run.name.starts_with(name)
-        };
+        let is_full_name = self.runs.iter().any(|run| run.name == name);
+        let is_prefix = !is_full_name && name.len() >= MIN_NAME_PREFIX;
+        let is_match =
+            |run: &&LoggedRun| if is_prefix { run.name.starts_with(name) } else { run.name == name };
 
         let mut matching = self.runs.iter().filter(is_match);
         let message = match matching.next() {
@@ -69,16 +70,17 @@ impl Log {
     /// if they were destroyed since, or never created.
     fn touched_stacks(&self, read: &ReadRun<'_>) -> BTreeSet<RecordKey> {
         let (run, summary) = read;
-        let would_have_entry = |key: &RecordKey| {
-            self.histories
-                .get(key)
-                .and_then(|history| history.entries.first())
-                .is_some_and(|first| first.time() < run.at)
-        };
-        let planned = summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key);
-        // A history that is older than the run would list it. If it does not, the run has ended before it
-        // reached that stack.
-        planned.filter(|key| !would_have_entry(key)).chain(run.changed.iter().cloned()).collect()
+        let mut stacks = run.changed.clone();
+        for key in summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key) {
+            // A history that is older than the run would list it. If it does not, the run has ended before it
+            // reached that stack.
+            let oldest_entry = self.histories.get(&key).and_then(|history| history.entries.first());
+            let has_older_history = oldest_entry.is_some_and(|oldest| oldest.time() < run.at);
+            if !has_older_history {
+                stacks.insert(key);
+            }
+        }
+        stacks
     }
 }
 
@@ -97,9 +99,11 @@ impl NamedStacks {
 
     /// Whether the stack `key` is one of the named stacks.
     pub fn have(&self, key: &RecordKey) -> bool {
-        self.region.as_ref().is_none_or(|region| *region == key.region)
-            && (self.patterns.is_empty()
-                || self.patterns.iter().any(|pattern| glob_matches(pattern, key.stack.as_str())))
+        if self.region.as_ref().is_some_and(|region| *region != key.region) {
+            return false;
+        }
+        self.patterns.is_empty()
+            || self.patterns.iter().any(|pattern| glob_matches(pattern, key.stack.as_str()))
     }
 
     /// Returns the time since which all named stacks have a history. Returns `None` if a stack without a history may be meant:
@@ -129,6 +133,15 @@ pub enum Deployer {
     AppOfStacks,
     App(String),
     Caller(String),
+}
+
+/// Who has made a run, as far as its key in the log shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MadeBy {
+    Deployer,
+    SomeoneElse,
+    /// Only the summary of the run tells.
+    Unknown,
 }
 
 /// The search for the last deploy.
@@ -176,10 +189,7 @@ impl LastDeploy {
     ) -> std::result::Result<ReadRun<'l>, R::Error> {
         let mut candidates = self.candidates(log);
         // The log has the newest run first, so the runs after a certain match are older and need not be read.
-        if let Some(certain_match_index) = candidates
-            .iter()
-            .position(|run| self.is_by_deployer(run) == Some(true) && self.has_changed_named_stack(run))
-        {
+        if let Some(certain_match_index) = candidates.iter().position(|run| self.is_certain_match(run)) {
             candidates.truncate(certain_match_index + 1);
         }
 
@@ -193,42 +203,57 @@ impl LastDeploy {
 
     /// Returns the deploys that may match, judging by their keys in the log. The newest comes first.
     fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
-        // The *horizon* of an app is the time since which its histories have all of its runs. `are_past` says that a run is older
-        // than that, and in no history. The closure makes all stacks count as still deployed.
-        let horizons = log.horizons(|_| true);
+        // The *horizon* of an app is the time since which its histories have all of its runs. `are_past` says that a
+        // run is older than that, and in no history.
+        let is_still_deployed = true;
+        let horizons = log.horizons(|_| is_still_deployed);
         let recorded_since = self.stacks.recorded_since(log);
         // A run has no entry in a stack that it has failed to create, or that has been destroyed since.
         let may_lack_entry = |run: &LoggedRun| {
-            let may_lack_any =
-                !log.is_marked_complete(run) || run.changed.is_empty() && !horizons.are_past(run);
-            may_lack_any && recorded_since.is_none_or(|since| run.at <= since)
+            let may_have_failed = !log.is_marked_complete(run);
+            let may_be_destroyed = run.changed.is_empty() && !horizons.are_past(run);
+            (may_have_failed || may_be_destroyed) && recorded_since.is_none_or(|since| run.at <= since)
         };
 
-        // Likely runs are always candidates. Runs that merely may match are added only up to the limit. `insert` is
-        // true for the first, and so the newest, run of each owner.
         let mut candidates = Vec::new();
         let mut seen_owners = BTreeSet::new();
-        for run in log.runs.iter().filter(|run| run.is_deploy() && self.is_by_deployer(run) != Some(false)) {
-            let is_last_of_owner = seen_owners.insert(&run.owner);
+        for run in log.runs.iter().filter(|run| run.is_deploy()) {
+            let made_by = self.made_by(run);
+            if made_by == MadeBy::SomeoneElse {
+                continue;
+            }
+            // The log has the newest run first, so the first run that is seen of an owner is its newest.
+            let is_newest_of_owner = seen_owners.insert(&run.owner);
             let has_changed_named_stack = self.has_changed_named_stack(run);
 
-            let is_likely =
-                has_changed_named_stack && (self.is_by_deployer(run).is_some() || is_last_of_owner);
-            if is_likely || candidates.len() < SEARCHED && (has_changed_named_stack || may_lack_entry(run)) {
+            // Likely runs are always candidates. Runs that merely may match are added only up to the limit.
+            let is_likely = has_changed_named_stack && (made_by == MadeBy::Deployer || is_newest_of_owner);
+            let is_possible =
+                candidates.len() < MAX_SUMMARIES_SEARCHED && (has_changed_named_stack || may_lack_entry(run));
+            if is_likely || is_possible {
                 candidates.push(run);
             }
         }
         candidates
     }
 
-    /// Whether the deployer has made a run. Returns `None` if the key does not show that, so that the summary has to
-    /// be read.
-    fn is_by_deployer(&self, run: &LoggedRun) -> Option<bool> {
+    /// Whether the key of a run proves that the deployer has changed a named stack in it.
+    fn is_certain_match(&self, run: &LoggedRun) -> bool {
+        self.made_by(run) == MadeBy::Deployer && self.has_changed_named_stack(run)
+    }
+
+    fn made_by(&self, run: &LoggedRun) -> MadeBy {
         match (&self.deployer, &run.owner) {
-            (Deployer::Anybody | Deployer::AppOfStacks, _) => Some(true),
-            (Deployer::App(name), Some(owner)) => Some(*owner == owner_of(Some(name), "")),
-            (Deployer::Caller(name), Some(owner)) if *owner == owner_of(None, name) => Some(true),
-            _ => None,
+            (Deployer::Anybody | Deployer::AppOfStacks, _) => MadeBy::Deployer,
+            (Deployer::App(name), Some(owner)) => {
+                if *owner == owner_of(Some(name), "") {
+                    MadeBy::Deployer
+                } else {
+                    MadeBy::SomeoneElse
+                }
+            }
+            (Deployer::Caller(name), Some(owner)) if *owner == owner_of(None, name) => MadeBy::Deployer,
+            _ => MadeBy::Unknown,
         }
     }
 
@@ -252,7 +277,8 @@ impl LastDeploy {
             .await?;
 
         deploys.retain(|deploy| {
-            self.is_summary_by_deployer(&deploy.1)
+            let (_, summary) = deploy;
+            self.is_summary_by_deployer(summary)
                 && log.touched_stacks(deploy).iter().any(|key| self.stacks.have(key))
         });
         Ok(deploys)
@@ -266,24 +292,11 @@ impl LastDeploy {
         reader: &R,
     ) -> std::result::Result<(), R::Error> {
         let candidates = self.candidates(log);
-        let mut seen_owners = BTreeSet::new();
-        let mut seen_stacks = BTreeSet::new();
+        let (last_run, _) = last;
 
-        // To save reads, first look only at the newest run of each owner. All unnamed apps of a caller have the same
-        // owner, so the newest run of each of their stacks is included too.
-        let mut latest_runs = Vec::new();
-        for run in &candidates {
-            let mut is_latest = seen_owners.insert(&run.owner);
-            if self.is_by_deployer(run) == Some(true) || run.owner.is_none() {
-                for key in &run.changed {
-                    is_latest |= seen_stacks.insert(key);
-                }
-            }
-            if is_latest && run.at < last.0.at {
-                latest_runs.push(*run);
-            }
-        }
-
+        // To save reads, first look only at the newest run of each app.
+        let mut latest_runs = self.newest_of_each_app(&candidates);
+        latest_runs.retain(|run| run.at < last_run.at);
         let mut deploys = vec![last.clone()];
         deploys.extend(self.read_matching(&latest_runs, log, reader).await?);
         if check_one_app(log, &deploys).is_ok() {
@@ -291,7 +304,29 @@ impl LastDeploy {
         }
 
         // An earlier deploy may connect what looks like separate apps.
-        Ok(check_one_app(log, &self.read_matching(&candidates, log, reader).await?)?)
+        let all_deploys = self.read_matching(&candidates, log, reader).await?;
+        Ok(check_one_app(log, &all_deploys)?)
+    }
+
+    /// Returns the runs that may be the newest of their apps: the newest run of each owner. All unnamed apps of a
+    /// caller have the same owner, so the newest run of each of their stacks is included too.
+    fn newest_of_each_app<'l>(&self, runs: &[&'l LoggedRun]) -> Vec<&'l LoggedRun> {
+        let mut seen_owners = BTreeSet::new();
+        let mut seen_stacks = BTreeSet::new();
+
+        let mut newest_runs = Vec::new();
+        for &run in runs {
+            let mut is_newest = seen_owners.insert(&run.owner);
+            if self.made_by(run) == MadeBy::Deployer || run.owner.is_none() {
+                for key in &run.changed {
+                    is_newest |= seen_stacks.insert(key);
+                }
+            }
+            if is_newest {
+                newest_runs.push(run);
+            }
+        }
+        newest_runs
     }
 
     /// Whether the deployer has made the run with this summary.
@@ -337,15 +372,7 @@ impl LastDeploy {
             let Some(point) = reader.read_summary(rollback).await?.returns_to else { continue };
 
             for key in &stacks {
-                let rolled_back = log
-                    .histories
-                    .get(key)
-                    .and_then(|history| point.rolled_back(key, history).ok())
-                    .unwrap_or_default();
-                if rolled_back
-                    .iter()
-                    .any(|entry| entry.time() < attempts.first().at && entry.occasion.is_deploy())
-                {
+                if undoes_earlier_deploy(&point, key, attempts.first(), log) {
                     let message = format!(
                         "it is unclear which deploy to undo: the rollback `{}` already rolled back the last deploy of {key}, and \
                          earlier ones too",
@@ -360,17 +387,48 @@ impl LastDeploy {
     }
 }
 
-/// Refuses to choose if the deploys of a caller belong to several apps that still have stacks. Two deploys belong to
-/// the same app if they have the same app name, or a stack in common.
+/// Whether a rollback to `point` undoes a deploy of the stack `key` that is older than `run`.
+fn undoes_earlier_deploy(point: &RollbackPoint, key: &RecordKey, run: &LoggedRun, log: &Log) -> bool {
+    let Some(history) = log.histories.get(key) else { return false };
+    let Ok(rolled_back) = point.rolled_back(key, history) else { return false };
+    rolled_back.iter().any(|entry| entry.time() < run.at && entry.occasion.is_deploy())
+}
+
+/// Refuses to choose if the deploys of a caller belong to several apps that still have stacks.
 fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
-    struct App<'d> {
-        last_run: &'d LoggedRun,
-        names: BTreeSet<&'d String>,
-        stacks: BTreeSet<RecordKey>,
+    let mut app_descriptions = Vec::new();
+    for (position, app) in group_into_apps(deploys).iter().enumerate() {
+        // The app of the newest deploy always counts, and the others only if they still have a stack.
+        if position == 0 || app.stacks.iter().any(|key| log.histories.contains_key(key)) {
+            let stacks: Vec<String> = app.stacks.iter().map(|key| key.stack.to_string()).collect();
+            app_descriptions.push(format!(
+                "`{}` of {}",
+                app.last_run.name,
+                abridged(&stacks, MAX_LISTED, ", ")
+            ));
+        }
+    }
+    if app_descriptions.len() < 2 {
+        return Ok(());
     }
 
-    // Group the deploys into apps, the oldest deploy first.
-    let mut apps: Vec<App<'_>> = Vec::new();
+    let message = format!(
+        "you have deployed several apps, so it is unclear which to roll back. Their last deploys are {}",
+        abridged(&app_descriptions, MAX_LISTED, "; ")
+    );
+    Err(refusal(message).hint("name the stacks to roll back, or run the command in the folder of the app"))
+}
+
+/// A group of deploys that are connected by their app names, or by stacks that they have in common.
+struct App<'d> {
+    last_run: &'d LoggedRun,
+    names: BTreeSet<&'d String>,
+    stacks: BTreeSet<RecordKey>,
+}
+
+/// Groups deploys into apps. Both lists have the newest first.
+fn group_into_apps<'d>(deploys: &'d [ReadRun<'_>]) -> Vec<App<'d>> {
+    let mut apps: Vec<App<'d>> = Vec::new();
     for (run, summary) in deploys.iter().rev() {
         let mut app = App {
             last_run: run,
@@ -390,24 +448,6 @@ fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
         apps.push(app);
     }
 
-    // The app of the newest deploy always counts, and the others only if they still have a stack.
     apps.reverse();
-    let mut apps = apps.into_iter();
-    let latest = apps.next();
-    let others = apps.filter(|app| app.stacks.iter().any(|key| log.histories.contains_key(key)));
-    let describe = |app: App<'_>| {
-        let stacks: Vec<String> = app.stacks.iter().map(|key| key.stack.to_string()).collect();
-        format!("`{}` of {}", app.last_run.name, abridged(&stacks, MAX_LISTED, ", "))
-    };
-
-    let app_descriptions: Vec<String> = latest.into_iter().chain(others).map(describe).collect();
-    if app_descriptions.len() < 2 {
-        return Ok(());
-    }
-
-    let message = format!(
-        "you have deployed several apps, so it is unclear which to roll back. Their last deploys are {}",
-        abridged(&app_descriptions, MAX_LISTED, "; ")
-    );
-    Err(refusal(message).hint("name the stacks to roll back, or run the command in the folder of the app"))
+    apps
 }

@@ -71,20 +71,7 @@ impl WayBack {
         let is_first_deploy =
             merged_summary.stacks.iter().all(|stack| stack.is_new && named.have(&stack.key()));
         if is_first_deploy {
-            let mut stacks = BTreeSet::new();
-            let mut protected = Vec::new();
-            for key in merged_summary.keys() {
-                // A stack without a record is left out, because a destroy would refuse it. It was never started, or
-                // its rollback has removed it.
-                let Some(body) = reader.read_record(&key).await? else { continue };
-                let deploy = Record::parse(&body, &key).ok().and_then(|record| record.deploy());
-                if deploy.is_some_and(|deploy| deploy.termination_protection) {
-                    protected.push(key.stack.to_string());
-                }
-                stacks.insert(key);
-            }
-            let imported = attempts.imported(log, reader).await?;
-            return Ok((!stacks.is_empty()).then_some(Self::Destroy { stacks, imported, protected }));
+            return Self::destroy(merged_summary.keys(), attempts, log, reader).await;
         }
 
         let mut stacks = BTreeSet::new();
@@ -94,6 +81,30 @@ impl WayBack {
             }
         }
         Ok((!stacks.is_empty()).then(|| Self::Rollback { stacks, before: attempts.first().name.clone() }))
+    }
+
+    /// Returns the destroy of the stacks that a first deploy has created, or `None` if none of them exists.
+    async fn destroy<R: LogReader>(
+        new_stacks: BTreeSet<RecordKey>,
+        attempts: &Attempts<'_>,
+        log: &Log,
+        reader: &R,
+    ) -> Result<Option<Self>, R::Error> {
+        let mut stacks = BTreeSet::new();
+        let mut protected = Vec::new();
+        for key in new_stacks {
+            // A stack without a record is left out, because a destroy would refuse it. It was never started, or
+            // its rollback has removed it.
+            let Some(body) = reader.read_record(&key).await? else { continue };
+            let deploy = Record::parse(&body, &key).ok().and_then(|record| record.deploy());
+            if deploy.is_some_and(|deploy| deploy.termination_protection) {
+                protected.push(key.stack.to_string());
+            }
+            stacks.insert(key);
+        }
+
+        let imported = attempts.imported(log, reader).await?;
+        Ok((!stacks.is_empty()).then_some(Self::Destroy { stacks, imported, protected }))
     }
 
     pub fn command(&self) -> NextCommand {

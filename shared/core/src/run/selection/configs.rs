@@ -67,10 +67,12 @@ impl StackSettings<'_> {
 
         // A stack that a rollback brings back gets its expiry and its alarms again, unless the input names others.
         if let Some(member) = member {
-            let restored_expiry = member
-                .expires_at
-                .map(|expires_at| self.expiry_request(Expiry::After(expires_at.since(self.now))));
-            config.expiry = config.expiry.or(restored_expiry);
+            if config.expiry.is_none()
+                && let Some(expires_at) = member.expires_at
+            {
+                let remaining_lifetime = Expiry::After(expires_at.since(self.now));
+                config.expiry = Some(self.expiry_request(remaining_lifetime));
+            }
             config.new_triggers = config.new_triggers.or_else(|| member.rollback_triggers.clone());
         }
 

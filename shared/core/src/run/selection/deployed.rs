@@ -56,9 +56,10 @@ impl DeployedRevision {
         let ids: Vec<LogicalId> = forget.iter().filter_map(|name| name.parse().ok()).collect();
         let mut forgotten = member.given_up.clone();
 
-        // `remove_from` edits the template, and returns the names of the resources that it has removed.
         for (path, template) in &mut revision.templates {
-            forgotten.extend(Forgotten { ids: &ids, known: &Recorded(record), path }.remove_from(template)?);
+            let removed_names =
+                Forgotten { ids: &ids, known: &Recorded(record), path }.remove_from(template)?;
+            forgotten.extend(removed_names);
         }
 
         Ok(Self {
@@ -82,7 +83,8 @@ fn is_leftover(name: &str, record: &Record, revision: &Revision) -> bool {
         let (path, logical_id) = address.parts();
         let is_wanted =
             revision.templates.get(&path).is_some_and(|template| has_resource(template, &logical_id));
-        if (!is_wanted || state.failed_delete().is_some()) && is_called(address, state, name) {
+        let awaits_delete = !is_wanted || state.failed_delete().is_some();
+        if awaits_delete && is_called(address, state, name) {
             return true;
         }
     }

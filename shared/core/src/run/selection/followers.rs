@@ -62,11 +62,9 @@ impl DeployedRevision {
         // The old template would claim the moved resource and its exports a second time.
         for destination in &self.departed {
             let destination_key = RecordKey::new(destination.stack.clone(), key.region.clone());
-            if selection
-                .stacks
-                .iter()
-                .any(|stack| stack.key() == destination_key && stack.has_resource(destination.address()))
-            {
+            let mut destination_stacks =
+                selection.stacks.iter().filter(|stack| stack.key() == destination_key);
+            if destination_stacks.any(|stack| stack.has_resource(destination.address())) {
                 return Some(format!("that template still has a resource that has moved to `{destination}`"));
             }
         }

@@ -121,19 +121,23 @@ impl<'m> MovesOfRegion<'m> {
             return true;
         }
 
-        // `is_needed` says whether a move between the two stacks has to be finished or rolled back.
-        // The records are in the order of the selection.
+        // `self.stacks` has the records in the order of the selection.
         let selected = selection.stacks.iter().filter(|stack| stack.region == *self.region);
-        selected.zip(&self.stacks).any(|(stack, (_, selected_record))| {
-            selected_record
-                .is_some_and(|selected_record| is_needed(former_name, former_record, stack, selected_record))
-        })
+        for (stack, (_, selected_record)) in selected.zip(&self.stacks) {
+            let Some(selected_record) = *selected_record else { continue };
+            let has_unfinished_move = is_needed(former_name, former_record, stack, selected_record);
+            if has_unfinished_move {
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether `--prune` deletes the resources that no move takes out of a former stack.
     fn may_prune(&self, former_name: &StackName, former_record: &Record, input: &DeployInput) -> bool {
         let deploy = former_record.deploy().unwrap_or_default();
-        if !input.prune || deploy.app.map(|app| app.name) != input.app_name {
+        let is_of_this_app = deploy.app.map(|app| app.name) == input.app_name;
+        if !input.prune || !is_of_this_app {
             return false;
         }
         if !self.mapping.concerns(former_name, former_record) {

@@ -59,7 +59,7 @@ impl RunStacks {
     }
 
     /// Applies what a rollback has decided: the earlier order and resources of its stacks, and the newer stacks that leave.
-    pub(super) fn go_back(&mut self, account: &Account, rollback: RollbackStacks) -> Result<()> {
+    pub(super) fn apply_rollback(&mut self, account: &Account, rollback: RollbackStacks) -> Result<()> {
         self.selection.notices.extend(rollback.notices);
         self.selection.warnings.extend(rollback.warnings);
         // `Selection::order` skips a dependency that would close a cycle. So the dependencies from before the run that is rolled
@@ -102,7 +102,8 @@ impl RunStacks {
             // The app still has the empty stack, so it may be pruned even if its record names no app.
             let is_pruned = input.prune && record.deploy().is_none_or(|deploy| deploy.app.is_none());
             let after = self.app_stacks_in_stage(&stack.stage);
-            if after.is_empty() || !(is_pruned || input.moves.auto) {
+            let may_leave = is_pruned || input.moves.auto;
+            if after.is_empty() || !may_leave {
                 return Err(empty_template_error(stack));
             }
 

@@ -87,7 +87,7 @@ pub fn select_stacks(source: SourceStacks<'_>, deployed: &DeployedStacks<'_>) ->
     stacks.add_former(input, account, deployed)?;
 
     if let Some(rollback) = rollback {
-        stacks.go_back(account, rollback)?;
+        stacks.apply_rollback(account, rollback)?;
     }
     if let Some(app) = app_to_prune {
         stacks.add_pruned(app, input, account, deployed)?;

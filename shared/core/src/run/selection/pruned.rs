@@ -18,9 +18,10 @@ use crate::run::selection::pruning::Pruning;
 
 /// Returns the deployed stacks that belong to an app, and that its assembly does not have.
 pub(super) fn candidates(app: &str, selection: &Selection, references: &[Extract<'_>]) -> Vec<RecordKey> {
+    // No stack has joined the run yet, and the candidates are the same with and without `--prune`.
     let move_sources = BTreeSet::new();
-    let prunes = false;
-    let pruning = Pruning::new(app, prunes, selection, &move_sources);
+    let has_prune_flag = false;
+    let pruning = Pruning::new(app, has_prune_flag, selection, &move_sources);
     pruning.candidates(references).into_iter().cloned().collect()
 }
 

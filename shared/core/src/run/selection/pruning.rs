@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::assembly::{SelectedStack, Selection};
-use crate::name::RecordKey;
+use crate::name::{RecordKey, StackName};
 use crate::next_command::NextCommand;
 use crate::references::edges::Extract;
 use crate::resource_types::holds_data;
@@ -92,11 +92,15 @@ impl<'p> Pruning<'p> {
         // A stack without an environment goes to the region of the run. So a stack is kept in every region if the app
         // has its name.
         let names_in_app: BTreeSet<_> = self.app_stacks.iter().map(|key| &key.stack).collect();
-        let of_app = records
-            .iter()
-            .filter(|(_, record)| record.is_ok_and(|extract| extract.app.as_deref() == Some(self.app_name)));
-        let keys = of_app.map(|(key, _)| *key);
-        keys.filter(|key| !names_in_app.contains(&key.stack) && !self.move_sources.contains(*key)).collect()
+
+        let mut candidates = Vec::new();
+        for &(key, record) in records {
+            let is_of_app = record.is_ok_and(|extract| extract.app.as_deref() == Some(self.app_name));
+            if is_of_app && !names_in_app.contains(&key.stack) && !self.move_sources.contains(key) {
+                candidates.push(key);
+            }
+        }
+        candidates
     }
 
     /// Returns a notice for each stack that belongs to no app, but whose name starts with a stage of the run. It may
@@ -115,10 +119,8 @@ impl<'p> Pruning<'p> {
                 record.is_ok_and(|extract| extract.app.is_none()) && key.stack.root() == key.stack;
             let is_in_app = self.app_stacks.iter().any(|app_stack| app_stack.stack == key.stack)
                 || self.move_sources.contains(*key);
-            if is_unowned
-                && !is_in_app
-                && prefixes.iter().any(|prefix| key.stack.as_str().starts_with(prefix))
-            {
+            let is_named_after_stage = prefixes.iter().any(|prefix| key.stack.as_str().starts_with(prefix));
+            if is_unowned && !is_in_app && is_named_after_stage {
                 notices.push(format!(
                     "`--prune` does not destroy {key}: it was deployed without an app name, so cdkd \
                      cannot tell whether it belongs to this app. If you removed it from this app and no \
@@ -135,54 +137,114 @@ impl<'p> Pruning<'p> {
         let app = record.deploy()?.app.filter(|app| app.name == self.app_name)?;
         let stacks_of_stage = self.stacks_to_deploy.iter().filter(|(_, stage)| *stage == app.stage);
         let stacks_of_stage: BTreeSet<RecordKey> = stacks_of_stage.map(|(key, _)| key.clone()).collect();
-        let may_be_new_name =
-            |(new_key, stage): &&(&RecordKey, &str)| *stage == app.stage && new_key.region == key.region;
-        let unselected_successor = self.unselected_new_stacks.iter().find(may_be_new_name);
-
-        // A deploy prunes only its own stages: `deploy 'Dev/*' --prune` must not destroy a stack of `Prod`.
-        let is_destroyed =
-            self.has_prune_flag && !stacks_of_stage.is_empty() && unselected_successor.is_none();
-        let mut new_in_stage = self
-            .new_stacks
-            .iter()
-            .filter(|new_stack| new_stack.stage == app.stage && new_stack.region == key.region);
-        let new_name = new_in_stage
-            .find(|new_stack| is_renamed(record, &new_stack.template))
-            .map(|new_stack| &new_stack.name);
-        let mut reason = is_destroyed.then_some(StackReason::Leaving);
-        let outcome = if is_destroyed {
-            "this deploy destroys the stack".to_owned()
-        } else if let Some(new_name) = new_name
-            && self.has_auto_moves
-            && unselected_successor.is_none()
-        {
-            reason = Some(StackReason::MoveSource);
-            format!("the stack is removed once its resources have moved to `{new_name}`")
-        } else if unselected_successor.is_some() && stacks_of_stage.is_empty() {
-            "the stack is kept until you deploy its stage".to_owned()
-        } else if let Some((new_key, _)) = unselected_successor {
-            format!(
-                "the stack is kept, because its resources may belong to the new stack {new_key}, which is \
-                 not selected; add that stack to the deploy"
-            )
-        } else if stacks_of_stage.is_empty() {
-            format!(
-                "the stack is kept, because no stack of its stage is selected; if it is no longer needed, run {}",
-                NextCommand::destroy([key])
-            )
-        } else if let Some(new_name) = new_name {
-            format!(
-                "the stack stays deployed. If it was renamed to `{new_name}`, add `--moves auto` to this deploy, \
-             so that the new stack takes over its resources instead of creating new ones"
-            )
-        } else {
-            "the stack stays deployed; `--prune` destroys it".to_owned()
-        };
+        let outcome = self.outcome(key, record, &app.stage, &stacks_of_stage);
 
         Some(Decision {
-            notice: format!("the app `{}` no longer has {key}: {outcome}", self.app_name),
-            joins: reason.map(|reason| (reason, stacks_of_stage)),
+            notice: format!("the app `{}` no longer has {key}: {}", self.app_name, outcome.describe(key)),
+            joins: outcome.reason_to_join().map(|reason| (reason, stacks_of_stage)),
         })
+    }
+
+    /// `stage` is the stage of the stack that has left, and `stacks_of_stage` are those that the run deploys in it.
+    fn outcome(
+        &self,
+        key: &RecordKey,
+        record: &Record,
+        stage: &str,
+        stacks_of_stage: &BTreeSet<RecordKey>,
+    ) -> Outcome<'p> {
+        let is_stage_deployed = !stacks_of_stage.is_empty();
+        if let Some(successor) = self.unselected_successor(key, stage) {
+            return if is_stage_deployed {
+                Outcome::AwaitsSuccessor(successor)
+            } else {
+                Outcome::AwaitsStage
+            };
+        }
+
+        // A deploy prunes only its own stages: `deploy 'Dev/*' --prune` must not destroy a stack of `Prod`.
+        if self.has_prune_flag && is_stage_deployed {
+            return Outcome::Destroyed;
+        }
+
+        match self.new_name(key, record, stage) {
+            Some(new_name) if self.has_auto_moves => Outcome::MovesTo(new_name),
+            _ if !is_stage_deployed => Outcome::StageNotSelected,
+            Some(new_name) => Outcome::MayBeRenamed(new_name),
+            None => Outcome::Stays,
+        }
+    }
+
+    /// Returns a new stack outside of the run that has the stage and the region of a stack which has left.
+    fn unselected_successor(&self, key: &RecordKey, stage: &str) -> Option<&'p RecordKey> {
+        for &(new_key, new_stage) in &self.unselected_new_stacks {
+            if new_stage == stage && new_key.region == key.region {
+                return Some(new_key);
+            }
+        }
+        None
+    }
+
+    /// Returns the name of the new stack of the run that seems to be the renamed stack `key`.
+    fn new_name(&self, key: &RecordKey, record: &Record, stage: &str) -> Option<&'p StackName> {
+        for &new_stack in &self.new_stacks {
+            let is_in_same_place = new_stack.stage == stage && new_stack.region == key.region;
+            if is_in_same_place && is_renamed(record, &new_stack.template) {
+                return Some(&new_stack.name);
+            }
+        }
+        None
+    }
+}
+
+/// The cases of a [`Decision`].
+#[derive(Clone, Copy)]
+enum Outcome<'p> {
+    Destroyed,
+    /// The stack was renamed, and its resources move to the new stack.
+    MovesTo(&'p StackName),
+    /// Its resources may belong to a new stack, and the run deploys nothing of that stage.
+    AwaitsStage,
+    /// Its resources may belong to this new stack, which the run omits from the stage.
+    AwaitsSuccessor(&'p RecordKey),
+    StageNotSelected,
+    /// The stack looks renamed, but the input lacks `--moves auto`.
+    MayBeRenamed(&'p StackName),
+    Stays,
+}
+
+impl Outcome<'_> {
+    /// Returns why the stack joins the run, if it does.
+    const fn reason_to_join(self) -> Option<StackReason> {
+        match self {
+            Self::Destroyed => Some(StackReason::Leaving),
+            Self::MovesTo(_) => Some(StackReason::MoveSource),
+            _ => None,
+        }
+    }
+
+    /// Returns the end of the notice about the stack `key`.
+    fn describe(self, key: &RecordKey) -> String {
+        match self {
+            Self::Destroyed => "this deploy destroys the stack".to_owned(),
+            Self::MovesTo(new_name) => {
+                format!("the stack is removed once its resources have moved to `{new_name}`")
+            }
+            Self::AwaitsStage => "the stack is kept until you deploy its stage".to_owned(),
+            Self::AwaitsSuccessor(new_key) => format!(
+                "the stack is kept, because its resources may belong to the new stack {new_key}, which is \
+                 not selected; add that stack to the deploy"
+            ),
+            Self::StageNotSelected => format!(
+                "the stack is kept, because no stack of its stage is selected; if it is no longer needed, run {}",
+                NextCommand::destroy([key])
+            ),
+            Self::MayBeRenamed(new_name) => format!(
+                "the stack stays deployed. If it was renamed to `{new_name}`, add `--moves auto` to this deploy, \
+                 so that the new stack takes over its resources instead of creating new ones"
+            ),
+            Self::Stays => "the stack stays deployed; `--prune` destroys it".to_owned(),
+        }
     }
 }
 

@@ -37,12 +37,11 @@ impl StackInputs {
     /// Returns the errors of [`Template::parse`].
     pub fn new(config: StackConfig, documents: IndexMap<StackPath, Vec<u8>>) -> Result<Self> {
         let key = RecordKey::new(config.stack.clone(), config.region.clone());
-        let mut templates = documents
-            .iter()
-            .map(|(path, body)| {
-                Ok((path.clone(), Template::parse(body, path.record_key(&key).stack.as_str())?))
-            })
-            .collect::<Result<IndexMap<_, _>>>()?;
+        let mut templates = IndexMap::new();
+        for (path, body) in &documents {
+            let stack_name = path.record_key(&key).stack;
+            templates.insert(path.clone(), Template::parse(body, stack_name.as_str())?);
+        }
 
         // The root template has the empty path. The others belong to nested stacks.
         let template = templates.shift_remove("").unwrap_or_default();
@@ -58,10 +57,9 @@ impl StackInputs {
     pub fn needs_record(&self) -> bool {
         let given = &self.config.parameters;
         self.template.parameters.iter().any(|(name, parameter)| {
-            !parameter.no_echo
-                && !parameter.is_fetched()
-                && !given.run.contains_key(name)
-                && !given.manifest.contains_key(name)
+            let may_be_recorded = !parameter.no_echo && !parameter.is_fetched();
+            let is_given = given.run.contains_key(name) || given.manifest.contains_key(name);
+            may_be_recorded && !is_given
         })
     }
 

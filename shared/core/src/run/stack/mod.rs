@@ -17,7 +17,6 @@ mod unknown_values;
 use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
-use serde_json::Value;
 
 pub use self::first_deploy::note_deploy;
 pub use self::inputs::{BoundStack, PlannedStack, StackInputs};
@@ -40,7 +39,7 @@ use crate::stack_plan;
 use crate::stack_plan::restored_response::RestoredResponses;
 use crate::state::tree::NESTED;
 use crate::state::{ProxySettings, Record};
-use crate::template::{self, Reads, StackTree, Template, ValueSources};
+use crate::template::{Reads, StackTree, Template, ValueSources};
 use crate::timestamp::Timestamp;
 
 /// The records of a stack as the next steps will find them.
@@ -76,13 +75,16 @@ impl DeployedTemplates {
         let unchanged_documents =
             inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));
         let same = unchanged_documents.map(|(path, _)| path.to_owned()).collect();
-        // A template that cannot be parsed any more is ignored. The record still has ids and attributes.
-        let parse = |(path, template): (&StackPath, &Value)| {
-            let parsed =
-                Template::parse(template.to_string().as_bytes(), path.record_key(key).stack.as_str());
-            Some((path.clone(), parsed.ok()?))
-        };
-        let templates = revision.templates.iter().filter_map(parse).collect();
+
+        let mut templates = BTreeMap::new();
+        for (path, template) in &revision.templates {
+            // A template that cannot be parsed any more is ignored. The record still has ids and attributes.
+            let stack_name = path.record_key(key).stack;
+            if let Ok(parsed) = Template::parse(template.to_string().as_bytes(), stack_name.as_str()) {
+                templates.insert(path.clone(), parsed);
+            }
+        }
+
         let notification_arns = is_stored.then(|| revision.notification_arns.clone());
         Self { templates, proxy: Some(revision.proxy), notification_arns, same, is_stored }
     }
@@ -242,10 +244,12 @@ impl UnplannedStack {
     pub fn check(&self) -> Result<IndexMap<StackPath, Reads>> {
         let tree = self.tree()?;
         tree.check(ValueSources::nothing())?;
-        let reads_at_path = |(path, _): (&StackPath, &template::OpenedStack<'_>)| {
-            Ok((path.to_owned(), tree.reads(path, ValueSources::nothing())?))
-        };
-        tree.stacks().map(reads_at_path).collect()
+
+        let mut reads_by_path = IndexMap::new();
+        for (path, _) in tree.stacks() {
+            reads_by_path.insert(path.to_owned(), tree.reads(path, ValueSources::nothing())?);
+        }
+        Ok(reads_by_path)
     }
 
     /// Returns what the stack and its nested stacks read from others.
@@ -257,15 +261,18 @@ impl UnplannedStack {
         reads_of_tree
     }
 
-    /// Returns the paths of the nested stacks that the run will create. A nested stack is omitted if an interrupted
-    /// run has emptied it and left its record behind: `nested` has its path, but `record` has no resource inside it.
+    /// Returns the paths of the nested stacks that the run will create.
     pub fn new_nested(&self) -> impl Iterator<Item = &StackPath> {
-        self.own_reads.keys().filter(|path| !path.is_root() && self.record.resource(path).is_none()).filter(
-            |path| {
-                !self.nested.contains_key(*path)
-                    || self.record.addresses().any(|id| id.is_inside(&path.address()))
-            },
-        )
+        self.own_reads.keys().filter(|path| self.is_new_nested_stack(path))
+    }
+
+    fn is_new_nested_stack(&self, path: &StackPath) -> bool {
+        if path.is_root() || self.record.resource(path).is_some() {
+            return false;
+        }
+        // A nested stack does not count as new if an interrupted run has emptied it and left its record behind.
+        let has_own_record = self.nested.contains_key(path);
+        !has_own_record || self.record.addresses().any(|id| id.is_inside(&path.address()))
     }
 
     /// Returns the records by their paths. The root record includes the resources of the nested stacks.
@@ -330,25 +337,31 @@ impl UnplannedStack {
     /// against other stacks. That is so if its imports are already recorded, no export changes, and no step can use
     /// an imported value.
     pub fn is_idle(&self, planned: &Planned) -> bool {
-        let has_recorded_reads = |path: &StackPath, part: &StackChanges| {
-            let recorded = self
-                .record_at(path)
-                .and_then(|record| imports::Reads::from_record(record).ok())
-                .unwrap_or_default();
-            part.reads.imports.is_subset(&recorded.imports)
-                && part.reads.output_reads.is_subset(&recorded.output_reads)
-                && part.reads.cfn_imports.is_subset(&recorded.cfn_imports)
-                && part.reads.depends_on.is_subset(&recorded.depends_on)
-        };
-
-        let keeps_exports = |part: &StackChanges| {
-            let difference = &part.difference;
-            difference.claims.is_empty() && difference.lost().is_empty() && difference.changed.is_empty()
-        };
-        planned.parts.iter().all(|(path, part)| has_recorded_reads(path, part) && keeps_exports(part))
-            && (!planned.plan.has_steps() || planned.plan.imports.is_empty())
-            && planned.deleted.is_empty()
+        let keeps_references = planned
+            .parts
+            .iter()
+            .all(|(path, part)| self.has_recorded_reads(path, part) && keeps_exports(part));
+        let may_use_imports = planned.plan.has_steps() && !planned.plan.imports.is_empty();
+        keeps_references && !may_use_imports && planned.deleted.is_empty()
     }
+
+    /// Whether the record at a path already lists all that the stack will read from others.
+    fn has_recorded_reads(&self, path: &StackPath, part: &StackChanges) -> bool {
+        let recorded = match self.record_at(path) {
+            Some(record) => imports::Reads::from_record(record).unwrap_or_default(),
+            None => imports::Reads::default(),
+        };
+        part.reads.imports.is_subset(&recorded.imports)
+            && part.reads.output_reads.is_subset(&recorded.output_reads)
+            && part.reads.cfn_imports.is_subset(&recorded.cfn_imports)
+            && part.reads.depends_on.is_subset(&recorded.depends_on)
+    }
+}
+
+/// Whether a stack claims no export name, loses no export, and changes no exported value.
+fn keeps_exports(part: &StackChanges) -> bool {
+    let difference = &part.difference;
+    difference.claims.is_empty() && difference.lost().is_empty() && difference.changed.is_empty()
 }
 
 /// Returns the record with the exports restored that an interrupted run had begun to remove. The new plan decides

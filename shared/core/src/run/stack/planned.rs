@@ -126,15 +126,15 @@ impl Planned {
 
     /// Returns the plan as a document, with the outputs that the deploy will publish.
     pub fn document(&self, execution: &str) -> PlanDocument {
-        let entries = self.parts.iter().flat_map(|(path, part)| {
-            part.listing.entries.iter().map(move |(key, entry)| (path.join(key), entry))
-        });
-        let outputs = entries.map(|(key, entry)| {
-            let value = entry.value.preview();
-            let output = entry.output.clone();
-            (key.into(), PlannedOutput { value, output, export: entry.export })
-        });
-        PlanDocument::new(execution, self.plan.clone(), Some(outputs.collect()))
+        let mut outputs = Vec::new();
+        for (path, part) in &self.parts {
+            for (key, entry) in &part.listing.entries {
+                let value = entry.value.preview();
+                let output = entry.output.clone();
+                outputs.push((path.join(key).into(), PlannedOutput { value, output, export: entry.export }));
+            }
+        }
+        PlanDocument::new(execution, self.plan.clone(), Some(outputs.into_iter().collect()))
     }
 }
 

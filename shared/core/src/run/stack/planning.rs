@@ -39,16 +39,7 @@ impl UnplannedStack {
         let mut parts = self.plan_outputs(&tree, imported, &deleted, &mut plan)?;
         plan.publishes = self.has_to_publish(&tree, &plan, &parts);
 
-        // A nested stack that the template no longer has gives up all of its exports.
-        for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
-            let Some(before) = self.before(path) else { continue };
-            let listing = OutputEntries::default();
-            let references = References::default();
-            let removed_stack_changes =
-                StackChanges::new(&before, listing, &references, &deleted, imports::Reads::default());
-            parts.insert(path.clone(), removed_stack_changes);
-        }
-
+        self.add_removed_nested_stacks(&tree, &deleted, &mut parts);
         note_moving_exports(&mut parts);
         if self.on_export_change == OnExportChange::Refuse {
             for part in parts.values_mut() {
@@ -92,16 +83,22 @@ impl UnplannedStack {
         self.keep_retired(tree, &mut plan)?;
         self.spare_leftovers(&mut plan);
 
-        // Mark the steps whose resources an export has referred to, because other stacks may use their values.
-        Exposure::from_records(self.records().map(|(_, record)| record))
-            .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
-        // The record keeps an earlier (*superseded*) value of an export while it is *untraced*: a consumer uses it without knowing all
-        // resources behind it. All of these values count as untraced until a scan of the consumers shows that no stack uses them.
+        self.note_exported_values(&mut plan);
+        Ok(plan)
+    }
+
+    /// Notes in the plan which resources and earlier values other stacks may still use through exports.
+    fn note_exported_values(&self, plan: &mut Plan) {
+        // Mark the steps whose resources an export has ever referred to.
+        let exposure = Exposure::from_records(self.records().map(|(_, record)| record));
+        exposure.mark(plan.applies.iter_mut().chain(&mut plan.deletes));
+
+        // The record keeps an earlier (*superseded*) value of an export while a consumer may use it without knowing all
+        // resources behind it. Each such value is *untraced* until a scan of the consumers shows that none uses it.
         let superseded_values = self.records().flat_map(|(_, record)| record.superseded());
         plan.untraced = superseded_values
             .map(|(export, _)| UntracedValue { export: export.into(), value: None })
             .collect();
-        Ok(plan)
     }
 
     /// Adds a warning for each fact that the plan had to guess.
@@ -154,12 +151,7 @@ impl UnplannedStack {
             }
 
             let before = self.before(path).unwrap_or_else(|| self.empty_record(path));
-            for step in &mut plan.applies {
-                let mut exports_at_risk = DeletedResources::exports_at_risk(step, &before, &references);
-                // The exports that the template no longer has are removed in any case, so they are not at risk.
-                exports_at_risk.retain(|name| listing.export_names().any(|export_name| export_name == name));
-                step.exports.extend(exports_at_risk);
-            }
+            note_exports_at_risk(plan, &before, &listing, &references);
 
             let reads = self.reads_to_record(path, imported);
             let mut changes = StackChanges::new(&before, listing, &references, deleted, reads);
@@ -167,6 +159,23 @@ impl UnplannedStack {
             parts.insert(path.to_owned(), changes);
         }
         Ok(parts)
+    }
+
+    /// Adds the nested stacks that the template no longer has. Each gives up all of its exports.
+    fn add_removed_nested_stacks(
+        &self,
+        tree: &StackTree<'_>,
+        deleted: &DeletedResources,
+        parts: &mut IndexMap<StackPath, StackChanges>,
+    ) {
+        for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
+            let Some(before) = self.before(path) else { continue };
+            let listing = OutputEntries::default();
+            let references = References::default();
+            let changes =
+                StackChanges::new(&before, listing, &references, deleted, imports::Reads::default());
+            parts.insert(path.clone(), changes);
+        }
     }
 
     /// Returns what the record at a path will list as read from other stacks.
@@ -222,6 +231,17 @@ impl UnplannedStack {
              yet, start over: run {} and deploy again",
             NextCommand::destroy([self.key()])
         ))
+    }
+}
+
+/// Notes in each step which exports refer to its resource, and so are at risk if its update turns out to be a
+/// replacement. `listing` has the outputs that the stack will have, and `before` is its record.
+fn note_exports_at_risk(plan: &mut Plan, before: &Record, listing: &OutputEntries, references: &References) {
+    for step in &mut plan.applies {
+        let mut exports_at_risk = DeletedResources::exports_at_risk(step, before, references);
+        // The exports that the template no longer has are removed in any case, so they are not at risk.
+        exports_at_risk.retain(|name| listing.export_names().any(|export_name| export_name == name));
+        step.exports.extend(exports_at_risk);
     }
 }
 

@@ -17,9 +17,9 @@ use crate::run::stack::{Planned, UnplannedStack};
 use crate::stack_plan::drift_revert::change_beyond_drift;
 use crate::stack_plan::removal::leftovers::{SparedLeftovers, stuck};
 use crate::stack_plan::{Operation, Plan, Step, deletes_in};
-use crate::state::Record;
 use crate::state::tree::NESTED;
-use crate::template::Template;
+use crate::state::{Deploy, Record};
+use crate::template::{StackTree, Template};
 
 /// Refuses to repeat a revision that is no longer the deployed one. It was read before the stack was locked (requirement E45).
 ///
@@ -74,8 +74,7 @@ impl UnplannedStack {
             return Ok(());
         }
 
-        let unrelated_change = plan.applies.iter().find_map(|step| Some((step, change_beyond_drift(step)?)));
-        let Some((step, change)) = unrelated_change else { return Ok(()) };
+        let Some((step, change)) = first_change_beyond_drift(plan) else { return Ok(()) };
 
         let message = format!(
             "the drift of {} was not reverted: the revert would also change {change} of `{}`, which has not drifted",
@@ -96,8 +95,7 @@ impl UnplannedStack {
             return Ok(());
         }
 
-        let unrelated_change = plan.applies.iter().find_map(|step| Some((step, change_beyond_drift(step)?)));
-        let Some((step, change)) = unrelated_change else { return Ok(()) };
+        let Some((step, change)) = first_change_beyond_drift(plan) else { return Ok(()) };
 
         let message = format!(
             "the resource was not released from {}. An earlier deploy failed to delete it, and cdkd can \
@@ -153,46 +151,47 @@ impl UnplannedStack {
         let tree = self.tree()?;
         let deploy = self.record.deploy().unwrap_or_default();
 
-        // A removal is expected if the run releases the resource (the template lists it as *forgotten*), or sets
-        // parameters.
-        let is_requested_removal = |step: &Step| {
-            let (path, logical_id) = step.address.parts();
-            let lists_as_forgotten = |template: &Template| {
-                forgotten(template).any(|forgotten_id| forgotten_id.as_str() == logical_id)
-            };
-
-            // If the deployed revision already lists the id as forgotten, an earlier run has released that resource,
-            // and this is another one.
-            let is_forgotten = tree.stack(&path).is_ok_and(|stack| lists_as_forgotten(&stack.template))
-                && !self.deployed.templates.get(&path).is_some_and(lists_as_forgotten);
-            // Other values of parameters may make conditions false.
-            is_forgotten || !config.parameters.run.is_empty() || config.parameters.ignores_previous
-        };
-
         // The stuck deletes are computed anew, because the plan omits the leftovers that stay, but may delete
         // resources that waited for them.
         let stuck_deletes = stuck(&deletes_in(&tree, &self.record)?);
-        let is_unexpected_removal = |step: &&Step| {
-            // The resources of a nested stack that is deleted have steps of their own.
-            (step.operation == Operation::Retain
-                || step.operation == Operation::Delete && step.type_name != NESTED)
-                // A pending delete is expected, and so is a resource that the deploy of the revision has yet to delete.
-                && !step.is_pending_delete()
-                && !deploy.has_left_over(&step.id)
-                && !stuck_deletes.contains(&step.id)
-                && !is_requested_removal(step)
-        };
 
-        let Some(step) = planned.plan.deletes.iter().find(is_unexpected_removal) else { return Ok(()) };
-        let code = if config.reason == StackReason::Follower {
-            Code::StackHasActiveImportsError
+        for step in &planned.plan.deletes {
+            let is_leftover = step.is_pending_delete()
+                || deploy.has_left_over(&step.id)
+                || stuck_deletes.contains(&step.id);
+            if removes_resource(step) && !is_leftover && !self.is_requested_removal(step, &tree) {
+                return Err(self.unexpected_removal_error(step, &deploy));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the user has asked for a removal: by releasing the resource, or by changing parameters.
+    fn is_requested_removal(&self, step: &Step, tree: &StackTree<'_>) -> bool {
+        // Other values of parameters may make conditions false.
+        let parameters = &self.stack.inputs.config.parameters;
+        if !parameters.run.is_empty() || parameters.ignores_previous {
+            return true;
+        }
+
+        // A template lists the released resources as *forgotten*. If the deployed revision already lists the id, an
+        // earlier run has released that resource, and this is another one.
+        let (path, logical_id) = step.address.parts();
+        let lists_as_forgotten =
+            |template: &Template| forgotten(template).any(|forgotten_id| forgotten_id.as_str() == logical_id);
+        let is_forgotten_now = tree.stack(&path).is_ok_and(|stack| lists_as_forgotten(&stack.template));
+        is_forgotten_now && !self.deployed.templates.get(&path).is_some_and(lists_as_forgotten)
+    }
+
+    /// Returns the error for a redeploy that would remove the resource of `step`. `deploy` is the last successful one.
+    fn unexpected_removal_error(&self, step: &Step, deploy: &Deploy) -> Error {
+        let (code, trigger) = if self.reason() == StackReason::Follower {
+            (
+                Code::StackHasActiveImportsError,
+                "It uses outputs that this deploy changes. To give it the new values, cdkd has to deploy",
+            )
         } else {
-            Code::RevisionMismatch
-        };
-        let trigger = if config.reason == StackReason::Follower {
-            "It uses outputs that this deploy changes. To give it the new values, cdkd has to deploy"
-        } else {
-            "This command has to deploy"
+            (Code::RevisionMismatch, "This command has to deploy")
         };
 
         let why = if deploy.resources.contains_key(&step.id) {
@@ -212,6 +211,26 @@ impl UnplannedStack {
              successful deploy. The problem: {why}",
             self.key()
         );
-        Err(Error::new(code, message).hint("deploy the app of that stack first, and run this command again"))
+        Error::new(code, message).hint("deploy the app of that stack first, and run this command again")
+    }
+}
+
+/// Returns the first step that changes something which has not drifted, with a description of that change.
+fn first_change_beyond_drift(plan: &Plan) -> Option<(&Step, String)> {
+    for step in &plan.applies {
+        if let Some(change) = change_beyond_drift(step) {
+            return Some((step, change));
+        }
+    }
+    None
+}
+
+/// Whether a step takes a resource out of the stack. The delete of a nested stack does not count, because its
+/// resources have steps of their own.
+fn removes_resource(step: &Step) -> bool {
+    match step.operation {
+        Operation::Retain => true,
+        Operation::Delete => step.type_name != NESTED,
+        _ => false,
     }
 }

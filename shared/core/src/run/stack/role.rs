@@ -35,7 +35,11 @@ pub fn for_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
 /// saved. `stack_id` is for a stack that has no id on record.
 pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) -> bool {
     let before = records.record.deploy().unwrap_or_default();
-    if before.attempt.as_ref().map_or(&before.role, |attempt| &attempt.role).as_ref() == role {
+    let recorded_role = match &before.attempt {
+        Some(attempt) => attempt.role.as_ref(),
+        None => before.role.as_ref(),
+    };
+    if recorded_role == role {
         return false;
     }
 
@@ -46,18 +50,22 @@ pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) 
     let deploy = record.deploy().unwrap_or_default();
 
     // A first deploy records its role at once: there is no earlier role to keep, and a destroy needs a role to delete
-    // what a failure leaves behind. Nested stacks and resources that have just moved here (`arrival`) are no sign of an earlier deploy.
-    let is_new = !deploy.deployed
-        && deploy.revision.is_none()
-        && record
-            .resource_states()
-            .all(|(_, state)| state.type_name() == NESTED || state.arrival().is_some());
-    if is_new || deploy.role == role || !Safeguard::KeepRoleUntilPublished.is_on() {
+    // what a failure leaves behind.
+    if is_first_deploy(record, &deploy) || deploy.role == role || !Safeguard::KeepRoleUntilPublished.is_on() {
         record.set_deploy(&Deploy { role, attempt: None, ..deploy });
     } else {
         record.set_deploy(&Deploy { attempt: Some(Attempt { role }), ..deploy });
     }
     true
+}
+
+/// Whether a record shows no sign of an earlier deploy. Nested stacks and resources that have just moved here
+/// (`arrival`) are no such sign.
+fn is_first_deploy(record: &Record, deploy: &Deploy) -> bool {
+    if deploy.deployed || deploy.revision.is_some() {
+        return false;
+    }
+    record.resource_states().all(|(_, state)| state.type_name() == NESTED || state.arrival().is_some())
 }
 
 #[cfg(test)]
