@@ -66,12 +66,12 @@ pub(super) struct MarkedType {
     pub create: Action,
     pub update: Action,
     /// The fields of a response with the id and with the description.
-    pub id: &'static str,
-    pub description: &'static str,
+    pub id_field: &'static str,
+    pub description_field: &'static str,
     /// Returns the parameters that name the API of a resource with these properties.
-    pub api: fn(&Value) -> Value,
+    pub api_parameters: fn(&Value) -> Value,
     /// Returns the parameters that give the resource with this id the description of its properties.
-    pub describe: fn(&Value, &str) -> Value,
+    pub update_parameters: fn(&Value, &str) -> Value,
     /// Returns the identifier for Cloud Control of the resource with this id.
     pub identifier: fn(&Value, &str) -> String,
 }
@@ -89,38 +89,54 @@ impl MarkedType {
             return Err(Stop::ByCloudControl);
         }
         let marked_description = format!("{description} {MARK}={}", calls.task.mark).trim_start().to_owned();
-        input[self.description] = json!(marked_description);
+        input[self.description_field] = json!(marked_description);
 
-        // A repeated create first looks for the mark of its earlier try.
-        let find_or_create = |calls: &mut Calls<'_>| {
-            if calls.task.again {
-                let existing = list(calls, self.list, (self.api)(properties))?;
-                if let Some(from_earlier_try) =
-                    existing.iter().find(|item| item[self.description] == marked_description)
-                {
-                    return Ok(text(from_earlier_try, self.id).to_owned());
-                }
-            }
-            Ok(text(&calls.call(self.create, input)?, self.id).to_owned())
-        };
+        calls.begin_and_wait(
+            BUSY,
+            |calls| self.find_or_create(calls, properties, input, &marked_description),
+            |calls, id| {
+                calls.created_id = Some((self.identifier)(properties, id));
+                self.try_remove_mark(calls, properties, id)
+            },
+        )
+    }
 
-        // `find_or_create` runs once. The second closure runs at each poll, and returns true once it has removed the mark.
-        calls.begin_and_wait(BUSY, find_or_create, |calls, id| {
-            calls.created_id = Some((self.identifier)(properties, id));
-            // Until the checkpoint is stored, only the mark keeps the next invocation from making a second resource.
-            if calls.task.checkpoint.is_none() {
-                return Ok(false);
+    /// Returns the id of the resource that an earlier try has marked, or else that of a new one.
+    fn find_or_create(
+        &self,
+        calls: &mut Calls<'_>,
+        properties: &Value,
+        input: Value,
+        marked_description: &str,
+    ) -> OrStop<String> {
+        if calls.task.again {
+            let existing = list(calls, self.list, (self.api_parameters)(properties))?;
+            let from_earlier_try =
+                existing.iter().find(|item| item[self.description_field] == marked_description);
+            if let Some(resource) = from_earlier_try {
+                return Ok(text(resource, self.id_field).to_owned());
             }
+        }
 
-            match calls.call_or_refusal(self.update, (self.describe)(properties, id))? {
-                Ok(_) => Ok(true),
-                Err(refusal) if is_busy(&refusal) => Ok(false),
-                // Cloud Control needs only the permission to create, so a role may lack this one. The mark then stays,
-                // and does no harm.
-                Err(refusal) if handler_code(&refusal) == "AccessDenied" => Ok(true),
-                Err(refusal) => Err(Stop::Refused(refusal)),
-            }
-        })
+        let created = calls.call(self.create, input)?;
+        Ok(text(&created, self.id_field).to_owned())
+    }
+
+    /// Gives a new resource the description of its template. Returns false if the next poll has to try again.
+    fn try_remove_mark(&self, calls: &mut Calls<'_>, properties: &Value, id: &str) -> OrStop<bool> {
+        // Until the checkpoint is stored, only the mark keeps the next invocation from making a second resource.
+        if calls.task.checkpoint.is_none() {
+            return Ok(false);
+        }
+
+        match calls.call_or_refusal(self.update, (self.update_parameters)(properties, id))? {
+            Ok(_) => Ok(true),
+            Err(refusal) if is_busy(&refusal) => Ok(false),
+            // Cloud Control needs only the permission to create, so a role may lack this one. The mark then stays,
+            // and does no harm.
+            Err(refusal) if handler_code(&refusal) == "AccessDenied" => Ok(true),
+            Err(refusal) => Err(Stop::Refused(refusal)),
+        }
     }
 }
 
@@ -145,7 +161,8 @@ pub(super) fn list(calls: &mut Calls<'_>, action: Action, mut input: Value) -> O
     }
 }
 
-/// Converts properties to the parameters of version 1, whose names begin with small letters. The keys of maps stay as they are.
+/// Converts properties to the parameters of API Gateway version 1 (REST APIs), whose names begin with small letters.
+/// The keys of maps stay as they are.
 pub(super) fn parameters(properties: Map<String, Value>) -> Map<String, Value> {
     let mut parameters = Map::new();
     for (mut name, value) in properties {

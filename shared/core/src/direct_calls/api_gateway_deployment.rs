@@ -7,14 +7,14 @@
 use serde_json::{Map, Value, json};
 
 use super::api_gateway::{GONE, MarkedType};
-use super::{Calls, Change, NOT_FOUND, OrStop, ServiceType, Stop, parts, refused, text};
+use super::{Calls, Change, NOT_FOUND, OrStop, Refusal, ServiceType, Stop, parts, refused, text};
 use crate::resource_types::Service::ApiGateway;
 
 pub(super) const TYPE: ServiceType = ServiceType {
     name: "AWS::ApiGateway::Deployment",
     properties: &["Description", "RestApiId"],
     create: Some(|calls, deployment| {
-        let id = MARKED.create(calls, deployment, (MARKED.api)(deployment))?;
+        let id = MARKED.create(calls, deployment, (MARKED.api_parameters)(deployment))?;
         Ok(json!({ "DeploymentId": id }))
     }),
     update: None,
@@ -28,17 +28,17 @@ const MARKED: MarkedType = MarkedType {
     list: ApiGateway.idempotent("GetDeployments"),
     create: ApiGateway.action("CreateDeployment"),
     update: ApiGateway.idempotent("UpdateDeployment"),
-    id: "id",
-    description: "description",
-    api: |deployment| json!({ "restApiId": deployment["RestApiId"] }),
-    describe: |deployment, id| {
-        let patch = replace("/description", text(deployment, "Description"));
+    id_field: "id",
+    description_field: "description",
+    api_parameters: |deployment| json!({ "restApiId": deployment["RestApiId"] }),
+    update_parameters: |deployment, id| {
+        let patch = replacing_patch("/description", text(deployment, "Description"));
         json!({ "restApiId": deployment["RestApiId"], "deploymentId": id, "patchOperations": patch })
     },
     identifier: |deployment, id| format!("{id}|{}", text(deployment, "RestApiId")),
 };
 
-fn replace(path: &str, value: &str) -> Value {
+fn replacing_patch(path: &str, value: &str) -> Value {
     json!([{ "op": "replace", "path": path, "value": value }])
 }
 
@@ -64,17 +64,16 @@ pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<M
     }
 
     let [api, stage] = parts(change.identifier)?;
-    let patch = replace("/deploymentId", deployment);
+    let patch = replacing_patch("/deploymentId", deployment);
     let input = json!({ "restApiId": api, "stageName": stage, "patchOperations": patch });
     match calls.call_or_refusal(ApiGateway.idempotent("UpdateStage"), input)? {
         Ok(_) => Ok(Map::new()),
-        // API Gateway uses the same code if the deployment is missing, and then the stage still exists.
-        Err(refusal)
-            if GONE.contains(&refusal.code.as_str())
-                && !refusal.message.to_lowercase().contains("deployment") =>
-        {
-            Err(refused(NOT_FOUND, &refusal.message))
-        }
+        Err(refusal) if is_stage_missing(&refusal) => Err(refused(NOT_FOUND, &refusal.message)),
         Err(refusal) => Err(Stop::Refused(refusal)),
     }
+}
+
+/// API Gateway uses the same code for a missing stage and for a missing deployment. Only the message differs.
+fn is_stage_missing(refusal: &Refusal) -> bool {
+    GONE.contains(&refusal.code.as_str()) && !refusal.message.to_lowercase().contains("deployment")
 }

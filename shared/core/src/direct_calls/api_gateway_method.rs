@@ -10,6 +10,7 @@
 use serde_json::{Map, Value, json};
 
 use super::api_gateway::{BUSY, GONE, create_in_place, is_busy, is_taken, parameters};
+use super::checkpoint::NO_NOTE;
 use super::{Action, Calls, ExistenceCheck, OrStop, ServiceType, Stop, items, parts, pick, text};
 use crate::json::{boolean, scalar};
 use crate::resource_types::Service::ApiGateway;
@@ -81,28 +82,40 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
     convert_flags(&mut input, "requestParameters")?;
     let requests_after_method = further_requests(method)?;
 
-    // The string is a note that `begin_and_wait` would pass to the polls. They need none.
-    let put_method = |calls: &mut Calls<'_>| {
-        let find_own =
-            |calls: &mut Calls<'_>| Ok(read(calls, method)?.filter(|found| matches_template(found, method)));
-        create_in_place(calls, ApiGateway.action("PutMethod"), input.into(), find_own)?;
-        Ok(String::new())
-    };
-
-    // If API Gateway is busy half way, the method stays, and a poll sends these requests again.
-    calls.begin_and_wait(BUSY, put_method, |calls, _| {
-        calls.created_id = Some(identifier(method));
-        for (action, input) in requests_after_method {
-            match calls.call_or_refusal(action, input)? {
-                Err(refusal) if is_busy(&refusal) => return Ok(false),
-                Err(refusal) if !is_taken(&refusal) => return Err(Stop::Refused(refusal)),
-                // The request has succeeded, or what it creates exists already.
-                _ => {}
-            }
-        }
-        Ok(true)
-    })?;
+    // If API Gateway is busy half way, the method stays, and a poll sends the further requests again.
+    calls.begin_and_wait(
+        BUSY,
+        |calls| {
+            create_in_place(calls, ApiGateway.action("PutMethod"), input.into(), |calls| {
+                find_own(calls, method)
+            })?;
+            Ok(NO_NOTE)
+        },
+        |calls, _| {
+            calls.created_id = Some(identifier(method));
+            try_send_all(calls, requests_after_method)
+        },
+    )?;
     Ok(json!({}))
+}
+
+/// Returns the method in AWS, if an earlier try of this create can have made it.
+fn find_own(calls: &mut Calls<'_>, method: &Value) -> OrStop<Option<Value>> {
+    let live = read(calls, method)?;
+    Ok(live.filter(|live| matches_template(live, method)))
+}
+
+/// Sends the requests in their order. Returns false as soon as API Gateway is busy.
+fn try_send_all(calls: &mut Calls<'_>, requests: Vec<(Action, Value)>) -> OrStop<bool> {
+    for (action, input) in requests {
+        match calls.call_or_refusal(action, input)? {
+            Err(refusal) if is_busy(&refusal) => return Ok(false),
+            Err(refusal) if !is_taken(&refusal) => return Err(Stop::Refused(refusal)),
+            // The request has succeeded, or what it creates exists already.
+            _ => {}
+        }
+    }
+    Ok(true)
 }
 
 /// Returns the requests that follow `PutMethod`. The method's responses come first, because an integration response can
@@ -174,8 +187,11 @@ fn matches_template(live: &Value, method: &Value) -> bool {
     let has_same_integration = text(integration, "type") == text(&method["Integration"], "Type")
         && text(integration, "uri") == text(&method["Integration"], "Uri");
 
-    text(live, "authorizationType") == text(method, "AuthorizationType")
-        && text(live, "authorizerId") == text(method, "AuthorizerId")
-        && (live["apiKeyRequired"] == true) == (method["ApiKeyRequired"] == true)
-        && (integration.is_null() || has_same_integration)
+    let has_same_authorization = text(live, "authorizationType") == text(method, "AuthorizationType")
+        && text(live, "authorizerId") == text(method, "AuthorizerId");
+    let requires_api_key = live["apiKeyRequired"] == true;
+    let should_require_api_key = method["ApiKeyRequired"] == true;
+    let has_same_access_control = has_same_authorization && requires_api_key == should_require_api_key;
+
+    has_same_access_control && (integration.is_null() || has_same_integration)
 }

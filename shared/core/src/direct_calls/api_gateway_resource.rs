@@ -29,8 +29,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const VACANCY_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, resource| {
-        let all = all_of_api(calls, resource)?;
-        let found = all.iter().find(|other| has_place_of(other, resource));
+        let all = list_resources_of_api(calls, resource)?;
+        let found = all.iter().find(|listed| has_same_path(listed, resource));
         Ok(found.map(|found| format!("{}|{}", text(resource, "RestApiId"), text(found, "id"))))
     },
 };
@@ -38,18 +38,25 @@ pub(super) const VACANCY_CHECK: ExistenceCheck = ExistenceCheck {
 fn create(calls: &mut Calls<'_>, resource: &Value) -> OrStop<Value> {
     let input = parameters(pick(resource, TYPE.properties)).into();
     let made = create_in_place(calls, ApiGateway.action("CreateResource"), input, |calls| {
-        let all = all_of_api(calls, resource)?;
-        let found = all.iter().find(|other| has_place_of(other, resource));
-        Ok(found.filter(|found| is_unused(found, &all)).cloned())
+        find_own(calls, resource)
     })?;
     Ok(json!({ "ResourceId": made["id"] }))
 }
 
-fn all_of_api(calls: &mut Calls<'_>, resource: &Value) -> OrStop<Vec<Value>> {
+/// Returns the resource in AWS, if an earlier try of this create can have made it.
+fn find_own(calls: &mut Calls<'_>, resource: &Value) -> OrStop<Option<Value>> {
+    let all = list_resources_of_api(calls, resource)?;
+    match all.iter().find(|listed| has_same_path(listed, resource)) {
+        Some(found) if is_unused(found, &all) => Ok(Some(found.clone())),
+        _ => Ok(None),
+    }
+}
+
+fn list_resources_of_api(calls: &mut Calls<'_>, resource: &Value) -> OrStop<Vec<Value>> {
     list(calls, ApiGateway.idempotent("GetResources"), json!({ "restApiId": resource["RestApiId"] }))
 }
 
-fn has_place_of(listed: &Value, resource: &Value) -> bool {
+fn has_same_path(listed: &Value, resource: &Value) -> bool {
     listed["parentId"] == resource["ParentId"] && listed["pathPart"] == resource["PathPart"]
 }
 

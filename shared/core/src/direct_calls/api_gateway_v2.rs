@@ -80,24 +80,27 @@ const MARKED_INTEGRATION: MarkedType = MarkedType {
     list: ApiGatewayV2.idempotent("GetIntegrations"),
     create: ApiGatewayV2.action("CreateIntegration"),
     update: ApiGatewayV2.idempotent("UpdateIntegration"),
-    id: "IntegrationId",
-    description: "Description",
-    api,
-    describe: |integration, id| {
-        // An integration with a subtype is refused unless each update repeats the subtype and what it needs.
-        let mut input = if integration.get("IntegrationSubtype").is_some() {
-            integration_parameters(integration)
-        } else {
-            pick(integration, &["ApiId", "IntegrationType"]).into()
-        };
-        input["IntegrationId"] = json!(id);
-        input["Description"] = json!(text(integration, "Description"));
-        input
-    },
+    id_field: "IntegrationId",
+    description_field: "Description",
+    api_parameters,
+    update_parameters: description_update,
     identifier,
 };
 
-/// Returns the parameters for an integration. CDK gives a mock an empty URI, and the API takes none that is empty.
+/// Returns the parameters of the update that gives an integration the description of its template.
+fn description_update(integration: &Value, id: &str) -> Value {
+    // An integration with a subtype is refused unless each update repeats the subtype and what it needs.
+    let mut input = if integration.get("IntegrationSubtype").is_some() {
+        integration_parameters(integration)
+    } else {
+        pick(integration, &["ApiId", "IntegrationType"]).into()
+    };
+    input["IntegrationId"] = json!(id);
+    input["Description"] = json!(text(integration, "Description"));
+    input
+}
+
+/// Returns the parameters for an integration. CDK gives a mock integration an empty URI, which the API refuses.
 fn integration_parameters(integration: &Value) -> Value {
     let mut input = pick(integration, INTEGRATION.properties);
     if integration["IntegrationUri"] == "" {
@@ -106,7 +109,7 @@ fn integration_parameters(integration: &Value) -> Value {
     input.into()
 }
 
-fn api(properties: &Value) -> Value {
+fn api_parameters(properties: &Value) -> Value {
     json!({ "ApiId": properties["ApiId"] })
 }
 
@@ -123,7 +126,7 @@ fn create_route(calls: &mut Calls<'_>, route: &Value) -> OrStop<Value> {
 }
 
 fn find_route(calls: &mut Calls<'_>, route: &Value) -> OrStop<Option<Value>> {
-    let routes = list(calls, ApiGatewayV2.idempotent("GetRoutes"), api(route))?;
+    let routes = list(calls, ApiGatewayV2.idempotent("GetRoutes"), api_parameters(route))?;
     Ok(routes.into_iter().find(|live_route| live_route["RouteKey"] == route["RouteKey"]))
 }
 

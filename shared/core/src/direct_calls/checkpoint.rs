@@ -15,6 +15,9 @@ const TOKEN_PREFIX: &str = "wait|";
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
+/// What `begin` returns to [`Calls::begin_and_wait`] if the polls need nothing from it.
+pub(super) const NO_NOTE: String = String::new();
+
 /// The place at which a task waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
@@ -72,7 +75,11 @@ impl Waiting {
             _ => now,
         };
         let is_in_time = now.since(since) < Duration::from_mins(self.timeout.minutes);
-        is_in_time.then(|| Checkpoint { since, number: self.number, note: self.note.clone() })
+        if is_in_time {
+            Some(Checkpoint { since, number: self.number, note: self.note.clone() })
+        } else {
+            None
+        }
     }
 }
 
@@ -94,7 +101,7 @@ impl Calls<'_> {
 
         // An earlier poll has either passed this wait, or stopped at it, or not reached it.
         let note = match self.task.checkpoint {
-            Some(checkpoint) if checkpoint.number > number => return Ok(String::new()),
+            Some(checkpoint) if checkpoint.number > number => return Ok(NO_NOTE),
             Some(checkpoint) if checkpoint.number == number => checkpoint.note.clone(),
             _ => begin(self)?,
         };

@@ -39,9 +39,9 @@ pub(crate) fn is_child(type_name: &str) -> bool {
 /// Returns the id of the API or the name of the function to which a resource belongs.
 pub(crate) fn parent<'p>(type_name: &str, properties: &'p Value) -> Option<&'p str> {
     let (_, property) = PARENTS.iter().find(|(name, _)| *name == type_name)?;
-    // A function may be named by its ARN, and with an alias or a version.
-    let name = properties[property].as_str()?.rsplit(":function:").next()?;
-    name.split(':').next()
+    // A function may be named by its ARN, and with an alias or a version: `arn:...:function:orders:live` gives `orders`.
+    let qualified_name = properties[property].as_str()?.rsplit(":function:").next()?;
+    qualified_name.split(':').next()
 }
 
 /// Whether a direct create may be sent only if its place is vacant. Such a type has no mark, so a repeated create
@@ -56,7 +56,7 @@ pub(crate) fn is_placed_in(properties: &Value, physical_id: &str) -> bool {
     CONTAINERS.iter().any(|name| text(properties, name) == id)
 }
 
-/// Whether the create of a type removes its mark at the first poll, so that its checkpoint has to be stored before.
+/// Whether the create of a type removes its mark at the first poll. The journal must have the resource's id by then.
 pub(crate) fn removes_mark(type_name: &str) -> bool {
     [api_gateway_deployment::TYPE.name, api_gateway_v2::INTEGRATION.name].contains(&type_name)
 }

@@ -100,9 +100,7 @@ fn create(calls: &mut Calls<'_>, project: &Value) -> OrStop<Value> {
     // If the project exists already, its tags have to show that an earlier try of this create has made it.
     if calls.try_call(CodeBuild.action("CreateProject"), input, &[ALREADY_EXISTS])?.is_none() {
         let existing = read(calls, name)?;
-        let tags = items(&existing, "tags").into_iter();
-        let tags = tags.map(|tag| (text(&tag, "key").to_owned(), tag["value"].clone()));
-        calls.must_be_from_earlier_try(&Value::Object(tags.collect()))?;
+        calls.must_be_from_earlier_try(&tags_as_object(&existing))?;
     }
 
     calls.created_id = Some(name.to_owned());
@@ -118,15 +116,7 @@ fn create(calls: &mut Calls<'_>, project: &Value) -> OrStop<Value> {
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let name = change.identifier;
-    let mut input = settings(change.desired, |property| change.affects(property));
-    // `UpdateProject` keeps what a request does not mention.
-    let is_removed =
-        |property: &&str| change.before.get(property).is_some() && change.desired.get(property).is_none();
-    for property in TYPE.properties.iter().copied().filter(is_removed) {
-        if let Some(default) = value_after_removal(property) {
-            input.extend(all_settings(&json!({ property: default })));
-        }
-    }
+    let mut input = changed_settings(change);
     if change.affects("Tags") {
         input.insert("tags".into(), all_tags(calls, change)?);
     }
@@ -140,6 +130,25 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
         set_visibility(calls, &arn, change.desired)?;
     }
     if change.affects("Triggers") { update_webhook(calls, change) } else { Ok(()) }
+}
+
+/// Returns the parameters of `UpdateProject`. It keeps what a request does not mention, so removed settings are reset.
+fn changed_settings(change: &Change<'_>) -> Map<String, Value> {
+    let mut input = settings(change.desired, |property| change.affects(property));
+    for &property in TYPE.properties {
+        if change.removes(property)
+            && let Some(default) = value_after_removal(property)
+        {
+            input.extend(all_settings(&json!({ property: default })));
+        }
+    }
+    input
+}
+
+/// Returns the tags of a project that CodeBuild has described, by their keys.
+fn tags_as_object(live_project: &Value) -> Value {
+    let tags = items(live_project, "tags");
+    tags.iter().map(|tag| (text(tag, "key").to_owned(), tag["value"].clone())).collect()
 }
 
 /// Returns the tags of the template and those that others have set, because `UpdateProject` replaces all.
@@ -213,8 +222,10 @@ fn has_webhook(project: &Value) -> bool {
 /// Returns the parameters that `CreateWebhook` and `UpdateWebhook` have in common.
 fn webhook_parameters(name: &str, project: &Value) -> Map<String, Value> {
     let triggers = pick(&project["Triggers"], &["BuildType", "FilterGroups", "PullRequestBuildPolicy"]);
-    let name_parameter = [("projectName".to_owned(), json!(name))];
-    name_parameter.into_iter().chain(lower_camel_case(&triggers)).collect()
+    let mut input = Map::new();
+    input.insert("projectName".to_owned(), json!(name));
+    input.extend(lower_camel_case(&triggers));
+    input
 }
 
 fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> OrStop<()> {
@@ -232,14 +243,8 @@ fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let name = change.identifier;
     let before = change.before;
     let desired = change.desired;
-    let scope_of = |project: &Value| project["Triggers"].get("ScopeConfiguration").cloned();
-    // Only a new webhook gets the policy for pull requests that CodeBuild chooses.
-    let has_pull_request_policy =
-        |project: &Value| project["Triggers"].get("PullRequestBuildPolicy").is_some();
-    let can_update_in_place = scope_of(before) == scope_of(desired)
-        && (has_pull_request_policy(desired) || !has_pull_request_policy(before));
 
-    if has_webhook(before) && has_webhook(desired) && can_update_in_place {
+    if can_update_webhook_in_place(before, desired) {
         // `UpdateWebhook` keeps what a request does not mention.
         let mut input = webhook_parameters(name, desired);
         input.entry("buildType").or_insert(json!("BUILD"));
@@ -256,4 +261,21 @@ fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
         )?;
     }
     if has_webhook(desired) { create_webhook(calls, name, desired) } else { Ok(()) }
+}
+
+fn can_update_webhook_in_place(before: &Value, desired: &Value) -> bool {
+    if !has_webhook(before) || !has_webhook(desired) {
+        return false;
+    }
+
+    let old_triggers = &before["Triggers"];
+    let new_triggers = &desired["Triggers"];
+    if old_triggers.get("ScopeConfiguration") != new_triggers.get("ScopeConfiguration") {
+        return false;
+    }
+
+    // Only a new webhook gets CodeBuild's default policy for pull requests.
+    let removes_policy = old_triggers.get("PullRequestBuildPolicy").is_some()
+        && new_triggers.get("PullRequestBuildPolicy").is_none();
+    !removes_policy
 }

@@ -8,8 +8,12 @@
 //! support. cdkd would delete these with their [single-resource stack](crate::provider::single_resource_stack), but the
 //! tool's resources have none.
 //!
-//! The type's `service_delete` in `resource_types` says how it is deleted: `Action` is one action of its service, `Volume` is the
-//! snapshot and delete of an EC2 volume, `Rule` revokes an inbound rule of a security group, and `Nothing` needs no request.
+//! The type's `service_delete` in `resource_types` says how it is deleted:
+//!
+//! - `Action` sends one action of its service.
+//! - `Volume` takes the snapshot of an EC2 volume, and then deletes the volume.
+//! - `Rule` revokes an inbound rule of a security group.
+//! - `Nothing` needs no request.
 //!
 //! Source: AWS CloudFormation Template Reference, "`DeletionPolicy` attribute", which lists the types with snapshots.
 
@@ -22,11 +26,10 @@ use crate::resource_types::{DeleteAction, Service, ServiceDelete, facts};
 /// Returns the parameters of a delete that come from write-only properties, which Cloud Control cannot read back.
 /// Returns `null` if there are none.
 pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Value {
-    facts(type_name)
-        .delete
-        .delete_options
-        .and_then(|options_from_properties| options_from_properties(properties, takes_snapshot))
-        .unwrap_or_default()
+    let Some(options_from_properties) = facts(type_name).delete.delete_options else {
+        return Value::Null;
+    };
+    options_from_properties(properties, takes_snapshot).unwrap_or_default()
 }
 
 /// Returns the update that a resource needs before its service can delete it.
@@ -100,41 +103,63 @@ pub fn snapshot_name(stack: &str, logical_id: &str, unique_suffix: &str) -> Stri
         .to_lowercase()
 }
 
-/// Returns a request parameter. One with a plural name takes a list.
-fn parameter(name: &str, value: &str) -> (String, Value) {
-    (name.to_owned(), if name.ends_with('s') { json!([value]) } else { json!(value) })
-}
-
 /// Returns the request that begins to delete a resource. For a volume, it takes the snapshot instead. `snapshot` is the
 /// name of the final snapshot, if one is wanted, and `options` is the result of [`options`].
 pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options: &Value) -> ServiceRequest {
     if is_deleted_as(type_name, ServiceDelete::Rule) {
-        let (group, permission) = identifier.split_once('|').unwrap_or_default();
-        let permission: Value = serde_json::from_str(permission).unwrap_or_default();
-        let input = json!({ "GroupId": group, "IpPermissions": [permission] });
-        return Service::Ec2.idempotent("RevokeSecurityGroupIngress").with(input);
+        return revoke_rule_request(identifier);
     }
-    let Some(delete) = delete_action(type_name) else {
+    match delete_action(type_name) {
+        Some(delete) => delete_request(delete, identifier, snapshot, options),
         // The only other case is a volume.
-        let tags = json!([{ "ResourceType": "snapshot", "Tags": [{ "Key": "Name", "Value": snapshot }] }]);
-        let input = json!({ "VolumeId": identifier, "TagSpecifications": tags });
-        return Service::Ec2.action("CreateSnapshot").with(input);
-    };
-
-    // `delete.identifier` has the name of the parameter for each part of the identifier.
-    let identifier_parts =
-        delete.identifier.iter().zip(identifier.split('|')).filter(|(_, part)| !part.is_empty());
-    let mut input: Map<String, Value> = identifier_parts.map(|(name, part)| parameter(name, part)).collect();
-    // One parameter names the final snapshot. Some services need another parameter to skip it.
-    match (snapshot, delete.snapshot, delete.no_snapshot) {
-        (Some(name), Some(snapshot_parameter), _) => {
-            drop(input.insert(snapshot_parameter.to_owned(), json!(name)));
-        }
-        (None, _, Some(skip_parameter)) => drop(input.insert(skip_parameter.to_owned(), json!(true))),
-        _ => {}
+        None => volume_snapshot_request(identifier, snapshot),
     }
+}
+
+/// `identifier` has the form that [`rule`] returns.
+fn revoke_rule_request(identifier: &str) -> ServiceRequest {
+    let (group, permission) = identifier.split_once('|').unwrap_or_default();
+    let permission: Value = serde_json::from_str(permission).unwrap_or_default();
+    let input = json!({ "GroupId": group, "IpPermissions": [permission] });
+    Service::Ec2.idempotent("RevokeSecurityGroupIngress").with(input)
+}
+
+fn volume_snapshot_request(volume_id: &str, snapshot: Option<&str>) -> ServiceRequest {
+    let tags = json!([{ "ResourceType": "snapshot", "Tags": [{ "Key": "Name", "Value": snapshot }] }]);
+    let input = json!({ "VolumeId": volume_id, "TagSpecifications": tags });
+    Service::Ec2.action("CreateSnapshot").with(input)
+}
+
+fn delete_request(
+    delete: &DeleteAction,
+    identifier: &str,
+    snapshot: Option<&str>,
+    options: &Value,
+) -> ServiceRequest {
+    let mut input = Map::new();
+    // `delete.identifier` has the name of the parameter for each part of the identifier.
+    for (name, part) in delete.identifier.iter().zip(identifier.split('|')) {
+        if !part.is_empty() {
+            input.insert((*name).to_owned(), parameter_value(name, part));
+        }
+    }
+
+    // One parameter names the final snapshot. Some services need another parameter to skip it.
+    if let Some(name) = snapshot {
+        if let Some(snapshot_parameter) = delete.snapshot {
+            input.insert(snapshot_parameter.to_owned(), json!(name));
+        }
+    } else if let Some(skip_parameter) = delete.no_snapshot {
+        input.insert(skip_parameter.to_owned(), json!(true));
+    }
+
     input.extend(options.as_object().cloned().unwrap_or_default());
     delete.service.idempotent(delete.action).with(Value::Object(input))
+}
+
+/// Returns the value of a request parameter. One with a plural name takes a list.
+fn parameter_value(name: &str, value: &str) -> Value {
+    if name.ends_with('s') { json!([value]) } else { json!(value) }
 }
 
 /// Returns the request that tells how far the delete is, or `None` if [`begin`] has finished it. For a volume,
@@ -149,15 +174,16 @@ pub fn poll_request(type_name: &str, identifier: &str, snapshot_id: &str) -> Opt
     };
     // `describe` has the action, the name of its parameter, and the JSON pointer to the status in its response.
     let [action, parameter_name, _] = delete.describe?;
-    let input = Value::Object([parameter(parameter_name, identifier)].into_iter().collect());
+    let input = json!({ parameter_name: parameter_value(parameter_name, identifier) });
     Some(delete.service.idempotent(action).with(input))
 }
 
 /// Returns the request that deletes a volume after its snapshot.
 pub fn end(type_name: &str, identifier: &str) -> Option<ServiceRequest> {
-    let input = json!({ "VolumeId": identifier });
-    is_deleted_as(type_name, ServiceDelete::Volume)
-        .then_some(Service::Ec2.idempotent("DeleteVolume").with(input))
+    if !is_deleted_as(type_name, ServiceDelete::Volume) {
+        return None;
+    }
+    Some(Service::Ec2.idempotent("DeleteVolume").with(json!({ "VolumeId": identifier })))
 }
 
 /// Whether a service refuses a request because the resource does not exist.
@@ -187,9 +213,11 @@ pub fn state(type_name: &str, response: &ServiceResult) -> State {
         Err(refusal) => return State::Other(refusal.message.clone()),
     };
 
-    let status_pointer = delete_action(type_name)
-        .and_then(|delete| delete.describe)
-        .map_or("/snapshotSet/0/status", |[.., status_pointer]| status_pointer);
+    let status_pointer = match delete_action(type_name).and_then(|delete| delete.describe) {
+        Some([.., status_pointer]) => status_pointer,
+        // For a volume, the poll describes its snapshot.
+        None => "/snapshotSet/0/status",
+    };
     match response.pointer(status_pointer).and_then(Value::as_str).unwrap_or("not known") {
         "completed" | "TERMINATED" | "TERMINATED_WITH_ERRORS" => State::Done,
         "deleting" | "DELETING" | "TERMINATING" | "final-snapshot" | "pending" | "snapshotting" => {

@@ -22,18 +22,24 @@ pub fn request(table: &str) -> ServiceRequest {
 pub fn are_changing(response: &Value, desired: &Value) -> bool {
     let present = listed(&response["Table"][INDEXES]);
     let wanted = listed(&desired[INDEXES]);
-    let contains = |indexes: &[Value], index: &Value| {
-        indexes.iter().any(|other| other["IndexName"] == index["IndexName"])
-    };
-    let only_deletes_one =
-        wanted.len() + 1 == present.len() && wanted.iter().all(|index| contains(present, index));
+    present.iter().any(|index| is_in_progress(index) && !is_backfill_cancelled(index, present, wanted))
+}
 
-    present.iter().any(|index| {
-        // An index can be deleted while it is being filled, so a rollback need not wait for hours.
-        let is_cancelled = only_deletes_one && index["Backfilling"] == true && !contains(wanted, index);
-        ["CREATING", "DELETING", "UPDATING"].iter().any(|status| index["IndexStatus"] == *status)
-            && !is_cancelled
-    })
+fn is_in_progress(index: &Value) -> bool {
+    matches!(index["IndexStatus"].as_str(), Some("CREATING" | "DELETING" | "UPDATING"))
+}
+
+/// Whether the update deletes an index that is still being filled, and adds or deletes no other. DynamoDB allows that, so
+/// a rollback need not wait for hours.
+fn is_backfill_cancelled(index: &Value, present: &[Value], wanted: &[Value]) -> bool {
+    if index["Backfilling"] != true || contains(wanted, index) {
+        return false;
+    }
+    wanted.len() + 1 == present.len() && wanted.iter().all(|kept| contains(present, kept))
+}
+
+fn contains(indexes: &[Value], index: &Value) -> bool {
+    indexes.iter().any(|other| other["IndexName"] == index["IndexName"])
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use serde_json::json;
 
 use super::ec2::{self, Kind};
-use super::{Refusal, ServiceType, Stop, pick, refused};
+use super::{Calls, OrStop, ServiceType, Stop, pick, refused};
 use crate::resource_types::Service::Ec2;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -17,19 +17,24 @@ pub(super) const TYPE: ServiceType = ServiceType {
         Ok(json!({ "AllocationId": made["allocationId"], "PublicIp": made["publicIp"] }))
     }),
     update: None,
-    delete: Some(|calls, identifier| {
-        let (_, allocation) = identifier.split_once('|').ok_or(Stop::ByCloudControl)?;
-        match calls
-            .call_or_refusal(Ec2.idempotent("ReleaseAddress"), json!({ "AllocationId": allocation }))?
-        {
-            Err(Refusal { code, message }) if STILL_IN_USE.contains(&code.as_str()) => {
-                Err(refused("ConcurrentModificationException", &format!("{code}: {message}")))
-            }
-            Err(refusal) if refusal.code != "InvalidAllocationID.NotFound" => Err(Stop::Refused(refusal)),
-            _ => Ok(()),
-        }
-    }),
+    delete: Some(release),
 };
+
+fn release(calls: &mut Calls<'_>, identifier: &str) -> OrStop<()> {
+    let (_, allocation) = identifier.split_once('|').ok_or(Stop::ByCloudControl)?;
+    let input = json!({ "AllocationId": allocation });
+    let Err(refusal) = calls.call_or_refusal(Ec2.idempotent("ReleaseAddress"), input)? else {
+        return Ok(());
+    };
+
+    match refusal.code.as_str() {
+        "InvalidAllocationID.NotFound" => Ok(()),
+        code if STILL_IN_USE.contains(&code) => {
+            Err(refused("ConcurrentModificationException", &format!("{code}: {}", refusal.message)))
+        }
+        _ => Err(Stop::Refused(refusal)),
+    }
+}
 
 /// The errors that a release gets for a moment after the address's NAT gateway was deleted. They are reported as a
 /// conflict, so that the delete is retried (`ReleaseAddress` in the API Reference; terraform-provider-aws issue 49299).

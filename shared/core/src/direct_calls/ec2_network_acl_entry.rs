@@ -33,7 +33,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
         calls.call(Ec2.idempotent("ReplaceNetworkAclEntry"), input).map(drop)
     }),
     delete: Some(|calls, identifier| {
-        let (acl, number, egress) = parse_identifier(identifier)?;
+        let EntryId { acl, number, egress } = parse_identifier(identifier)?;
         let input = json!({ "NetworkAclId": acl, "RuleNumber": number, "Egress": egress });
         let gone = &["InvalidNetworkAclEntry.NotFound", ACL_NOT_FOUND];
         calls.call_tolerating(Ec2.idempotent("DeleteNetworkAclEntry"), input, gone)
@@ -63,20 +63,24 @@ fn create(calls: &mut Calls<'_>, entry: &Value) -> OrStop<Value> {
     let input = parameters(entry);
     let identifier = identifier(entry);
     let action = Ec2.action("CreateNetworkAclEntry");
-    if calls.try_call(action, Value::Object(input.clone()), &["NetworkAclEntryAlreadyExists"])?.is_none() {
-        // Entries have no tags. If an earlier try got no response, it has made an entry that is the same.
-        let existing = if calls.task.again { describe_entry(calls, &identifier)? } else { None };
-        let desired_fields = lower_camel_case(&input);
-        let is_same = |existing: &Value| {
-            desired_fields
-                .iter()
-                .all(|(name, value)| name == "networkAclId" || loosely_equal(&existing[name], value))
-        };
-        if !existing.as_ref().is_some_and(is_same) {
-            return Err(made_by_others());
-        }
+    let created = calls.try_call(action, Value::Object(input.clone()), &["NetworkAclEntryAlreadyExists"])?;
+    if created.is_none() && !is_from_earlier_try(calls, &identifier, &input)? {
+        return Err(made_by_others());
     }
     Ok(json!({ "Id": identifier }))
+}
+
+/// Entries have no tags. So a repeated create takes an existing entry for its own if that matches the request.
+fn is_from_earlier_try(calls: &mut Calls<'_>, identifier: &str, input: &Map<String, Value>) -> OrStop<bool> {
+    if !calls.task.again {
+        return Ok(false);
+    }
+    let Some(existing) = describe_entry(calls, identifier)? else { return Ok(false) };
+
+    let mut desired_fields = lower_camel_case(input);
+    // The description of an entry does not repeat its ACL.
+    desired_fields.shift_remove("networkAclId");
+    Ok(desired_fields.iter().all(|(name, value)| loosely_equal(&existing[name], value)))
 }
 
 fn identifier(entry: &Value) -> String {
@@ -84,13 +88,20 @@ fn identifier(entry: &Value) -> String {
     format!("{}|{}|{}", text(entry, "NetworkAclId"), number.unwrap_or_default(), is_on(entry, "Egress"))
 }
 
-/// Returns the ACL, the number of the rule, and whether it is one for outgoing traffic.
-fn parse_identifier(identifier: &str) -> OrStop<(&str, u64, bool)> {
+/// The parts of an identifier.
+struct EntryId<'i> {
+    acl: &'i str,
+    number: u64,
+    /// Whether the rule is for outgoing traffic.
+    egress: bool,
+}
+
+fn parse_identifier(identifier: &str) -> OrStop<EntryId<'_>> {
     let parts: Vec<&str> = identifier.split('|').collect();
     if let [acl, number, egress] = parts[..]
         && let Ok(number) = number.parse()
     {
-        return Ok((acl, number, egress == "true"));
+        return Ok(EntryId { acl, number, egress: egress == "true" });
     }
     Err(refused(
         "InvalidRequest",
@@ -103,14 +114,14 @@ fn parse_identifier(identifier: &str) -> OrStop<(&str, u64, bool)> {
 
 /// Returns an entry as EC2 describes it, if it exists.
 fn describe_entry(calls: &mut Calls<'_>, identifier: &str) -> OrStop<Option<Value>> {
-    let (acl, number, egress) = parse_identifier(identifier)?;
+    let EntryId { acl, number, egress } = parse_identifier(identifier)?;
     let input = json!({ "NetworkAclIds": [acl] });
     let response = calls.try_call(Ec2.idempotent("DescribeNetworkAcls"), input, &[ACL_NOT_FOUND])?;
-    let has_number_and_direction = |entry: &Value| {
+    let Some(response) = response else { return Ok(None) };
+
+    let entries = items(&response["networkAclSet"][0], "entrySet");
+    Ok(entries.into_iter().find(|entry| {
         loosely_equal(&entry["ruleNumber"], &json!(number)) && loosely_equal(&entry["egress"], &json!(egress))
-    };
-    Ok(response.and_then(|response| {
-        items(&response["networkAclSet"][0], "entrySet").into_iter().find(has_number_and_direction)
     }))
 }
 

@@ -89,19 +89,16 @@ pub(crate) fn matches_no_traffic(rule: &Value) -> bool {
     rule["CidrIp"] == "255.255.255.255/32" && rule["IpProtocol"] == "icmp" && rule["FromPort"] == 252
 }
 
-/// Whether the rules of a group can be changed by direct calls. Otherwise Cloud Control sets all of them.
-pub(crate) fn knows_rules(group: &Value) -> bool {
-    DIRECTIONS.iter().all(|[property, ..]| permissions(&items(group, property)).is_ok())
-}
-
 /// Whether EC2 takes two rules for the same. It adds the owner of the other group to a rule.
 pub(crate) fn is_same_rule(one: &Value, other: &Value) -> bool {
-    let without_owner = |rule: &Value| {
-        let mut rule = normalized(rule);
-        rule.as_object_mut().and_then(|rule| rule.shift_remove("SourceSecurityGroupOwnerId"));
-        rule
-    };
-    without_owner(one) == without_owner(other)
+    without_owner(normalized(one)) == without_owner(normalized(other))
+}
+
+fn without_owner(mut rule: Value) -> Value {
+    if let Some(properties) = rule.as_object_mut() {
+        properties.shift_remove("SourceSecurityGroupOwnerId");
+    }
+    rule
 }
 
 /// Returns a rule in the form in which EC2 compares it: with the protocol's name, and without a description.
@@ -121,93 +118,158 @@ fn normalized(rule: &Value) -> Value {
     };
     rule["IpProtocol"] = json!(protocol_name);
     if let Some(properties) = rule.as_object_mut() {
-        properties.retain(|property, _| {
-            property != "Description"
-                && !(protocol_name == "-1" && ["FromPort", "ToPort"].contains(&property.as_str()))
-        });
+        properties.shift_remove("Description");
+        // A rule for all protocols has no ports.
+        if protocol_name == "-1" {
+            properties.shift_remove("FromPort");
+            properties.shift_remove("ToPort");
+        }
     }
     rule
 }
 
 pub(crate) const EGRESS: &str = "SecurityGroupEgress";
 
-/// The property with the rules of one direction, and the actions that add them, remove them and change their descriptions.
-const DIRECTIONS: [[&str; 4]; 2] = [
-    [
-        "SecurityGroupIngress",
-        "AuthorizeSecurityGroupIngress",
-        "RevokeSecurityGroupIngress",
-        "UpdateSecurityGroupRuleDescriptionsIngress",
-    ],
-    [
-        EGRESS,
-        "AuthorizeSecurityGroupEgress",
-        "RevokeSecurityGroupEgress",
-        "UpdateSecurityGroupRuleDescriptionsEgress",
-    ],
+/// The property and the actions for the inbound or the outbound rules.
+struct Direction {
+    property: &'static str,
+    authorize: &'static str,
+    revoke: &'static str,
+    set_description: &'static str,
+}
+
+const DIRECTIONS: &[Direction] = &[
+    Direction {
+        property: "SecurityGroupIngress",
+        authorize: "AuthorizeSecurityGroupIngress",
+        revoke: "RevokeSecurityGroupIngress",
+        set_description: "UpdateSecurityGroupRuleDescriptionsIngress",
+    },
+    Direction {
+        property: EGRESS,
+        authorize: "AuthorizeSecurityGroupEgress",
+        revoke: "RevokeSecurityGroupEgress",
+        set_description: "UpdateSecurityGroupRuleDescriptionsEgress",
+    },
 ];
+
+/// What an update does to the rules of one direction.
+struct RuleChanges {
+    direction: &'static Direction,
+    /// The new rules, which are added in one request.
+    new_permissions: Vec<Value>,
+    /// The other changes, which take one request for each rule.
+    single_requests: Vec<RuleRequest>,
+}
+
+struct RuleRequest {
+    action: &'static str,
+    permission: Value,
+    tolerated_codes: &'static [&'static str],
+}
 
 /// Changes only the rules that differ. Cloud Control sets all of them, and so deletes those that other resources have added
 /// (pulumi-aws-native issue 1592).
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
-    if !knows_rules(change.before) || !knows_rules(change.desired) {
+    if !has_only_supported_rules(change.before) || !has_only_supported_rules(change.desired) {
         return Err(Stop::ByCloudControl);
     }
 
     let id = change.identifier;
-    // For each direction: the action that adds rules, the one that revokes them, and the new rules, which are added in one request.
-    let mut additions_by_direction = Vec::new();
-    // The changes that take one request per rule, each with the error codes to ignore.
-    let mut single_requests = Vec::new();
-    for [property, authorize_action, revoke_action, set_description_action] in DIRECTIONS {
-        let mut before = items(change.before, property);
-        let desired = items(change.desired, property);
-        let is_in =
-            |rule: &Value, list: &[Value]| list.iter().any(|other| normalized(other) == normalized(rule));
-
-        // The first outbound rules of a template take the place of the default rules. Another resource may have revoked those already,
-        // so a default rule that the template wants is added, and may be a duplicate. The default rules do not return when a template
-        // drops its last outbound rule.
-        if property == EGRESS && before.is_empty() && !desired.is_empty() {
-            before = rules_of_new_group().to_vec();
-            for rule in desired.iter().filter(|rule| is_default_rule(rule)) {
-                single_requests.push((authorize_action, permission(rule)?, DUPLICATE_RULE_CODES));
-            }
-        }
-
-        let new_rules = desired.iter().filter(|rule| !is_in(rule, &before)).cloned().collect::<Vec<_>>();
-        additions_by_direction.push((authorize_action, revoke_action, permissions(&new_rules)?));
-        for rule in before.iter().filter(|rule| !is_in(rule, &desired)) {
-            single_requests.push((revoke_action, permission(&normalized(rule))?, NO_SUCH_RULE_CODES));
-        }
-        for rule in desired.iter().filter(|rule| is_in(rule, &before) && !before.contains(rule)) {
-            single_requests.push((set_description_action, permission(rule)?, &[]));
-        }
+    let mut rule_changes = Vec::new();
+    for direction in DIRECTIONS {
+        rule_changes.push(compare_rules(change, direction)?);
     }
 
     // New rules are added before old ones are revoked, because the group may be in use.
-    for position in 0..additions_by_direction.len() {
-        let (authorize_action, _, permissions) = &additions_by_direction[position];
-        if let Err(stop) = add_rules(calls, authorize_action, id, permissions) {
-            if let Stop::Refused(_) = stop {
-                // The rules of the first direction are revoked again, because the next try would fail on them as
-                // duplicates.
-                for (_, revoke_action, permissions) in
-                    additions_by_direction[..position].iter().filter(|(.., rules)| !rules.is_empty())
-                {
-                    let input = json!({ "GroupId": id, "IpPermissions": permissions });
-                    calls.call_tolerating(Ec2.idempotent(revoke_action), input, NO_SUCH_RULE_CODES)?;
-                }
-            }
-            return Err(stop);
+    add_new_rules(calls, id, &rule_changes)?;
+    for request in rule_changes.iter().flat_map(|changes| &changes.single_requests) {
+        let input = json!({ "GroupId": id, "IpPermissions": [request.permission] });
+        calls.call_tolerating(Ec2.idempotent(request.action), input, request.tolerated_codes)?;
+    }
+    update_tags(calls, change)
+}
+
+/// Whether the rules of a group can be changed by direct calls.
+fn has_only_supported_rules(group: &Value) -> bool {
+    DIRECTIONS.iter().all(|direction| permissions(&items(group, direction.property)).is_ok())
+}
+
+fn compare_rules(change: &Change<'_>, direction: &'static Direction) -> OrStop<RuleChanges> {
+    let mut before = items(change.before, direction.property);
+    let desired = items(change.desired, direction.property);
+    let mut single_requests = Vec::new();
+
+    // The first outbound rules of a template take the place of the default rules. The default rules do not return when a
+    // template drops its last outbound rule.
+    let gets_first_rules = before.is_empty() && !desired.is_empty();
+    if direction.property == EGRESS && gets_first_rules {
+        before = rules_of_new_group().to_vec();
+        // Another resource may have revoked a default rule that the template wants. So it is added, and may be a duplicate.
+        for rule in desired.iter().filter(|rule| is_default_rule(rule)) {
+            single_requests.push(RuleRequest {
+                action: direction.authorize,
+                permission: permission(rule)?,
+                tolerated_codes: DUPLICATE_RULE_CODES,
+            });
         }
     }
 
-    for (action, permission, tolerated_codes) in single_requests {
-        let input = json!({ "GroupId": id, "IpPermissions": [permission] });
-        calls.call_tolerating(Ec2.idempotent(action), input, tolerated_codes)?;
+    let new_rules: Vec<Value> =
+        desired.iter().filter(|rule| !contains_rule(&before, rule)).cloned().collect();
+    let new_permissions = permissions(&new_rules)?;
+
+    for rule in before.iter().filter(|rule| !contains_rule(&desired, rule)) {
+        single_requests.push(RuleRequest {
+            action: direction.revoke,
+            permission: permission(&normalized(rule))?,
+            tolerated_codes: NO_SUCH_RULE_CODES,
+        });
     }
 
+    for rule in &desired {
+        // EC2 has this rule already, but the template describes or spells it differently now.
+        if contains_rule(&before, rule) && !before.contains(rule) {
+            single_requests.push(RuleRequest {
+                action: direction.set_description,
+                permission: permission(rule)?,
+                tolerated_codes: &[],
+            });
+        }
+    }
+    Ok(RuleChanges { direction, new_permissions, single_requests })
+}
+
+/// Whether a list has a rule, if both are [`normalized`].
+fn contains_rule(rules: &[Value], rule: &Value) -> bool {
+    rules.iter().any(|other| normalized(other) == normalized(rule))
+}
+
+/// Adds the new rules of both directions. If EC2 refuses the outbound rules, the new inbound rules are revoked again,
+/// because the next try would fail on them as duplicates.
+fn add_new_rules(calls: &mut Calls<'_>, id: &str, rule_changes: &[RuleChanges]) -> OrStop<()> {
+    for (position, changes) in rule_changes.iter().enumerate() {
+        let result = add_rules(calls, changes.direction.authorize, id, &changes.new_permissions);
+        if matches!(result, Err(Stop::Refused(_))) {
+            for applied in &rule_changes[..position] {
+                revoke_new_rules(calls, id, applied)?;
+            }
+        }
+        result?;
+    }
+    Ok(())
+}
+
+fn revoke_new_rules(calls: &mut Calls<'_>, id: &str, changes: &RuleChanges) -> OrStop<()> {
+    if changes.new_permissions.is_empty() {
+        return Ok(());
+    }
+    let input = json!({ "GroupId": id, "IpPermissions": changes.new_permissions });
+    calls.call_tolerating(Ec2.idempotent(changes.direction.revoke), input, NO_SUCH_RULE_CODES)
+}
+
+fn update_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
+    let id = change.identifier;
     let (tags_to_set, keys_to_remove) = change.tags_to_set_and_remove();
     if !tags_to_set.is_empty() {
         calls.call(Ec2.idempotent("CreateTags"), json!({ "Resources": [id], "Tags": tags_to_set }))?;
@@ -233,10 +295,14 @@ fn add_rules(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions:
 
 /// Converts the rules of a template. EC2 refuses a request that has a rule twice, so only the first counts.
 fn permissions(rules: &[Value]) -> OrStop<Vec<Value>> {
-    let is_first_occurrence = |(position, rule): &(usize, &Value)| {
-        !rules[..*position].iter().any(|earlier| is_same_rule(earlier, rule))
-    };
-    rules.iter().enumerate().filter(is_first_occurrence).map(|(_, rule)| permission(rule)).collect()
+    let mut converted = Vec::new();
+    for (position, rule) in rules.iter().enumerate() {
+        let is_duplicate = rules[..position].iter().any(|earlier| is_same_rule(earlier, rule));
+        if !is_duplicate {
+            converted.push(permission(rule)?);
+        }
+    }
+    Ok(converted)
 }
 
 /// Converts a rule of a template to an item of `IpPermissions`. A rule with other properties is left to Cloud Control.

@@ -18,7 +18,7 @@ const MALFORMED: &str = "MalformedPolicyDocument";
 
 /// The codes with which services say that they do not know a resource (Amazon EC2 Developer Guide, "Eventual consistency in the
 /// Amazon EC2 API"; terraform-provider-aws issues 2133 and 12907 for KMS and S3).
-pub(super) const UNKNOWN: &[&str] = &[
+pub(super) const UNKNOWN_RESOURCE_CODES: &[&str] = &[
     "InvalidGroup.NotFound",
     "InvalidVpcID.NotFound",
     "NoSuchBucket",
@@ -27,7 +27,7 @@ pub(super) const UNKNOWN: &[&str] = &[
     "ResourceNotFoundException",
 ];
 
-/// Returns the error code of Cloud Control that says the same. The protocol decides by these codes.
+/// Returns the error code of Cloud Control that means the same as the code of a service.
 pub fn handler_code(refusal: &Refusal) -> &'static str {
     match refusal.code.as_str() {
         // An `InvalidRequest` about a policy is retried until IAM knows new principals. Retries cannot fix any other

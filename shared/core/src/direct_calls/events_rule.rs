@@ -3,9 +3,9 @@
 //!
 //! Source: Amazon EventBridge API Reference.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, OrStop, ServiceType, Stop, document, items, pick, refused, text};
+use super::{Calls, Change, OrStop, ServiceType, Stop, document, has_only, items, pick, refused, text};
 use crate::resource_types::Service::Events;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -57,8 +57,9 @@ fn create(calls: &mut Calls<'_>, rule: &Value) -> OrStop<Value> {
         calls.must_be_from_earlier_try(&tags["Tags"])?;
     }
 
-    let is_new = true;
-    let arn = put_rule(calls, rule, is_new)?;
+    let mut input = rule_parameters(rule);
+    input.extend(pick(rule, &["Tags"]));
+    let arn = put_rule(calls, input)?;
     calls.created_id = Some(arn.as_str().unwrap_or_default().to_owned());
     put_targets(calls, rule, items(rule, "Targets"))?;
     Ok(json!({ "Arn": arn, "RuleName": rule["Name"] }))
@@ -76,26 +77,18 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     rule["Name"] = json!(name);
     rule["EventBusName"] = json!(bus);
     if change.affects_any(SETTINGS) {
-        let is_new = false;
-        put_rule(calls, &rule, is_new)?;
+        put_rule(calls, rule_parameters(&rule))?;
     }
 
-    // A changed target is in both lists. It keeps its id, so `PutTargets` overwrites it, and it is not removed.
-    let (targets_to_put, outdated_targets) = change.added_and_removed_items("Targets");
-    let desired_targets = items(change.desired, "Targets");
-    let removed_ids = outdated_targets
-        .iter()
-        .map(|target| &target["Id"])
-        .filter(|id| desired_targets.iter().all(|target| target["Id"] != **id));
-    let removed_ids: Vec<Value> = removed_ids.cloned().collect();
+    // A changed target keeps its id, so `PutTargets` overwrites it.
+    let (targets_to_put, _) = change.added_and_removed_items("Targets");
+    let removed_ids = change.removed_keys("Targets", "Id");
 
     // New targets are added before old ones are removed, so that no event is lost. Old ones go first only as far as the
     // quota requires.
-    let (removed_first, removed_last) = removed_ids.split_at(
-        (desired_targets.len() + removed_ids.len())
-            .saturating_sub(MAX_TARGETS_PER_RULE)
-            .min(removed_ids.len()),
-    );
+    let old_and_new_count = items(change.desired, "Targets").len() + removed_ids.len();
+    let over_quota = old_and_new_count.saturating_sub(MAX_TARGETS_PER_RULE);
+    let (removed_first, removed_last) = removed_ids.split_at(over_quota.min(removed_ids.len()));
     remove_targets(calls, bus, name, removed_first)?;
     put_targets(calls, &rule, targets_to_put)?;
     remove_targets(calls, bus, name, removed_last)
@@ -123,8 +116,7 @@ const RULE_NOT_FOUND: &str = "ResourceNotFoundException";
 /// Hands the call to Cloud Control if a target has a field that is not in [`SUPPORTED_TARGET_FIELDS`].
 fn check_target_fields(rule: &Value) -> OrStop<()> {
     let targets = items(rule, "Targets");
-    let mut fields = targets.iter().flat_map(|target| target.as_object().into_iter().flatten());
-    if fields.all(|(name, _)| SUPPORTED_TARGET_FIELDS.contains(&name.as_str())) {
+    if targets.iter().all(|target| has_only(target, SUPPORTED_TARGET_FIELDS)) {
         Ok(())
     } else {
         Err(Stop::ByCloudControl)
@@ -138,16 +130,18 @@ fn bus_and_name(arn: &str) -> OrStop<(&str, &str)> {
     Ok(path.rsplit_once('/').unwrap_or(("default", path)))
 }
 
-/// Creates a rule, or replaces all of its settings. Returns its ARN.
-fn put_rule(calls: &mut Calls<'_>, rule: &Value, is_new: bool) -> OrStop<Value> {
+/// Returns the parameters of `PutRule`, without the tags.
+fn rule_parameters(rule: &Value) -> Map<String, Value> {
     let names = ["Description", "EventBusName", "Name", "RoleArn", "ScheduleExpression", "State"];
     let mut input = pick(rule, &names);
     if let Some(pattern) = rule.get("EventPattern") {
         input.insert("EventPattern".into(), document(pattern));
     }
-    if is_new {
-        input.extend(pick(rule, &["Tags"]));
-    }
+    input
+}
+
+/// Creates a rule, or replaces all of its settings. Returns its ARN.
+fn put_rule(calls: &mut Calls<'_>, input: Map<String, Value>) -> OrStop<Value> {
     Ok(calls.call(Events.idempotent("PutRule"), Value::Object(input))?["RuleArn"].clone())
 }
 

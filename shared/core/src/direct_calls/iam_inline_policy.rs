@@ -41,55 +41,72 @@ pub(super) const EXISTS_ON_GROUP: ExistenceCheck =
     ExistenceCheck { name: OF_GROUP.name, find: |calls, policy| find(calls, policy, &GROUP) };
 
 /// The names of parameters and actions for one kind of principal.
-struct Principal {
-    name: &'static str,
+struct PrincipalKind {
+    /// The property and the parameter with the name of the principal.
+    name_parameter: &'static str,
     get: &'static str,
     put: &'static str,
     delete: &'static str,
 }
 
-const ROLE: Principal =
-    Principal { name: "RoleName", get: "GetRolePolicy", put: "PutRolePolicy", delete: "DeleteRolePolicy" };
-const USER: Principal =
-    Principal { name: "UserName", get: "GetUserPolicy", put: "PutUserPolicy", delete: "DeleteUserPolicy" };
-const GROUP: Principal = Principal {
-    name: "GroupName",
+const ROLE: PrincipalKind = PrincipalKind {
+    name_parameter: "RoleName",
+    get: "GetRolePolicy",
+    put: "PutRolePolicy",
+    delete: "DeleteRolePolicy",
+};
+const USER: PrincipalKind = PrincipalKind {
+    name_parameter: "UserName",
+    get: "GetUserPolicy",
+    put: "PutUserPolicy",
+    delete: "DeleteUserPolicy",
+};
+const GROUP: PrincipalKind = PrincipalKind {
+    name_parameter: "GroupName",
     get: "GetGroupPolicy",
     put: "PutGroupPolicy",
     delete: "DeleteGroupPolicy",
 };
 
-fn find(calls: &mut Calls<'_>, policy: &Value, kind: &Principal) -> OrStop<Option<String>> {
+fn find(calls: &mut Calls<'_>, policy: &Value, kind: &PrincipalKind) -> OrStop<Option<String>> {
     let name = text(policy, "PolicyName");
-    let principal = text(policy, kind.name);
-    let input = json!({ kind.name: principal, "PolicyName": name });
+    let principal = text(policy, kind.name_parameter);
+    let input = json!({ kind.name_parameter: principal, "PolicyName": name });
     let found = calls.try_call(Iam.idempotent(kind.get), input, &["NoSuchEntity"])?;
     Ok(found.map(|_| format!("{name}|{principal}")))
 }
 
 /// Puts the policy. IAM silently overwrites one of the same name, so the lifecycle checks with [`find`] first.
-fn create(calls: &mut Calls<'_>, policy: &Value, kind: &Principal) -> OrStop<Value> {
-    put(calls, kind, text(policy, kind.name), text(policy, "PolicyName"), &policy["PolicyDocument"])?;
+fn create(calls: &mut Calls<'_>, policy: &Value, kind: &PrincipalKind) -> OrStop<Value> {
+    let principal = text(policy, kind.name_parameter);
+    put(calls, kind, principal, text(policy, "PolicyName"), &policy["PolicyDocument"])?;
     Ok(json!({}))
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>, kind: &Principal) -> OrStop<()> {
-    let (policy, principal) = parts(change.identifier)?;
+fn update(calls: &mut Calls<'_>, change: &Change<'_>, kind: &PrincipalKind) -> OrStop<()> {
+    let (policy, principal) = policy_and_principal(change.identifier)?;
     put(calls, kind, principal, policy, &change.desired["PolicyDocument"])
 }
 
-fn put(calls: &mut Calls<'_>, kind: &Principal, principal: &str, policy: &str, text: &Value) -> OrStop<()> {
-    let input = json!({ kind.name: principal, "PolicyName": policy, "PolicyDocument": document(text) });
+fn put(
+    calls: &mut Calls<'_>,
+    kind: &PrincipalKind,
+    principal: &str,
+    policy: &str,
+    content: &Value,
+) -> OrStop<()> {
+    let input =
+        json!({ kind.name_parameter: principal, "PolicyName": policy, "PolicyDocument": document(content) });
     calls.call(Iam.idempotent(kind.put), input).map(drop)
 }
 
-fn delete(calls: &mut Calls<'_>, identifier: &str, kind: &Principal) -> OrStop<()> {
-    let (policy, principal) = parts(identifier)?;
-    let input = json!({ kind.name: principal, "PolicyName": policy });
+fn delete(calls: &mut Calls<'_>, identifier: &str, kind: &PrincipalKind) -> OrStop<()> {
+    let (policy, principal) = policy_and_principal(identifier)?;
+    let input = json!({ kind.name_parameter: principal, "PolicyName": policy });
     calls.call_tolerating(Iam.idempotent(kind.delete), input, &["NoSuchEntity"])
 }
 
 /// Returns the names of the policy and of its principal.
-fn parts(identifier: &str) -> OrStop<(&str, &str)> {
+fn policy_and_principal(identifier: &str) -> OrStop<(&str, &str)> {
     identifier.split_once('|').ok_or(Stop::ByCloudControl)
 }

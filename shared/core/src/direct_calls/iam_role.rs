@@ -62,44 +62,54 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
         let input = json!({ "RoleName": role_name, "PolicyDocument": document });
         calls.call(Iam.idempotent("UpdateAssumeRolePolicy"), input)?;
     }
-
     if change.affects_any(SETTINGS) {
-        // `UpdateRole` keeps what a request does not mention.
-        let mut input = pick(role, &["MaxSessionDuration"]);
-        input.entry("MaxSessionDuration").or_insert(json!(DEFAULT_SESSION_SECONDS));
-        input.insert("RoleName".into(), json!(role_name));
-        input.insert("Description".into(), json!(text(role, "Description")));
-        calls.call(Iam.idempotent("UpdateRole"), Value::Object(input))?;
+        update_settings(calls, role_name, role)?;
     }
-
     if change.affects("PermissionsBoundary") {
-        if let Some(boundary) = role.get("PermissionsBoundary") {
-            let input = json!({ "RoleName": role_name, "PermissionsBoundary": boundary });
-            calls.call(Iam.idempotent("PutRolePermissionsBoundary"), input)?;
-        } else {
-            let input = json!({ "RoleName": role_name });
-            calls.call_tolerating(
-                Iam.idempotent("DeleteRolePermissionsBoundary"),
-                input,
-                &["NoSuchEntity"],
-            )?;
-        }
+        update_permissions_boundary(calls, role_name, role)?;
     }
+    update_policies(calls, change)?;
+    update_tags(calls, change)
+}
 
-    // New permissions come before old ones go, because the role may be in use.
+/// `UpdateRole` keeps what a request does not mention, so a setting that the template lacks is sent with its default.
+fn update_settings(calls: &mut Calls<'_>, role_name: &str, role: &Value) -> OrStop<()> {
+    let mut input = pick(role, &["MaxSessionDuration"]);
+    input.entry("MaxSessionDuration").or_insert(json!(DEFAULT_SESSION_SECONDS));
+    input.insert("RoleName".into(), json!(role_name));
+    input.insert("Description".into(), json!(text(role, "Description")));
+    calls.call(Iam.idempotent("UpdateRole"), Value::Object(input)).map(drop)
+}
+
+fn update_permissions_boundary(calls: &mut Calls<'_>, role_name: &str, role: &Value) -> OrStop<()> {
+    if let Some(boundary) = role.get("PermissionsBoundary") {
+        let input = json!({ "RoleName": role_name, "PermissionsBoundary": boundary });
+        calls.call(Iam.idempotent("PutRolePermissionsBoundary"), input).map(drop)
+    } else {
+        let input = json!({ "RoleName": role_name });
+        calls.call_tolerating(Iam.idempotent("DeleteRolePermissionsBoundary"), input, &["NoSuchEntity"])
+    }
+}
+
+/// Adds new permissions before it removes old ones, because the role may be in use.
+fn update_policies(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
+    let role_name = change.identifier;
     let (arns_to_attach, arns_to_detach) = change.added_and_removed_items("ManagedPolicyArns");
-    let (policies_to_put, outdated_policies) = change.added_and_removed_items("Policies");
+    // A changed inline policy is overwritten under its name.
+    let (policies_to_put, _) = change.added_and_removed_items("Policies");
+
     attach_managed_policies(calls, role_name, &arns_to_attach)?;
     put_inline_policies(calls, role_name, &policies_to_put)?;
-    detach_managed_policies(calls, role_name, &arns_to_detach)?;
-    let desired_policies = items(role, "Policies");
-    // A changed policy is in `outdated_policies` too, but was overwritten under its name and stays.
-    for policy in outdated_policies.iter().filter(|outdated| {
-        desired_policies.iter().all(|desired| desired["PolicyName"] != outdated["PolicyName"])
-    }) {
-        delete_inline_policy(calls, role_name, &policy["PolicyName"])?;
-    }
 
+    detach_managed_policies(calls, role_name, &arns_to_detach)?;
+    for policy_name in change.removed_keys("Policies", "PolicyName") {
+        delete_inline_policy(calls, role_name, &policy_name)?;
+    }
+    Ok(())
+}
+
+fn update_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
+    let role_name = change.identifier;
     let (tags_to_set, keys_to_remove) = change.tags_to_set_and_remove();
     if !tags_to_set.is_empty() {
         calls.call(Iam.idempotent("TagRole"), json!({ "RoleName": role_name, "Tags": tags_to_set }))?;

@@ -30,18 +30,21 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, alias| {
         let name = text(alias, "AliasName");
-        let exists = match calls.call_or_refusal(Kms.idempotent("DescribeKey"), json!({ "KeyId": name }))? {
-            Ok(_) => true,
-            Err(refusal) if refusal.code == "NotFoundException" => false,
-            // The policy of a key can hide the key, but not its aliases.
-            Err(refusal) if refusal.code == "AccessDeniedException" => {
-                is_listed(calls, name, json!({ "Limit": 100 }))?
-            }
-            Err(refusal) => return Err(Stop::Refused(refusal)),
-        };
-        Ok(exists.then(|| name.to_owned()))
+        if exists(calls, name)? { Ok(Some(name.to_owned())) } else { Ok(None) }
     },
 };
+
+fn exists(calls: &mut Calls<'_>, name: &str) -> OrStop<bool> {
+    match calls.call_or_refusal(Kms.idempotent("DescribeKey"), json!({ "KeyId": name }))? {
+        Ok(_) => Ok(true),
+        Err(refusal) if refusal.code == "NotFoundException" => Ok(false),
+        // The policy of a key can hide the key, but not its aliases.
+        Err(refusal) if refusal.code == "AccessDeniedException" => {
+            is_listed(calls, name, json!({ "Limit": 100 }))
+        }
+        Err(refusal) => Err(Stop::Refused(refusal)),
+    }
+}
 
 fn create(calls: &mut Calls<'_>, alias: &Value) -> OrStop<Value> {
     let name = text(alias, "AliasName");
@@ -50,7 +53,7 @@ fn create(calls: &mut Calls<'_>, alias: &Value) -> OrStop<Value> {
     if calls.try_call(Kms.action("CreateAlias"), input, &["AlreadyExistsException"])?.is_some() {
         return Ok(json!({}));
     }
-    // Aliases have no tags. If an earlier try got no response, it has made the one that leads to this key.
+    // Aliases have no tags. So a repeated create takes an existing alias for its own if that points to the same key.
     let is_ours = calls.task.again && is_listed(calls, name, json!({ "KeyId": key }))?;
     if is_ours { Ok(json!({})) } else { Err(made_by_others()) }
 }

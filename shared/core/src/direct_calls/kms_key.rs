@@ -71,13 +71,7 @@ fn key_of_earlier_try(calls: &mut Calls<'_>) -> OrStop<Option<Value>> {
     loop {
         let page = calls.call(Kms.idempotent("ListKeys"), input)?;
         for key in items(&page, "Keys") {
-            // The policy of another key may hide it, and a key may be gone by now.
-            let unreadable_key_codes = &["AccessDeniedException", "NotFoundException"];
-            let tags_input = json!({ "KeyId": key["KeyId"] });
-            let response =
-                calls.try_call(Kms.idempotent("ListResourceTags"), tags_input, unreadable_key_codes)?;
-            let tags = items(&response.unwrap_or_default(), "Tags");
-            if tags.iter().any(|tag| tag["TagKey"] == MARK && tag["TagValue"] == calls.task.mark) {
+            if has_mark_of_this_create(calls, &key["KeyId"])? {
                 return Ok(Some(key["KeyId"].clone()));
             }
         }
@@ -86,6 +80,15 @@ fn key_of_earlier_try(calls: &mut Calls<'_>) -> OrStop<Option<Value>> {
         }
         input = json!({ "Limit": 1000, "Marker": page["NextMarker"] });
     }
+}
+
+fn has_mark_of_this_create(calls: &mut Calls<'_>, key_id: &Value) -> OrStop<bool> {
+    // The policy of another key may hide it, and a key may be gone by now.
+    let unreadable_key_codes = &["AccessDeniedException", "NotFoundException"];
+    let input = json!({ "KeyId": key_id });
+    let response = calls.try_call(Kms.idempotent("ListResourceTags"), input, unreadable_key_codes)?;
+    let tags = items(&response.unwrap_or_default(), "Tags");
+    Ok(tags.iter().any(|tag| tag["TagKey"] == MARK && tag["TagValue"] == calls.task.mark))
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
@@ -100,17 +103,34 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     }
 
     if change.affects("KeyPolicy") {
-        let mut input = pick(key, &["BypassPolicyLockoutSafetyCheck"]);
-        input.insert("KeyId".into(), json!(id));
-        let policy = key.get("KeyPolicy").cloned().unwrap_or_else(|| default_policy(calls.task));
-        input.insert("Policy".into(), document(&policy));
-        calls.call(Kms.idempotent("PutKeyPolicy"), Value::Object(input))?;
+        put_policy(calls, id, key)?;
     }
-
     if change.affects("Description") {
         let input = json!({ "KeyId": id, "Description": text(key, "Description") });
         calls.call(Kms.idempotent("UpdateKeyDescription"), input)?;
     }
+    update_rotation(calls, change)?;
+    update_tags(calls, change)?;
+
+    // The key is disabled last, because the rotation of a disabled key cannot be changed.
+    if change.affects("Enabled") && !is_enabled {
+        calls.call(Kms.idempotent("DisableKey"), json!({ "KeyId": id }))?;
+    }
+    Ok(())
+}
+
+fn put_policy(calls: &mut Calls<'_>, id: &str, key: &Value) -> OrStop<()> {
+    let mut input = pick(key, &["BypassPolicyLockoutSafetyCheck"]);
+    input.insert("KeyId".into(), json!(id));
+    let policy = key.get("KeyPolicy").cloned().unwrap_or_else(|| default_policy(calls.task));
+    input.insert("Policy".into(), document(&policy));
+    calls.call(Kms.idempotent("PutKeyPolicy"), Value::Object(input))?;
+    Ok(())
+}
+
+fn update_rotation(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
+    let id = change.identifier;
+    let key = change.desired;
     if key["EnableKeyRotation"] == true {
         if change.affects_any(&["EnableKeyRotation", "RotationPeriodInDays"]) {
             calls.call(Kms.idempotent("EnableKeyRotation"), rotation_parameters(id, key))?;
@@ -118,7 +138,11 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     } else if change.before["EnableKeyRotation"] == true {
         calls.call(Kms.idempotent("DisableKeyRotation"), json!({ "KeyId": id }))?;
     }
+    Ok(())
+}
 
+fn update_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
+    let id = change.identifier;
     let (tags_to_set, tag_keys_to_remove) = change.tags_to_set_and_remove();
     if !tags_to_set.is_empty() {
         calls
@@ -126,11 +150,6 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     }
     if !tag_keys_to_remove.is_empty() {
         calls.call(Kms.idempotent("UntagResource"), json!({ "KeyId": id, "TagKeys": tag_keys_to_remove }))?;
-    }
-
-    // The key is disabled last, because the rotation of a disabled key cannot be changed.
-    if change.affects("Enabled") && !is_enabled {
-        calls.call(Kms.idempotent("DisableKey"), json!({ "KeyId": id }))?;
     }
     Ok(())
 }

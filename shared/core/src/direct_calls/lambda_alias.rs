@@ -12,12 +12,11 @@ pub(super) const NAME: &str = "AWS::Lambda::Alias";
 
 pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
     change.must_only_change(NAME, "Name", &["Description", "FunctionVersion"])?;
-    // CloudFormation's handler waits until provisioned concurrency is ready for the new version, and knows how to move
-    // weights.
-    if ["ProvisionedConcurrencyConfig", "RoutingConfig"]
-        .iter()
-        .any(|property| change.desired.get(property).is_some())
-    {
+    // CloudFormation's handler waits until provisioned concurrency is ready for the new version, and knows how to
+    // shift traffic between versions.
+    let needs_the_handler = change.desired.get("ProvisionedConcurrencyConfig").is_some()
+        || change.desired.get("RoutingConfig").is_some();
+    if needs_the_handler {
         return Err(Stop::ByCloudControl);
     }
 

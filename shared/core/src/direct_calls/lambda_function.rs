@@ -7,9 +7,10 @@ use base64::Engine as _;
 use cdkd_archive::Archive;
 use serde_json::{Map, Value, json};
 
+use super::checkpoint::NO_NOTE;
 use super::{
-    Calls, Change, NOT_FOUND, NOT_STABILIZED, OrStop, ServiceType, Stop, Timeout, items, made_by_others,
-    pick, refused, tag_map, text,
+    Calls, Change, NOT_FOUND, NOT_STABILIZED, OrStop, ServiceType, Stop, Timeout, has_only, items,
+    made_by_others, pick, refused, tag_map, text,
 };
 use crate::resource_types::Service::Lambda;
 
@@ -87,47 +88,51 @@ fn create(calls: &mut Calls<'_>, function: &Value) -> OrStop<Value> {
         input.insert("KMSKeyArn".to_owned(), key);
     }
 
-    let send_create = |calls: &mut Calls<'_>| {
-        match calls.call_or_refusal(Lambda.action("CreateFunction"), input.into())? {
-            Err(refusal)
-                if refusal.code == "ResourceConflictException"
-                    && refusal.message.contains("already exist") =>
-            {
-                must_be_of_earlier_try(calls, name)?;
-            }
-            Err(refusal) => return Err(Stop::Refused(refusal)),
-            Ok(_) => {}
-        }
-        // The polls of a create need no note.
-        Ok(String::new())
-    };
-
     let attributes = json!({
         "Arn": calls.arn("lambda", &format!("function:{name}")),
         "SnapStartResponse": { "ApplyOn": "None", "OptimizationStatus": "Off" },
     });
 
-    // `send_create` runs once, and the second closure at each poll until the function is ready.
-    calls.begin_and_wait(CREATE_TIMEOUT, send_create, |calls, _| {
-        calls.created_id = Some(name.to_owned());
-        calls.early_attributes = Some(attributes.clone());
-
-        let configuration = describe(calls, name)?;
-        match text(&configuration, "State") {
-            "Failed" => {
-                let reason = format!(
-                    "{} ({})",
-                    text(&configuration, "StateReason"),
-                    text(&configuration, "StateReasonCode")
-                );
-                Err(refused(NOT_STABILIZED, &reason))
-            }
-            // A run that resumes after weeks may find the function idle.
-            "Active" | "Inactive" => Ok(text(&configuration, "LastUpdateStatus") != "InProgress"),
-            _ => Ok(false),
-        }
-    })?;
+    calls.begin_and_wait(
+        CREATE_TIMEOUT,
+        |calls| {
+            send_create(calls, name, input)?;
+            Ok(NO_NOTE)
+        },
+        |calls, _| {
+            calls.created_id = Some(name.to_owned());
+            calls.early_attributes = Some(attributes.clone());
+            is_ready(calls, name)
+        },
+    )?;
     Ok(attributes)
+}
+
+fn send_create(calls: &mut Calls<'_>, name: &str, input: Map<String, Value>) -> OrStop<()> {
+    let Err(refusal) = calls.call_or_refusal(Lambda.action("CreateFunction"), input.into())? else {
+        return Ok(());
+    };
+    let is_name_taken =
+        refusal.code == "ResourceConflictException" && refusal.message.contains("already exist");
+    if is_name_taken { must_be_of_earlier_try(calls, name) } else { Err(Stop::Refused(refusal)) }
+}
+
+/// Whether a new function can be used. Fails if Lambda has given up on it.
+fn is_ready(calls: &mut Calls<'_>, name: &str) -> OrStop<bool> {
+    let configuration = read_configuration(calls, name)?;
+    match text(&configuration, "State") {
+        "Failed" => {
+            let reason = format!(
+                "{} ({})",
+                text(&configuration, "StateReason"),
+                text(&configuration, "StateReasonCode")
+            );
+            Err(refused(NOT_STABILIZED, &reason))
+        }
+        // A run that resumes after weeks may find the function idle.
+        "Active" | "Inactive" => Ok(text(&configuration, "LastUpdateStatus") != "InProgress"),
+        _ => Ok(false),
+    }
 }
 
 /// Whether a pending function may still fail because its role is new. Lambda needs the role for the network interfaces
@@ -163,21 +168,16 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<S
         return Err(Stop::ByCloudControl);
     }
 
-    let code = change
-        .affects("Code")
-        .then(|| code_update_parameters(change).ok_or(Stop::ByCloudControl))
-        .transpose()?;
-    let changed_settings = settings_with_defaults().into_iter().filter(|(name, _)| change.affects(name));
-    let changed_settings: Map<String, Value> = changed_settings
-        .map(|(name, default)| {
-            let value = change.desired.get(name).filter(|value| **value != json!({}));
-            (name.to_owned(), value.cloned().unwrap_or(default))
-        })
-        .collect();
+    let code = if change.affects("Code") {
+        Some(code_update_parameters(change).ok_or(Stop::ByCloudControl)?)
+    } else {
+        None
+    };
+    let settings = changed_settings(change);
 
     // The settings come first, because the new code may need them.
-    if !changed_settings.is_empty() {
-        send_and_wait(calls, change, "UpdateFunctionConfiguration", changed_settings)?;
+    if !settings.is_empty() {
+        send_and_wait(calls, change, "UpdateFunctionConfiguration", settings)?;
     }
     if let Some(mut code) = code {
         code.extend(pick(change.desired, &["Architectures"]));
@@ -186,7 +186,25 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<S
     Ok(Map::new())
 }
 
+/// Returns the settings that differ. One that is missing or `{}` in the template gets its default.
+fn changed_settings(change: &Change<'_>) -> Map<String, Value> {
+    let mut settings = Map::new();
+    for (name, default) in settings_with_defaults() {
+        if change.affects(name) {
+            let value = match change.desired.get(name) {
+                Some(value) if *value != json!({}) => value.clone(),
+                _ => default,
+            };
+            settings.insert(name.to_owned(), value);
+        }
+    }
+    settings
+}
+
 /// Sends an update, and waits until it is live.
+///
+/// Lambda refuses an update while another one is in progress. cdkd then waits for the other update, and sends its own
+/// again. After an interrupted invocation, the other update is this one's first try, whose response was not stored.
 fn send_and_wait(
     calls: &mut Calls<'_>,
     change: &Change<'_>,
@@ -196,35 +214,47 @@ fn send_and_wait(
     input.insert("FunctionName".to_owned(), json!(change.identifier));
     let input = Value::Object(input);
 
-    let has_ended = |calls: &mut Calls<'_>, note: &str| {
-        // The second wait has an empty note if it had nothing to send.
-        if note.is_empty() {
-            return Ok(true);
-        }
-        let function = describe(calls, change.identifier)?;
-        match (note, text(&function, "LastUpdateStatus")) {
-            (BUSY, status) => Ok(status != "InProgress"),
-            (_, "Failed") => Err(refused(NOT_STABILIZED, text(&function, "LastUpdateStatusReason"))),
-            (_, status) => Ok(status == "Successful"),
-        }
-    };
+    let first_note = calls.begin_and_wait(
+        UPDATE_TIMEOUT,
+        |calls| match change_existing(calls, action, input.clone()) {
+            Ok(_) => Ok(SENT.to_owned()),
+            Err(Stop::Refused(refusal)) if refusal.code == "ResourceConflictException" => Ok(BUSY.to_owned()),
+            Err(stop) => Err(stop),
+        },
+        |calls, note| has_update_ended(calls, change.identifier, note),
+    )?;
 
-    // If another update is in progress, the first wait is for that one, and the second wait is for this update. After
-    // an interrupted invocation, the other update is this one's first try, whose response was not stored.
-    let send_unless_busy = |calls: &mut Calls<'_>| match change_existing(calls, action, input.clone()) {
-        Err(Stop::Refused(refusal)) if refusal.code == "ResourceConflictException" => Ok(BUSY.to_owned()),
-        response => response.map(|_| SENT.to_owned()),
-    };
-    let was_busy = calls.begin_and_wait(UPDATE_TIMEOUT, send_unless_busy, has_ended)? == BUSY;
+    // The code passes this second wait in any case, because waits are numbered by their order.
+    calls.begin_and_wait(
+        UPDATE_TIMEOUT,
+        |calls| {
+            if first_note != BUSY {
+                return Ok(NO_NOTE);
+            }
+            change_existing(calls, action, input)?;
+            Ok(SENT.to_owned())
+        },
+        |calls, note| has_update_ended(calls, change.identifier, note),
+    )?;
+    Ok(())
+}
 
-    let send_again = |calls: &mut Calls<'_>| {
-        if was_busy {
-            change_existing(calls, action, input).map(|_| SENT.to_owned())
-        } else {
-            Ok(String::new())
-        }
-    };
-    calls.begin_and_wait(UPDATE_TIMEOUT, send_again, has_ended).map(drop)
+/// Whether the update that `note` stands for has ended. The note is [`SENT`], [`BUSY`], or empty if there was nothing to send.
+fn has_update_ended(calls: &mut Calls<'_>, name: &str, note: &str) -> OrStop<bool> {
+    if note.is_empty() {
+        return Ok(true);
+    }
+
+    let configuration = read_configuration(calls, name)?;
+    let status = text(&configuration, "LastUpdateStatus");
+    if note == BUSY {
+        // It does not matter whether the other update has succeeded.
+        return Ok(status != "InProgress");
+    }
+    if status == "Failed" {
+        return Err(refused(NOT_STABILIZED, text(&configuration, "LastUpdateStatusReason")));
+    }
+    Ok(status == "Successful")
 }
 
 /// Calls an action that changes a function or an alias.
@@ -236,7 +266,7 @@ pub(super) fn change_existing(calls: &mut Calls<'_>, action: &'static str, input
 }
 
 /// Returns the configuration of a function or of a version, or null if Lambda asks for fewer requests.
-pub(super) fn describe(calls: &mut Calls<'_>, name: &str) -> OrStop<Value> {
+pub(super) fn read_configuration(calls: &mut Calls<'_>, name: &str) -> OrStop<Value> {
     // `GetFunctionConfiguration` would share a quota of 15 requests a second with all changes of functions.
     let input = json!({ "FunctionName": name });
     let found = calls.try_call(Lambda.idempotent("GetFunction"), input, &["Throttling"])?;
@@ -245,10 +275,13 @@ pub(super) fn describe(calls: &mut Calls<'_>, name: &str) -> OrStop<Value> {
 
 /// Returns the log group of a resource, if it is a function.
 pub fn log_group_of_function(type_name: &str, name: &str, properties: &Value) -> Option<String> {
-    (type_name == NAME).then(|| {
-        let configured = properties["LoggingConfig"]["LogGroup"].as_str().map(str::to_owned);
-        configured.unwrap_or_else(|| format!("/aws/lambda/{name}"))
-    })
+    if type_name != NAME {
+        return None;
+    }
+    match properties["LoggingConfig"]["LogGroup"].as_str() {
+        Some(configured) => Some(configured.to_owned()),
+        None => Some(format!("/aws/lambda/{name}")),
+    }
 }
 
 /// Returns the parameters that give a function its new code, or `None` if the old or the new code has to be left to Cloud Control.
@@ -270,9 +303,8 @@ fn code_parameters(function: &Value) -> Option<Map<String, Value>> {
 /// Returns the property `Code` of a function, unless it has a member other than the location or the text of the code.
 fn supported_code_property(function: &Value) -> Option<&Map<String, Value>> {
     let supported_members = ["ImageUri", "S3Bucket", "S3Key", "S3ObjectVersion", "ZipFile"];
-    function["Code"]
-        .as_object()
-        .filter(|code| code.keys().all(|name| supported_members.contains(&name.as_str())))
+    let code = &function["Code"];
+    if has_only(code, &supported_members) { code.as_object() } else { None }
 }
 
 /// Returns the archive that CloudFormation makes of inline code, in Base64. There is none if the code uses the module that

@@ -8,7 +8,7 @@ use std::cell::Cell;
 
 use serde_json::{Value, json};
 
-use super::lambda_function::describe;
+use super::lambda_function::read_configuration;
 use super::{
     ALREADY_EXISTS, Calls, ExistenceCheck, NOT_STABILIZED, OrStop, ServiceType, Stop, Timeout, items, pick,
     refused, text,
@@ -46,34 +46,46 @@ pub(crate) fn equal_version(refusal: &str) -> Option<u64> {
 
 /// Whether the refusal of a new version says that the function equals another version than the one with this ARN.
 pub(crate) fn names_other_version(refusal: &str, arn: &str) -> bool {
-    equal_version(refusal).zip(number_of(arn)).is_some_and(|(named, own)| named != own)
+    match (equal_version(refusal), number_of(arn)) {
+        (Some(number_in_refusal), Some(number_in_arn)) => number_in_refusal != number_in_arn,
+        _ => false,
+    }
 }
 
 fn create(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
     // Most versions are active at once, and need no further request.
     let is_known_as_active = Cell::new(false);
-    let publish = |calls: &mut Calls<'_>| {
-        let published = calls.call(Lambda.action("PublishVersion"), pick(version, TYPE.properties).into())?;
-        let arn = text(&published, "FunctionArn");
-        // If the function has not changed, Lambda returns its last version, which somebody else may have published.
-        if number_of(arn) <= calls.task.latest.and_then(number_of) {
-            return Err(refused(
-                ALREADY_EXISTS,
-                &format!("{UNCHANGED_PREFIX_OF_CDKD}{}", text(&published, "Version")),
-            ));
-        }
-        is_known_as_active.set(text(&published, "State") != "Pending");
-        Ok(arn.to_owned())
-    };
-    let arn = calls.begin_and_wait(CREATE_TIMEOUT, publish, |calls, arn| {
-        calls.created_id = Some(arn.to_owned());
-        Ok(is_known_as_active.get() || is_active(calls, arn)?)
-    })?;
+    let arn = calls.begin_and_wait(
+        CREATE_TIMEOUT,
+        |calls| {
+            let published = publish(calls, version)?;
+            is_known_as_active.set(text(&published, "State") != "Pending");
+            Ok(text(&published, "FunctionArn").to_owned())
+        },
+        |calls, arn| {
+            calls.created_id = Some(arn.to_owned());
+            Ok(is_known_as_active.get() || is_active(calls, arn)?)
+        },
+    )?;
     Ok(json!({ "FunctionArn": arn, "Version": arn.rsplit(':').next() }))
 }
 
+/// Publishes a new version, and returns its configuration.
+fn publish(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
+    let published = calls.call(Lambda.action("PublishVersion"), pick(version, TYPE.properties).into())?;
+
+    // If the function has not changed, Lambda returns its last version, which somebody else may have published.
+    let published_number = number_of(text(&published, "FunctionArn"));
+    let latest_number_before = calls.task.latest.and_then(number_of);
+    if published_number <= latest_number_before {
+        let message = format!("{UNCHANGED_PREFIX_OF_CDKD}{}", text(&published, "Version"));
+        return Err(refused(ALREADY_EXISTS, &message));
+    }
+    Ok(published)
+}
+
 fn is_active(calls: &mut Calls<'_>, arn: &str) -> OrStop<bool> {
-    let configuration = describe(calls, arn)?;
+    let configuration = read_configuration(calls, arn)?;
     match text(&configuration, "State") {
         "Failed" => Err(refused(NOT_STABILIZED, text(&configuration, "StateReason"))),
         state => Ok(state == "Active"),
@@ -100,15 +112,18 @@ fn latest(calls: &mut Calls<'_>, version: &Value) -> OrStop<Option<String>> {
 
 /// Returns the version number at the end of an ARN.
 pub(crate) fn number_of(arn: &str) -> Option<u64> {
-    arn.rsplit_once(':')?.1.parse().ok()
+    let (_, qualifier) = arn.rsplit_once(':')?;
+    qualifier.parse().ok()
 }
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> OrStop<()> {
+    let (function, number) = arn.rsplit_once(':').ok_or(Stop::ByCloudControl)?;
     // Without a qualifier, the same action deletes the whole function.
-    let (function, number) = arn
-        .rsplit_once(':')
-        .filter(|(function, number)| function.contains(":function:") && number.parse::<u64>().is_ok())
-        .ok_or(Stop::ByCloudControl)?;
+    let is_version_arn = function.contains(":function:") && number.parse::<u64>().is_ok();
+    if !is_version_arn {
+        return Err(Stop::ByCloudControl);
+    }
+
     let input = json!({ "FunctionName": function, "Qualifier": number });
     calls.call_tolerating(Lambda.idempotent("DeleteFunction"), input, &["ResourceNotFoundException"])
 }

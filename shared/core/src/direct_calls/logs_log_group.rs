@@ -37,7 +37,9 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
     }
 
     calls.created_id = Some(name.to_owned());
-    set_retention(calls, name, group.get("RetentionInDays"))?;
+    if let Some(days) = group.get("RetentionInDays") {
+        set_retention(calls, name, days)?;
+    }
     Ok(json!({ "Arn": format!("{arn}:*") }))
 }
 
@@ -50,13 +52,11 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
         None => {
             calls.call(Logs.idempotent("DeleteRetentionPolicy"), json!({ "logGroupName": name })).map(drop)
         }
-        days => set_retention(calls, name, days),
+        Some(days) => set_retention(calls, name, days),
     }
 }
 
-/// Sets the retention, if the template has one.
-fn set_retention(calls: &mut Calls<'_>, name: &str, days: Option<&Value>) -> OrStop<()> {
-    let Some(days) = days else { return Ok(()) };
+fn set_retention(calls: &mut Calls<'_>, name: &str, days: &Value) -> OrStop<()> {
     let input = json!({ "logGroupName": name, "retentionInDays": days });
     calls.call(Logs.idempotent("PutRetentionPolicy"), input).map(drop)
 }

@@ -18,15 +18,18 @@
 //! `Iam.action("CreateRole")` is not. `errors` translates a failure into a code of Cloud Control, by which `protocol::call` decides
 //! on a retry. `deletes` has the deletes with a final snapshot. A *model* is the properties and attributes of a resource in one object.
 //!
-//! A type is registered in one or more of four tables. `TYPES` has its create, update and delete. `EVERYDAY_UPDATES` has an update
-//! that covers only common changes. `ONLY` has the read of a type that Cloud Control lacks. `EXISTENCE_CHECKS` has a read that precedes
-//! the create.
+//! A type is registered in one or more of four tables:
+//!
+//! - `TYPES` has its create, update and delete.
+//! - `EVERYDAY_UPDATES` has an update that covers only common changes.
+//! - `ONLY` has the read of a type for which the service is the only way.
+//! - `EXISTENCE_CHECKS` has a read that precedes the create.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 pub(crate) use self::errors::NOT_STABILIZED;
-use self::errors::{ALREADY_EXISTS, NOT_FOUND, UNKNOWN};
+use self::errors::{ALREADY_EXISTS, NOT_FOUND, UNKNOWN_RESOURCE_CODES};
 use crate::name::{Account, Region};
 use crate::value::MASK;
 use crate::{json, schema};
@@ -154,6 +157,122 @@ enum Stop {
 
 /// The result of a type's code. `?` passes on a [`Stop`], such as a request that has no response yet.
 type OrStop<T> = Result<T, Stop>;
+
+/// Returns the next request of a task, or its result, given the responses so far. [`Next::ByCloudControl`] comes only
+/// before the first request, so `next(task, &[])` tells whether a task can be a direct call.
+pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
+    if responses.is_empty()
+        && let Some(next) = refuse_wrong_json_type(task)
+    {
+        return next;
+    }
+
+    let mut calls = Calls::new(task, responses);
+    let result = match task.operation {
+        Operation::Create => run_create(&mut calls, task),
+        Operation::Update => run_update(&mut calls, task),
+        Operation::Delete => run_delete(&mut calls, task).map(|()| Value::Null),
+    };
+    let has_sent_request = calls.responses.len() < responses.len();
+    let is_create_without_id = task.operation == Operation::Create && calls.created_id.is_none();
+
+    match result {
+        Ok(attributes) => calls.finished(attributes),
+        Err(Stop::ByCloudControl) if has_sent_request => Next::Failed {
+            identifier: calls.created_id,
+            code: "InternalFailure",
+            message: "cdkd began this change with the service's own API and could not finish it; deploy \
+             again, and report it as a bug if it repeats"
+                .to_owned(),
+        },
+        Err(Stop::Refused(refusal)) if is_create_without_id && has_unknown_creator(responses, &refusal) => {
+            Next::Failed {
+                identifier: identifier_in(task.type_name, task.desired),
+                code: UNKNOWN_OWNER,
+                message: format!("{}: {}", refusal.code, refusal.message),
+            }
+        }
+        Err(stop) => calls.stopped(stop),
+    }
+}
+
+/// Hands a task to Cloud Control if it has a value of the wrong JSON type, which the code here would read as false or as absent.
+/// Cloud Control converts such a value as CloudFormation does. If it does not support the type, the task fails.
+fn refuse_wrong_json_type(task: &Task<'_>) -> Option<Next> {
+    if task.operation == Operation::Delete {
+        return None;
+    }
+    let type_schema = schema::lookup(task.type_name)?;
+    let path = schema::find_misfit(&type_schema, task.desired)?;
+    if !lacks_cloud_control(task.type_name) {
+        return Some(Next::ByCloudControl);
+    }
+    let message = format!("the value of the property `{path}` has the wrong type");
+    Some(Next::Failed { identifier: None, code: "InvalidRequest", message })
+}
+
+/// Returns the attributes of the new resource.
+fn run_create(calls: &mut Calls<'_>, task: &Task<'_>) -> OrStop<Value> {
+    let service_type = supporting_type(task).ok_or(Stop::ByCloudControl)?;
+    let create = service_type.create.ok_or(Stop::ByCloudControl)?;
+    create(calls, task.desired)
+}
+
+/// Returns the recorded model, with the attributes that the update has changed.
+fn run_update(calls: &mut Calls<'_>, task: &Task<'_>) -> OrStop<Value> {
+    let change = Change { identifier: task.identifier, before: task.before, desired: task.desired };
+    let changed_attributes = if let Some(update) = full_update(task) {
+        update(calls, &change)?;
+        Map::new()
+    } else {
+        let update = everyday_update(task.type_name).ok_or(Stop::ByCloudControl)?;
+        update(calls, &change)?
+    };
+
+    let mut model = task.before.as_object().cloned().unwrap_or_default();
+    model.extend(changed_attributes);
+    Ok(Value::Object(model))
+}
+
+fn run_delete(calls: &mut Calls<'_>, task: &Task<'_>) -> OrStop<()> {
+    let service_type = supporting_type(task).ok_or(Stop::ByCloudControl)?;
+    let delete = service_type.delete.ok_or(Stop::ByCloudControl)?;
+    delete(calls, task.identifier)
+}
+
+/// Returns the entry of `TYPES` for a task, if it knows all desired properties.
+fn supporting_type(task: &Task<'_>) -> Option<&'static ServiceType> {
+    TYPES
+        .iter()
+        .find(|service_type| service_type.name == task.type_name && service_type.knows_all(task.desired))
+}
+
+/// Returns the update from `TYPES`, if it can make the whole change.
+fn full_update(task: &Task<'_>) -> Option<Update> {
+    let service_type = supporting_type(task)?;
+    if service_type.removes_unknown_property(task.before) { None } else { service_type.update }
+}
+
+fn everyday_update(type_name: &str) -> Option<EverydayUpdate> {
+    let (_, update) = EVERYDAY_UPDATES.iter().find(|(name, _)| *name == type_name)?;
+    Some(*update)
+}
+
+/// Returns the identifier for Cloud Control that a model contains.
+fn identifier_in(type_name: &str, model: &Value) -> Option<String> {
+    let type_schema = schema::lookup(type_name)?;
+    schema::identifier(&type_schema, model)
+}
+
+/// The error code of a create that cannot tell whether an existing resource is its own or somebody else's.
+pub(crate) const UNKNOWN_OWNER: &str = "UnknownOwner";
+
+/// Whether a create has found that its resource exists, and has then failed to read who created it. An earlier try may
+/// have, so the failure has to name the resource (requirement P2).
+fn has_unknown_creator(responses: &[ServiceResult], last: &Refusal) -> bool {
+    let says_exists = |refusal: &Refusal| refusal.code.contains(ALREADY_EXISTS);
+    !says_exists(last) && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))
+}
 
 /// How resources of a type are created, changed and deleted. What is missing goes through Cloud Control.
 struct ServiceType {
@@ -300,15 +419,15 @@ pub fn knows(type_name: &str) -> bool {
 
 /// Whether the most common updates of a type are direct calls, while its other updates go through Cloud Control.
 pub fn has_everyday_updates(type_name: &str) -> bool {
-    EVERYDAY_UPDATES.iter().any(|(name, _)| *name == type_name)
+    everyday_update(type_name).is_some()
 }
 
 /// Whether old versions of cdkd, whose journals name no provider, sent all calls for this type to Cloud Control.
 pub(crate) fn was_left_to_cloud_control(type_name: &str) -> bool {
-    let later = [lambda_version::TYPE, resource_policy::OF_QUEUE, resource_policy::OF_TOPIC];
+    let added_later = [lambda_version::TYPE, resource_policy::OF_QUEUE, resource_policy::OF_TOPIC];
     has_everyday_updates(type_name)
         || children::is_child(type_name)
-        || later.iter().any(|known| known.name == type_name)
+        || added_later.iter().any(|known| known.name == type_name)
 }
 
 /// Whether Cloud Control does not support this type, so that the API of its service is the only way.
@@ -320,34 +439,42 @@ pub fn lacks_cloud_control(type_name: &str) -> bool {
 /// cannot set.
 pub(crate) fn unknown_property(type_name: &str, properties: &Value) -> Option<String> {
     let only = ONLY.iter().find(|only| only.name == type_name)?;
-    let known = TYPES.iter().find(|known| known.name == type_name)?;
-    let mut properties = properties.as_object().into_iter().flatten();
-    properties.find_map(|(name, value)| {
-        if known.properties.contains(&name.as_str()) {
-            only.unknown_below(name, value).map(|rest| format!("{name}.{rest}"))
-        } else {
-            Some(name.clone())
+    let service_type = TYPES.iter().find(|service_type| service_type.name == type_name)?;
+    for (name, value) in properties.as_object()? {
+        if !service_type.properties.contains(&name.as_str()) {
+            return Some(name.clone());
         }
-    })
+        if let Some(path) = only.unknown_member(name, value) {
+            return Some(format!("{name}.{path}"));
+        }
+    }
+    None
 }
 
 impl ServiceOnly {
-    /// Returns the path of a property that is not known in the value of the property `name`.
-    fn unknown_below(&self, name: &str, value: &Value) -> Option<String> {
-        match value {
-            Value::Array(items) => items.iter().find_map(|item| self.unknown_below(name, item)),
-            Value::Object(fields) => {
-                let object = self.objects.iter().find(|(property, _)| *property == name);
-                let known = object.map_or("", |(_, known)| known);
-                fields.iter().find_map(|(field, value)| {
-                    if known.split(' ').any(|known| known == field) {
-                        self.unknown_below(field, value).map(|rest| format!("{field}.{rest}"))
-                    } else {
-                        Some(field.clone())
-                    }
-                })
+    /// Returns the path of the first unknown member, at any depth, in the value of a property.
+    fn unknown_member(&self, property: &str, value: &Value) -> Option<String> {
+        if let Value::Array(items) = value {
+            return items.iter().find_map(|item| self.unknown_member(property, item));
+        }
+
+        let known_members = self.members_of(property);
+        for (member, member_value) in value.as_object()? {
+            if !known_members.split(' ').any(|known| known == member) {
+                return Some(member.clone());
             }
-            _ => None,
+            if let Some(path) = self.unknown_member(member, member_value) {
+                return Some(format!("{member}.{path}"));
+            }
+        }
+        None
+    }
+
+    /// Returns the known members of a property, separated by spaces.
+    fn members_of(&self, property: &str) -> &'static str {
+        match self.objects.iter().find(|(name, _)| *name == property) {
+            Some(&(_, members)) => members,
+            None => "",
         }
     }
 }
@@ -378,111 +505,17 @@ pub(crate) fn identifier_of_only_way(
     ONLY.iter().find(|only| only.name == type_name).map(|only| (only.identifier)(physical_id, properties))
 }
 
-/// Hands a task to Cloud Control if it has a value of the wrong JSON type, which the code here would read as false or as absent.
-/// Cloud Control converts such a value as CloudFormation does. If it does not support the type, the task fails.
-fn refuse_misfit(task: &Task<'_>) -> Option<Next> {
-    if task.operation == Operation::Delete {
-        return None;
-    }
-    let path = schema::find_misfit(&*schema::lookup(task.type_name)?, task.desired)?;
-    if !lacks_cloud_control(task.type_name) {
-        return Some(Next::ByCloudControl);
-    }
-    let message = format!("the value of the property `{path}` has the wrong type");
-    Some(Next::Failed { identifier: None, code: "InvalidRequest", message })
-}
-
-/// Returns the next request of a task, or its result, given the responses so far. [`Next::ByCloudControl`] comes only
-/// before the first request, so `next(task, &[])` tells whether a task can be a direct call.
-pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
-    if let Some(next) = responses.is_empty().then(|| refuse_misfit(task)).flatten() {
-        return next;
-    }
-
-    let service_type = TYPES
-        .iter()
-        .find(|service_type| service_type.name == task.type_name && service_type.knows_all(task.desired));
-    let everyday_update =
-        EVERYDAY_UPDATES.iter().find(|(name, _)| *name == task.type_name).map(|(_, update)| *update);
-    let mut calls = Calls::new(task, responses);
-
-    // `done` is `None` if the type has no code for this operation. Otherwise it has the attributes of the resource, or
-    // the reason why the code has stopped.
-    let done = match task.operation {
-        Operation::Create => service_type
-            .and_then(|service_type| service_type.create)
-            .map(|create| create(&mut calls, task.desired)),
-        Operation::Update => {
-            let change = Change { identifier: task.identifier, before: task.before, desired: task.desired };
-            let update = service_type
-                .filter(|service_type| !service_type.removes_unknown_property(task.before))
-                .and_then(|service_type| service_type.update);
-            let changed = match update {
-                Some(update) => Some(update(&mut calls, &change).map(|()| Map::new())),
-                None => everyday_update.map(|update| update(&mut calls, &change)),
-            };
-
-            let recorded = task.before.as_object().cloned().unwrap_or_default();
-            changed.map(|result| result.map(|attributes| recorded.into_iter().chain(attributes).collect()))
-        }
-        Operation::Delete => service_type
-            .and_then(|service_type| service_type.delete)
-            .map(|delete| delete(&mut calls, task.identifier).map(|()| Value::Null)),
-    };
-
-    let Some(done) = done else { return Next::ByCloudControl };
-    match done {
-        Ok(attributes) => {
-            let model = calls.model(attributes);
-            let identifier = match task.operation {
-                Operation::Create => schema::lookup(task.type_name)
-                    .and_then(|type_schema| schema::identifier(&type_schema, &model)),
-                Operation::Update | Operation::Delete => Some(task.identifier.to_owned()),
-            };
-            Next::Done { identifier: identifier.unwrap_or_default(), model }
-        }
-        // The code has used a response, so a request was sent, and it is too late for Cloud Control.
-        Err(Stop::ByCloudControl) if calls.responses.len() < responses.len() => Next::Failed {
-            identifier: calls.created_id,
-            code: "InternalFailure",
-            message: "cdkd began this change with the service's own API and could not finish it; deploy \
-             again, and report it as a bug if it repeats"
-                .to_owned(),
-        },
-        Err(Stop::Refused(refusal))
-            if task.operation == Operation::Create
-                && calls.created_id.is_none()
-                && has_unknown_creator(responses, &refusal) =>
-        {
-            Next::Failed {
-                identifier: schema::lookup(task.type_name)
-                    .and_then(|type_schema| schema::identifier(&type_schema, task.desired)),
-                code: UNKNOWN_OWNER,
-                message: format!("{}: {}", refusal.code, refusal.message),
-            }
-        }
-        Err(stop) => calls.stopped(stop),
-    }
-}
-
-/// The code of a create that names a resource which may be its own or somebody else's.
-pub(crate) const UNKNOWN_OWNER: &str = "UnknownOwner";
-
-/// Whether a create has found that its resource exists, and has then failed to read who created it. An earlier try may
-/// have, so the failure has to name the resource (requirement P2).
-fn has_unknown_creator(responses: &[ServiceResult], last: &Refusal) -> bool {
-    let says_exists = |refusal: &Refusal| refusal.code.contains(ALREADY_EXISTS);
-    !says_exists(last) && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))
-}
-
 /// Returns the properties that a resource has after a patch. cdkd patches whole properties only.
 pub fn patched(before: &Value, patch: &Value) -> Value {
     let mut after = before.as_object().cloned().unwrap_or_default();
     for operation in patch.as_array().into_iter().flatten() {
         let Some(property) = schema::patched(operation) else { continue };
-        match if operation["op"] == "remove" { None } else { operation.get("value") } {
-            Some(value) => drop(after.insert(property, value.clone())),
-            None => drop(after.shift_remove(&property)),
+        if operation["op"] != "remove"
+            && let Some(value) = operation.get("value")
+        {
+            after.insert(property, value.clone());
+        } else {
+            after.shift_remove(&property);
         }
     }
     Value::Object(after)
@@ -495,8 +528,7 @@ pub fn creates(type_name: &str, properties: &Value) -> bool {
 
 impl ServiceType {
     fn knows_all(&self, properties: &Value) -> bool {
-        let mut names = properties.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-        names.all(|name| self.properties.contains(&name))
+        has_only(properties, self.properties)
     }
 
     /// Whether the update removes a property that only Cloud Control knows. `before` also has the attributes, which no
@@ -508,8 +540,7 @@ impl ServiceType {
         if lacks_cloud_control(self.name) {
             return false;
         }
-        let mut names = before.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-        names.any(|name| {
+        property_names(before).any(|name| {
             !self.properties.contains(&name) && !schema.is_read_only(&schema::PropertyPath::new([name]))
         })
     }
@@ -552,6 +583,16 @@ impl<'c> Calls<'c> {
         self.task.again && handler_code(refusal) != "Throttling"
     }
 
+    /// Returns the result of a task whose code has run to its end.
+    fn finished(&self, attributes: Value) -> Next {
+        let model = self.model(attributes);
+        let identifier = match self.task.operation {
+            Operation::Create => identifier_in(self.task.type_name, &model).unwrap_or_default(),
+            Operation::Update | Operation::Delete => self.task.identifier.to_owned(),
+        };
+        Next::Done { identifier, model }
+    }
+
     /// Returns what follows after the code has ended early.
     fn stopped(self, stop: Stop) -> Next {
         match stop {
@@ -579,21 +620,18 @@ impl<'c> Calls<'c> {
     /// is repeated while the service does not know the resource yet.
     fn call_or_refusal(&mut self, action: Action, input: Value) -> OrStop<ServiceResult> {
         let is_new = self.created_id.is_some() && self.task.operation == Operation::Create;
-        let mut tries = 0;
-        loop {
-            match self.responses.next() {
-                Some(Err(Refusal { code, .. }))
-                    if is_new && tries < MAX_NOT_FOUND_RETRIES && UNKNOWN.contains(&code.as_str()) =>
-                {
-                    tries += 1;
-                }
-                Some(response) => return Ok(response.clone()),
-                None => {
-                    let request = action.with(input);
-                    return Err(if tries > 0 { Stop::AskLater(request) } else { Stop::Ask(request) });
-                }
+        let mut retries = 0;
+        for response in &mut self.responses {
+            let may_retry = is_new && retries < MAX_NOT_FOUND_RETRIES;
+            if may_retry && says_resource_is_unknown(response) {
+                retries += 1;
+            } else {
+                return Ok(response.clone());
             }
         }
+
+        let request = action.with(input);
+        Err(if retries > 0 { Stop::AskLater(request) } else { Stop::Ask(request) })
     }
 
     /// Calls an action and returns its output, or `None` if AWS refuses it with one of the `expected` codes.
@@ -613,8 +651,11 @@ impl<'c> Calls<'c> {
     /// Fails unless a resource that exists already was made by an earlier try of this create. `tags` are those of the
     /// resource, as a list or as an object.
     fn must_be_from_earlier_try(&self, tags: &Value) -> OrStop<()> {
-        let listed = tags.as_array().into_iter().flatten().find(|tag| tag["Key"] == MARK);
-        let mark = listed.map_or(&tags[MARK], |tag| &tag["Value"]);
+        let tag_in_list = tags.as_array().and_then(|list| list.iter().find(|tag| tag["Key"] == MARK));
+        let mark = match tag_in_list {
+            Some(tag) => &tag["Value"],
+            None => &tags[MARK],
+        };
         if mark == self.task.mark {
             return Ok(());
         }
@@ -626,6 +667,10 @@ impl<'c> Calls<'c> {
         let Task { account, region, .. } = self.task;
         format!("arn:{}:{service}:{region}:{account}:{resource}", region.partition().name)
     }
+}
+
+fn says_resource_is_unknown(response: &ServiceResult) -> bool {
+    response.as_ref().is_err_and(|refusal| UNKNOWN_RESOURCE_CODES.contains(&refusal.code.as_str()))
 }
 
 /// The refusal of a create whose resource exists already, and was not made by an earlier try of it.
@@ -656,27 +701,38 @@ impl Change<'_> {
         properties.iter().any(|property| self.affects(property))
     }
 
-    /// Hands the update to Cloud Control unless only the listed `properties` differ. `name` is the property with the
-    /// resource's name. It is ignored if the template omits it, because the record then has the generated name.
-    fn must_only_change(&self, type_name: &str, name: &str, properties: &[&str]) -> OrStop<()> {
+    /// Whether the template has dropped a property.
+    fn removes(&self, property: &str) -> bool {
+        self.before.get(property).is_some() && self.desired.get(property).is_none()
+    }
+
+    /// Hands the update to Cloud Control unless some of the `supported` properties differ, and no others do.
+    /// `name_property` is the property with the resource's name.
+    fn must_only_change(&self, type_name: &str, name_property: &str, supported: &[&str]) -> OrStop<()> {
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let is_attribute = |attribute: &str| {
-            (attribute == name || schema.is_read_only(&schema::PropertyPath::new([attribute])))
-                && self.desired.get(attribute).is_none()
-        };
-        let mut all =
-            [self.before, self.desired].into_iter().filter_map(Value::as_object).flat_map(Map::keys);
-        let is_known = all.all(|property| {
-            properties.contains(&property.as_str()) || !self.affects(property) || is_attribute(property)
-        });
-        if is_known && self.affects_any(properties) { Ok(()) } else { Err(Stop::ByCloudControl) }
+        for property in property_names(self.before).chain(property_names(self.desired)) {
+            if supported.contains(&property) || !self.affects(property) {
+                continue;
+            }
+            // The record also has the attributes and a generated name. It is no change that the template lacks them.
+            let may_be_generated =
+                property == name_property || schema.is_read_only(&schema::PropertyPath::new([property]));
+            let is_only_in_record = may_be_generated && self.desired.get(property).is_none();
+            if !is_only_in_record {
+                return Err(Stop::ByCloudControl);
+            }
+        }
+        if self.affects_any(supported) { Ok(()) } else { Err(Stop::ByCloudControl) }
     }
 
     /// Leaves the change to Cloud Control if the template has dropped one of these properties. The property then needs
     /// its default value, which AWS changes now and then.
     fn must_not_remove(&self, properties: &[&str]) -> OrStop<()> {
-        let gone = |name: &&str| self.before.get(name).is_some() && self.desired.get(name).is_none();
-        if properties.iter().any(gone) { Err(Stop::ByCloudControl) } else { Ok(()) }
+        if properties.iter().any(|property| self.removes(property)) {
+            Err(Stop::ByCloudControl)
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the items of a list that only the desired state has, and those that only the earlier one has.
@@ -688,11 +744,23 @@ impl Change<'_> {
         (new, old)
     }
 
+    /// Returns the keys of the items that have left a list. `key` is the field that identifies an item, such as `Id`. An
+    /// item that has only changed keeps its key, and so does not count.
+    fn removed_keys(&self, property: &str, key: &str) -> Vec<Value> {
+        let desired = items(self.desired, property);
+        let mut removed = Vec::new();
+        for old_item in items(self.before, property) {
+            if desired.iter().all(|item| item[key] != old_item[key]) {
+                removed.push(old_item[key].clone());
+            }
+        }
+        removed
+    }
+
     /// Returns the tags to be set, and the keys of those to be removed.
     fn tags_to_set_and_remove(&self) -> (Vec<Value>, Vec<Value>) {
-        let (new, old) = self.added_and_removed_items("Tags");
-        let stays = |tag: &Value| items(self.desired, "Tags").iter().any(|kept| kept["Key"] == tag["Key"]);
-        (new, old.iter().filter(|tag| !stays(tag)).map(|tag| tag["Key"].clone()).collect())
+        let (tags_to_set, _) = self.added_and_removed_items("Tags");
+        (tags_to_set, self.removed_keys("Tags", "Key"))
     }
 }
 
@@ -704,6 +772,16 @@ fn parts<const COUNT: usize>(identifier: &str) -> OrStop<[&str; COUNT]> {
         return Err(Stop::ByCloudControl);
     }
     parts.try_into().map_err(|_| Stop::ByCloudControl)
+}
+
+/// Returns the keys of an object. Any other value has none.
+fn property_names(properties: &Value) -> impl Iterator<Item = &str> {
+    properties.as_object().into_iter().flat_map(Map::keys).map(String::as_str)
+}
+
+/// Whether an object has no other properties than the `supported` ones.
+fn has_only(properties: &Value, supported: &[&str]) -> bool {
+    property_names(properties).all(|name| supported.contains(&name))
 }
 
 /// Returns the items of a list. A missing list has none.
@@ -723,8 +801,13 @@ fn is_on(properties: &Value, name: &str) -> bool {
 
 /// Returns the properties with these names, as far as they are set.
 fn pick(properties: &Value, names: &[&str]) -> Map<String, Value> {
-    let known = |name: &&str| Some(((*name).to_owned(), properties.get(*name)?.clone()));
-    names.iter().filter_map(known).collect()
+    let mut picked = Map::new();
+    for &name in names {
+        if let Some(value) = properties.get(name) {
+            picked.insert(name.to_owned(), value.clone());
+        }
+    }
+    picked
 }
 
 /// Returns a policy or another document as a text. Templates may have it as a text already.
@@ -747,14 +830,19 @@ fn lower_camel_case(properties: &Map<String, Value>) -> Map<String, Value> {
             other => other.clone(),
         }
     }
-    let small = |name: &str| match name {
-        // CodeBuild takes this for one word.
-        "BuildSpec" => "buildspec".to_owned(),
-        _ => {
-            name.chars().take(1).map(|first| first.to_ascii_lowercase()).chain(name.chars().skip(1)).collect()
-        }
-    };
-    properties.iter().map(|(name, value)| (small(name), convert(value))).collect()
+    properties.iter().map(|(name, value)| (lower_camel_case_name(name), convert(value))).collect()
+}
+
+fn lower_camel_case_name(name: &str) -> String {
+    // CodeBuild takes this for one word.
+    if name == "BuildSpec" {
+        return "buildspec".to_owned();
+    }
+    let mut name = name.to_owned();
+    if let Some(initial) = name.get_mut(..1) {
+        initial.make_ascii_lowercase();
+    }
+    name
 }
 
 /// What a call does with a resource.

@@ -39,30 +39,11 @@ pub(super) const OF_TOPIC: ServiceType = ServiceType {
     delete: Some(|calls, arn| set_topic_policy(calls, arn, &default_topic_policy(arn), &["NotFound"])),
 };
 
-/// SQS and SNS silently overwrite a policy, so the lifecycle checks for an existing one before a create.
-pub(super) const EXISTS_ON_QUEUE: ExistenceCheck = ExistenceCheck {
-    name: OF_QUEUE.name,
-    find: |calls, policy| {
-        let input = json!({ "QueueUrl": policy["Queue"], "AttributeNames": ["Policy"] });
-        let response = calls.try_call(Sqs.idempotent("GetQueueAttributes"), input, GONE)?.unwrap_or_default();
-        Ok((!text(&response["Attributes"], "Policy").is_empty()).then(|| text(policy, "Queue").to_owned()))
-    },
-};
-
-pub(super) const EXISTS_ON_TOPIC: ExistenceCheck = ExistenceCheck {
-    name: OF_TOPIC.name,
-    find: |calls, policy| {
-        let input = json!({ "TopicArn": policy["TopicArn"] });
-        let response = calls.try_call(Sns.idempotent("GetTopicAttributes"), input, &["NotFound"])?;
-        let is_non_default_policy = |attribute: &Value| {
-            let document = text(attribute, "value").parse::<Value>();
-            attribute["key"] == "Policy"
-                && document.is_ok_and(|document| document["Id"] != DEFAULT_TOPIC_POLICY_ID)
-        };
-        let exists = items(&response.unwrap_or_default(), "Attributes").iter().any(is_non_default_policy);
-        Ok(exists.then(|| text(policy, "TopicArn").to_owned()))
-    },
-};
+// SQS and SNS silently overwrite a policy, so the lifecycle checks for an existing one before a create.
+pub(super) const EXISTS_ON_QUEUE: ExistenceCheck =
+    ExistenceCheck { name: OF_QUEUE.name, find: find_on_queue };
+pub(super) const EXISTS_ON_TOPIC: ExistenceCheck =
+    ExistenceCheck { name: OF_TOPIC.name, find: find_on_topic };
 
 /// For a create or an update, a missing queue or topic is an error like any other.
 const NONE_IGNORED: &[&str] = &[];
@@ -70,11 +51,35 @@ const NONE_IGNORED: &[&str] = &[];
 /// The id of the policy that SNS gives a new topic.
 const DEFAULT_TOPIC_POLICY_ID: &str = "__default_policy_ID";
 
+/// Returns the URL of the queue, if the queue has a policy.
+fn find_on_queue(calls: &mut Calls<'_>, policy: &Value) -> OrStop<Option<String>> {
+    let input = json!({ "QueueUrl": policy["Queue"], "AttributeNames": ["Policy"] });
+    let response = calls.try_call(Sqs.idempotent("GetQueueAttributes"), input, GONE)?.unwrap_or_default();
+    let has_policy = !text(&response["Attributes"], "Policy").is_empty();
+    if has_policy { Ok(Some(text(policy, "Queue").to_owned())) } else { Ok(None) }
+}
+
+/// Returns the ARN of the topic, if the topic has another policy than the default one.
+fn find_on_topic(calls: &mut Calls<'_>, policy: &Value) -> OrStop<Option<String>> {
+    let input = json!({ "TopicArn": policy["TopicArn"] });
+    let response =
+        calls.try_call(Sns.idempotent("GetTopicAttributes"), input, &["NotFound"])?.unwrap_or_default();
+    let has_policy = items(&response, "Attributes").iter().any(is_custom_topic_policy);
+    if has_policy { Ok(Some(text(policy, "TopicArn").to_owned())) } else { Ok(None) }
+}
+
+fn is_custom_topic_policy(attribute: &Value) -> bool {
+    if attribute["key"] != "Policy" {
+        return false;
+    }
+    let policy = text(attribute, "value").parse::<Value>();
+    policy.is_ok_and(|policy| policy["Id"] != DEFAULT_TOPIC_POLICY_ID)
+}
+
 fn new_document(policy: &Value) -> OrStop<&Value> {
     policy.get("PolicyDocument").ok_or(Stop::ByCloudControl)
 }
 
-/// Sets the policy of a queue. The error codes in `ignored_codes` are ignored.
 fn set_queue_policy(calls: &mut Calls<'_>, url: &str, policy: &Value, ignored_codes: &[&str]) -> OrStop<()> {
     let input = json!({ "QueueUrl": url, "Attributes": { "Policy": document(policy) } });
     calls.try_call(Sqs.idempotent("SetQueueAttributes"), input, ignored_codes).map(drop)

@@ -6,8 +6,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    ALREADY_EXISTS, Calls, ExistenceCheck, OrStop, Refusal, ServiceType, Stop, items, made_by_others,
-    refused, text,
+    ALREADY_EXISTS, Calls, ExistenceCheck, OrStop, Refusal, ServiceType, Stop, has_only, items,
+    made_by_others, refused, text,
 };
 use crate::resource_types::Service::S3;
 
@@ -66,25 +66,11 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> OrStop<Value> {
     let name = text(bucket, "BucketName");
     let encryption_rules = items(&bucket["BucketEncryption"], "ServerSideEncryptionConfiguration");
 
-    // A bucket is left to Cloud Control if an encryption rule has no default encryption, or has settings other than these two.
-    let is_supported_rule = |rule: &Value| {
-        let mut names = rule.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-        rule.get("ServerSideEncryptionByDefault").is_some()
-            && names.all(|name| ["BucketKeyEnabled", "ServerSideEncryptionByDefault"].contains(&name))
-    };
-    if !encryption_rules.iter().all(is_supported_rule) {
+    if !encryption_rules.iter().all(is_supported_encryption_rule) {
         return Err(Stop::ByCloudControl);
     }
 
-    match calls.call_or_refusal(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
-        Err(refusal) if refusal.code == "NoSuchBucket" => create_bucket(calls, name)?,
-        // The name was free before the earlier try, so that try has created this bucket, and stopped before it set the
-        // tags.
-        Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.again => {}
-        Err(refusal) if refusal.code == "NoSuchTagSet" => return Err(made_by_others()),
-        Err(refusal) => return Err(error_for_refused_read(name, refusal)),
-        Ok(tagging) => calls.must_be_from_earlier_try(&tagging["TagSet"])?,
-    }
+    create_unless_earlier_try_did(calls, name)?;
     calls.created_id = Some(name.to_owned());
 
     let tags = items(bucket, "Tags");
@@ -104,15 +90,8 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> OrStop<Value> {
         )?;
     }
     if !encryption_rules.is_empty() {
-        let rules = encryption_rules.into_iter().map(|mut rule| {
-            let default_encryption = rule["ServerSideEncryptionByDefault"].take();
-            let mut api_rule = json!({ "ApplyServerSideEncryptionByDefault": default_encryption });
-            if let Some(enabled) = rule.get("BucketKeyEnabled") {
-                api_rule["BucketKeyEnabled"] = enabled.clone();
-            }
-            api_rule
-        });
-        let rules = json!({ "Rules": rules.collect::<Vec<_>>() });
+        let rules: Vec<Value> = encryption_rules.iter().map(to_api_encryption_rule).collect();
+        let rules = json!({ "Rules": rules });
         put_setting(calls, name, "PutBucketEncryption", "ServerSideEncryptionConfiguration", &rules)?;
     }
     if let Some(versioning) = bucket.get("VersioningConfiguration") {
@@ -121,6 +100,33 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> OrStop<Value> {
 
     // The other attributes are read from Cloud Control.
     Ok(json!({ "BucketName": name }))
+}
+
+fn is_supported_encryption_rule(rule: &Value) -> bool {
+    rule.get("ServerSideEncryptionByDefault").is_some()
+        && has_only(rule, &["BucketKeyEnabled", "ServerSideEncryptionByDefault"])
+}
+
+/// The API has another name for the default encryption than templates have.
+fn to_api_encryption_rule(rule: &Value) -> Value {
+    let mut api_rule = json!({ "ApplyServerSideEncryptionByDefault": rule["ServerSideEncryptionByDefault"] });
+    if let Some(enabled) = rule.get("BucketKeyEnabled") {
+        api_rule["BucketKeyEnabled"] = enabled.clone();
+    }
+    api_rule
+}
+
+/// Fails if somebody else has a bucket with this name.
+fn create_unless_earlier_try_did(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
+    match calls.call_or_refusal(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
+        Err(refusal) if refusal.code == "NoSuchBucket" => create_bucket(calls, name),
+        // The name was free before the earlier try, so that try has created this bucket, and stopped before it set the
+        // tags.
+        Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.again => Ok(()),
+        Err(refusal) if refusal.code == "NoSuchTagSet" => Err(made_by_others()),
+        Err(refusal) => Err(error_for_refused_read(name, refusal)),
+        Ok(tagging) => calls.must_be_from_earlier_try(&tagging["TagSet"]),
+    }
 }
 
 fn create_bucket(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {

@@ -46,7 +46,8 @@ pub fn update_request(live: &Value, patch: &Value) -> Value {
 /// Some parameters of a task have the names of ECS, which begin with small letters.
 fn use_names_of_ecs(task: &mut Map<String, Value>) {
     for name in ["CapacityProviderStrategy", "PlacementConstraints", "PlacementStrategy"] {
-        for item in task.get_mut(name).and_then(Value::as_array_mut).into_iter().flatten() {
+        let Some(Value::Array(items)) = task.get_mut(name) else { continue };
+        for item in items {
             if let Value::Object(members) = item {
                 *members = lower_camel_case(members);
             }

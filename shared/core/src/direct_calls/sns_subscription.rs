@@ -6,6 +6,7 @@
 
 use serde_json::{Value, json};
 
+use super::checkpoint::NO_NOTE;
 use super::{
     Calls, Change, ExistenceCheck, OrStop, ServiceType, Stop, Timeout, document, items, made_by_others, pick,
     refused, text,
@@ -49,27 +50,35 @@ fn create(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Value> {
     // Otherwise the response has no ARN until the receiver has confirmed the subscription.
     input.insert("ReturnSubscriptionArn".into(), json!(true));
 
-    let subscribe_and_check = |calls: &mut Calls<'_>, _: &str| {
-        // This also succeeds if the subscription exists. Only `find` tells whether it does.
-        let arn = match calls.call_or_refusal(Sns.idempotent("Subscribe"), input.clone().into())? {
-            Ok(response) => text(&response, "SubscriptionArn").to_owned(),
-            Err(refusal) if refusal.message.contains("already exists") => return Err(made_by_others()),
-            Err(refusal) => return Err(Stop::Refused(refusal)),
-        };
-        calls.created_id = Some(arn.clone());
-        is_listed_by_topic(calls, subscription, &arn)
-    };
-
     // Each poll subscribes again, because SNS may have returned the dead subscription of a deleted topic.
-    calls.begin_and_wait(CREATE_TIMEOUT, |_| Ok(String::new()), subscribe_and_check)?;
+    calls.begin_and_wait(
+        CREATE_TIMEOUT,
+        |_| Ok(NO_NOTE),
+        |calls, _| {
+            let arn = subscribe(calls, input.into())?;
+            calls.created_id = Some(arn.clone());
+            is_listed_by_topic(calls, subscription, &arn)
+        },
+    )?;
     Ok(json!({ "Arn": calls.created_id }))
+}
+
+/// Returns the ARN of the subscription, also if it exists already.
+fn subscribe(calls: &mut Calls<'_>, input: Value) -> OrStop<String> {
+    match calls.call_or_refusal(Sns.idempotent("Subscribe"), input)? {
+        Ok(response) => Ok(text(&response, "SubscriptionArn").to_owned()),
+        Err(refusal) if refusal.message.contains("already exists") => Err(made_by_others()),
+        Err(refusal) => Err(Stop::Refused(refusal)),
+    }
 }
 
 /// Whether the topic lists a subscription. For a while, SNS returns that of a deleted topic with the same name, which delivers
 /// nothing (aws-cloudformation-resource-providers-sns, pull request 70).
 fn is_listed_by_topic(calls: &mut Calls<'_>, subscription: &Value, arn: &str) -> OrStop<bool> {
     let is_this_subscription = |listed: &Value| {
-        listed["SubscriptionArn"] == arn || !is_confirmed(listed) && has_same_protocol(listed, subscription)
+        // An unconfirmed subscription is listed without its ARN.
+        let may_be_unconfirmed_one = !is_confirmed(listed) && has_same_protocol(listed, subscription);
+        listed["SubscriptionArn"] == arn || may_be_unconfirmed_one
     };
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
     match first_listed_arn(calls, "ListSubscriptionsByTopic", topic, is_this_subscription) {
@@ -84,8 +93,11 @@ pub(super) fn region(subscription: &Value) -> Option<Region> {
     Arn::parse(text(subscription, "TopicArn"))?.parsed_region()
 }
 
+/// Returns the ARN of an existing subscription that a create would take over.
 fn find(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Option<String>> {
-    if let Some(region) = region(subscription).filter(|region| region != calls.task.region) {
+    if let Some(region) = region(subscription)
+        && region != *calls.task.region
+    {
         let message = format!(
             "cdkd cannot check whether this subscription already exists: the topic is in {region}, and \
              its subscriptions cannot be listed from the stack's region"
@@ -95,15 +107,11 @@ fn find(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Option<String>> {
 
     // An unconfirmed subscription is ignored, because it delivers nothing, and outlives the stack that has created it
     // (requirement P20).
-    let is_same_subscription = |listed: &Value| {
-        is_confirmed(listed)
-            && has_same_protocol(listed, subscription)
-            && ["TopicArn", "Endpoint"].iter().all(|name| text(listed, name) == text(subscription, name))
-    };
+    let is_same_subscription = |listed: &Value| is_confirmed(listed) && has_same_route(listed, subscription);
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
     match first_listed_arn(calls, "ListSubscriptionsByTopic", topic, is_same_subscription) {
         Err(Stop::Refused(refusal)) if refusal.code == NOT_FOUND_CODE => Ok(None),
-        // A topic of another account may allow nothing but to subscribe. This lists those of the caller.
+        // A topic of another account may allow nothing but to subscribe. This lists the caller's own subscriptions.
         Err(Stop::Refused(refusal)) if refusal.code == "AuthorizationError" => {
             first_listed_arn(calls, "ListSubscriptions", json!({}), is_same_subscription)
         }
@@ -114,6 +122,13 @@ fn find(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Option<String>> {
 /// A listed subscription that nobody has confirmed has a word in place of its ARN.
 fn is_confirmed(listed: &Value) -> bool {
     text(listed, "SubscriptionArn").starts_with("arn:")
+}
+
+/// Whether two subscriptions deliver from the same topic to the same endpoint, with the same protocol.
+fn has_same_route(one: &Value, other: &Value) -> bool {
+    has_same_protocol(one, other)
+        && text(one, "TopicArn") == text(other, "TopicArn")
+        && text(one, "Endpoint") == text(other, "Endpoint")
 }
 
 fn has_same_protocol(one: &Value, other: &Value) -> bool {

@@ -75,10 +75,16 @@ const ATTRIBUTES: &[&str] = &[
 
 /// Returns the wanted properties as attributes, whose values are all texts.
 fn attributes(topic: &Value, wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
-    let attributes = pick(topic, ATTRIBUTES).into_iter().filter(|(name, _)| {
+    let is_fifo = is_on(topic, "FifoTopic");
+    let mut attributes = Map::new();
+    for (name, value) in pick(topic, ATTRIBUTES) {
         // SNS refuses these for a standard topic, even if they are false.
-        let only_fifo = ["FifoTopic", "ContentBasedDeduplication"].contains(&name.as_str());
-        wanted(name) && (!only_fifo || is_on(topic, "FifoTopic"))
-    });
-    attributes.map(|(name, value)| (name, document(&value))).collect()
+        if !is_fifo && ["FifoTopic", "ContentBasedDeduplication"].contains(&name.as_str()) {
+            continue;
+        }
+        if wanted(&name) {
+            attributes.insert(name, document(&value));
+        }
+    }
+    attributes
 }

@@ -46,35 +46,67 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> OrStop<Value> {
     let name = text(queue, "QueueName");
     let mut input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true) });
     let desired_tags = tag_map(&items(queue, "Tags"));
-    let resource_attributes =
-        |calls: &Calls<'_>, url: &Value| json!({ "Arn": calls.arn("sqs", name), "QueueUrl": url });
 
     // `CreateQueue` also succeeds if somebody else has made a queue with the same name and attributes.
-    let url_response = calls.try_call(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }), GONE)?;
-    if let Some(url) = url_response.as_ref().map(|output| &output["QueueUrl"])
-        && let Some(existing_tags) = read_tags(calls, url)?
-    {
+    if let Some(existing) = find_queue(calls, name)? {
+        let url = &existing.url;
         // The create is done if an earlier try of it has made the queue.
-        let Err(not_ours_error) = calls.must_be_from_earlier_try(&existing_tags) else {
-            return Ok(resource_attributes(calls, url));
+        let Err(not_ours_error) = calls.must_be_from_earlier_try(&existing.tags) else {
+            return Ok(arn_and_url(calls, name, url));
         };
 
-        // A deleted queue may seem to exist for a minute, and only a create tells the difference. This probe is sent
-        // without tags, so that it leaves an existing queue unchanged.
-        match calls.call_or_refusal(Sqs.action("CreateQueue"), input.clone())? {
-            Err(refusal) if DELETED_RECENTLY_CODES.contains(&refusal.code.as_str()) => {}
-            Ok(_) if has_probe_made_queue(calls, url, &existing_tags)? => {
+        match probe_name(calls, input.clone(), &existing)? {
+            Probe::NameOfDeletedQueue => {}
+            Probe::MadeQueue => {
                 calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": desired_tags }))?;
-                return Ok(resource_attributes(calls, url));
+                return Ok(arn_and_url(calls, name, url));
             }
-            _ => return Err(not_ours_error),
+            Probe::NameInUse => return Err(not_ours_error),
         }
     }
 
     input["tags"] = desired_tags.into();
     // While SQS holds the name of a deleted queue, this is a conflict, and the whole call is repeated (requirement P17).
     let created = calls.call(Sqs.action("CreateQueue"), input)?;
-    Ok(resource_attributes(calls, &created["QueueUrl"]))
+    Ok(arn_and_url(calls, name, &created["QueueUrl"]))
+}
+
+fn arn_and_url(calls: &Calls<'_>, name: &str, url: &Value) -> Value {
+    json!({ "Arn": calls.arn("sqs", name), "QueueUrl": url })
+}
+
+/// A queue that SQS reports. It may have been deleted within the last minute.
+struct ExistingQueue {
+    url: Value,
+    tags: Value,
+}
+
+fn find_queue(calls: &mut Calls<'_>, name: &str) -> OrStop<Option<ExistingQueue>> {
+    let response = calls.try_call(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }), GONE)?;
+    let Some(response) = response else { return Ok(None) };
+    let url = response["QueueUrl"].clone();
+    let tags = read_tags(calls, &url)?;
+    Ok(tags.map(|tags| ExistingQueue { url, tags }))
+}
+
+/// What [`probe_name`] has found.
+enum Probe {
+    NameOfDeletedQueue,
+    /// The name has just become free, so the probe has created the queue, without tags.
+    MadeQueue,
+    NameInUse,
+}
+
+/// Finds out whether a queue is really there. A deleted queue may seem to exist for a minute, and only a create tells the
+/// difference. That create is sent without tags, so that it leaves an existing queue unchanged.
+fn probe_name(calls: &mut Calls<'_>, input_without_tags: Value, existing: &ExistingQueue) -> OrStop<Probe> {
+    match calls.call_or_refusal(Sqs.action("CreateQueue"), input_without_tags)? {
+        Err(refusal) if DELETED_RECENTLY_CODES.contains(&refusal.code.as_str()) => {
+            Ok(Probe::NameOfDeletedQueue)
+        }
+        Ok(_) if has_probe_made_queue(calls, &existing.url, &existing.tags)? => Ok(Probe::MadeQueue),
+        _ => Ok(Probe::NameInUse),
+    }
 }
 
 /// Returns the tags of a queue, unless it is gone.
@@ -90,13 +122,15 @@ fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value
         return Ok(false);
     }
 
-    let tags = read_tags(calls, url)?;
-    Ok(tags.is_some_and(|tags| tags.as_object().is_none_or(Map::is_empty)))
+    let Some(tags) = read_tags(calls, url)? else { return Ok(false) };
+    Ok(tags.as_object().is_none_or(Map::is_empty))
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
-    let is_setting = |name: &&str| !["QueueName", "Tags"].contains(name);
-    change.must_not_remove(&TYPE.properties.iter().copied().filter(is_setting).collect::<Vec<_>>())?;
+    let settings: Vec<&str> =
+        TYPE.properties.iter().copied().filter(|name| is_queue_attribute(name)).collect();
+    change.must_not_remove(&settings)?;
+
     let url = change.identifier;
     let attributes = attributes(change.desired, |name| change.affects(name));
     if !attributes.is_empty() {
@@ -116,13 +150,21 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
 
 /// Returns the wanted properties as attributes, whose values are all texts.
 fn attributes(queue: &Value, is_wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
-    let properties = queue.as_object().into_iter().flatten();
-    let attributes = properties.filter(|(name, _)| {
+    let is_fifo = is_on(queue, "FifoQueue");
+    let mut attributes = Map::new();
+    for (name, value) in queue.as_object().into_iter().flatten() {
         // SQS refuses these for a standard queue, even if they are false.
-        let is_fifo_only = ["FifoQueue", "ContentBasedDeduplication"].contains(&name.as_str());
-        let left_out =
-            ["QueueName", "Tags"].contains(&name.as_str()) || (is_fifo_only && !is_on(queue, "FifoQueue"));
-        !left_out && is_wanted(name)
-    });
-    attributes.map(|(name, value)| (name.clone(), document(value))).collect()
+        if !is_fifo && ["FifoQueue", "ContentBasedDeduplication"].contains(&name.as_str()) {
+            continue;
+        }
+        if is_queue_attribute(name) && is_wanted(name) {
+            attributes.insert(name.clone(), document(value));
+        }
+    }
+    attributes
+}
+
+/// Whether SQS takes a property in its parameter `Attributes`.
+fn is_queue_attribute(property: &str) -> bool {
+    !["QueueName", "Tags"].contains(&property)
 }

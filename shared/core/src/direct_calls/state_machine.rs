@@ -12,7 +12,7 @@ use crate::resource_types::Service::StepFunctions;
 pub(super) const NAME: &str = "AWS::StepFunctions::StateMachine";
 
 /// The old definition is gone after seconds. If another one stays, somebody else has changed the state machine meanwhile.
-const UPDATE: Timeout = Timeout {
+const UPDATE_TIMEOUT: Timeout = Timeout {
     minutes: 2,
     message: "Step Functions still reports another definition 2 minutes after the update; check that \
      nobody else is changing the state machine",
@@ -25,21 +25,30 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<S
         return Err(Stop::ByCloudControl);
     }
 
-    let send = |calls: &mut Calls<'_>| {
-        let input = json!({ "stateMachineArn": change.identifier, "definition": definition });
-        let updated = calls.call_or_refusal(StepFunctions.idempotent("UpdateStateMachine"), input)?;
-        let updated = updated.map_err(|refusal| match refusal.code.as_str() {
-            "StateMachineDoesNotExist" => refused(NOT_FOUND, &refusal.message),
-            _ => Stop::Refused(refusal),
-        })?;
-        Ok(text(&updated, "revisionId").to_owned())
-    };
-
     // Executions get the old definition for a moment.
-    let revision = calls.begin_and_wait(UPDATE, send, |calls, revision| {
-        let input = json!({ "stateMachineArn": change.identifier });
-        let found = calls.call(StepFunctions.idempotent("DescribeStateMachine"), input)?;
-        Ok(text(&found, "revisionId") == revision)
-    })?;
+    let arn = change.identifier;
+    let revision = calls.begin_and_wait(
+        UPDATE_TIMEOUT,
+        |calls| send_definition(calls, arn, definition),
+        |calls, revision| is_revision_live(calls, arn, revision),
+    )?;
     Ok(Map::from_iter([("StateMachineRevisionId".to_owned(), json!(revision))]))
+}
+
+/// Returns the id of the new revision.
+fn send_definition(calls: &mut Calls<'_>, arn: &str, definition: &Value) -> OrStop<String> {
+    let input = json!({ "stateMachineArn": arn, "definition": definition });
+    match calls.call_or_refusal(StepFunctions.idempotent("UpdateStateMachine"), input)? {
+        Ok(updated) => Ok(text(&updated, "revisionId").to_owned()),
+        Err(refusal) if refusal.code == "StateMachineDoesNotExist" => {
+            Err(refused(NOT_FOUND, &refusal.message))
+        }
+        Err(refusal) => Err(Stop::Refused(refusal)),
+    }
+}
+
+fn is_revision_live(calls: &mut Calls<'_>, arn: &str, revision: &str) -> OrStop<bool> {
+    let input = json!({ "stateMachineArn": arn });
+    let found = calls.call(StepFunctions.idempotent("DescribeStateMachine"), input)?;
+    Ok(text(&found, "revisionId") == revision)
 }
