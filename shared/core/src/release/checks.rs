@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::{Deployed, HandBack};
+use super::{Deployed, HandBack, RecreatedResource};
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
-use crate::name::{ExportName, RecordKey, ResourceType};
+use crate::name::{ExportName, RecordKey};
 use crate::references::extract::digest;
 use crate::references::holds;
 use crate::resource_types::{SecondCreate, second_create};
@@ -20,7 +20,7 @@ use crate::revision::{Revision, required_resources};
 use crate::safeguard::Safeguard;
 use crate::secrets::attribute_store;
 use crate::secrets::placeholders::lift;
-use crate::state::{Provenance, Record, ResourceState, Taint};
+use crate::state::{Record, ResourceState, Taint};
 use crate::template::analysis::drawn_names;
 use crate::template::analysis::drawn_names::{DrawnName, ForeignRead, Source};
 use crate::text::quoted;
@@ -41,72 +41,98 @@ pub fn check_releasable(
 ) -> Result<()> {
     // The root stack has the empty path. Its record lists the resources that the last deploy has yet to delete.
     let left_over = records.get("").and_then(Record::deploy).unwrap_or_default().left_over;
-    if Safeguard::CheckBeforeRelease.is_on() {
-        for (path, record) in records {
-            let refuse = |why: String, hint: &str| {
-                let message =
-                    format!("{} cannot go back to CloudFormation, because {why}", path.record_key(root));
-                Err(Error::new(Code::CannotRelease, message).hint(hint))
-            };
+    if !Safeguard::CheckBeforeRelease.is_on() {
+        return Ok(());
+    }
 
-            if let Some(name) = record.retired_exports().keys().next() {
-                return refuse(
-                    format!(
-                        "its export `{name}` is retired: you removed it from the app, but cdkd still \
-                         provides it for stacks that may import it. CloudFormation would delete the \
-                         export"
-                    ),
-                    "remove the import from the stacks that still use it, and deploy them. Then deploy this \
-                     stack, and release again",
-                );
-            }
-
-            // An unfinished move shows as a departure in the old stack, and as an arrival in the new one.
-            let departed = record.departures().into_iter().map(|(left, _)| left.address().clone());
-            if let Some(moving) = departed.chain(record.arrived_resources().cloned()).next() {
-                return refuse(
-                    format!(
-                        "an earlier deploy stopped partway, and has not finished moving `{moving}` to \
-                     another stack or logical id"
-                    ),
-                    "deploy the app first, which finishes the move; then release again",
-                );
-            }
-
-            if let Some((address, property)) = create_only_property_from_store(record) {
-                return refuse(
-                    format!(
-                        "CloudFormation might replace `{address}`: its property `{property}` is set \
-                         from a secret attribute of another resource. CloudFormation would see that \
-                         property as changed"
-                    ),
-                    "in the app, give that property its current value without referring to the \
-                     attribute. Then deploy, and release again",
-                );
-            }
-
-            let is_left_over = |address: &ResourceAddress| left_over.contains(&path.join(address).into());
-            let difference = match revision.templates.get(path) {
-                Some(template) => difference(record, template, is_left_over),
-                None => Some("a failed or unfinished deploy added this nested stack".to_owned()),
-            };
-            if let Some(why) = difference {
-                return refuse(why, "deploy the app with cdkd until a deploy succeeds. Then release again");
-            }
-
-            // A macro may add any export, so the template alone does not show that an export was removed.
-            if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
-                return refuse(
-                    format!(
-                        "it still provides the export `{name}`, which its template no longer has. \
-                     CloudFormation would delete that export"
-                    ),
-                    "deploy the app with cdkd until a deploy succeeds. Then release again",
-                );
-            }
+    for (path, record) in records {
+        if let Some(Refusal { reason, hint }) = find_refusal(path, record, revision, &left_over) {
+            let message =
+                format!("{} cannot go back to CloudFormation, because {reason}", path.record_key(root));
+            return Err(Error::new(Code::CannotRelease, message).hint(hint));
         }
     }
     Ok(())
+}
+
+/// Why a stack cannot go back to CloudFormation, and what the user can do about it.
+struct Refusal {
+    reason: String,
+    hint: &'static str,
+}
+
+/// Returns the first reason to refuse the stack or nested stack at `path`. `left_over` has the addresses of the
+/// resources that the last successful deploy has yet to delete.
+fn find_refusal(
+    path: &StackPath,
+    record: &Record,
+    revision: &Revision,
+    left_over: &[String],
+) -> Option<Refusal> {
+    const DEPLOY_UNTIL_SUCCESS: &str = "deploy the app with cdkd until a deploy succeeds. Then release again";
+
+    if let Some(name) = record.retired_exports().keys().next() {
+        return Some(Refusal {
+            reason: format!(
+                "its export `{name}` is retired: you removed it from the app, but cdkd still \
+                 provides it for stacks that may import it. CloudFormation would delete the \
+                 export"
+            ),
+            hint: "remove the import from the stacks that still use it, and deploy them. Then deploy this \
+                   stack, and release again",
+        });
+    }
+
+    if let Some(moving) = resource_of_unfinished_move(record) {
+        return Some(Refusal {
+            reason: format!(
+                "an earlier deploy stopped partway, and has not finished moving `{moving}` to \
+                 another stack or logical id"
+            ),
+            hint: "deploy the app first, which finishes the move; then release again",
+        });
+    }
+
+    if let Some((address, property)) = create_only_property_from_store(record) {
+        return Some(Refusal {
+            reason: format!(
+                "CloudFormation might replace `{address}`: its property `{property}` is set \
+                 from a secret attribute of another resource. CloudFormation would see that \
+                 property as changed"
+            ),
+            hint: "in the app, give that property its current value without referring to the \
+                   attribute. Then deploy, and release again",
+        });
+    }
+
+    let is_left_over = |address: &ResourceAddress| left_over.contains(&path.join(address).into());
+    let difference = match revision.templates.get(path) {
+        Some(template) => describe_difference(record, template, is_left_over),
+        None => Some("a failed or unfinished deploy added this nested stack".to_owned()),
+    };
+    if let Some(reason) = difference {
+        return Some(Refusal { reason, hint: DEPLOY_UNTIL_SUCCESS });
+    }
+
+    // A macro may add any export, so the template alone does not show that an export was removed.
+    if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
+        return Some(Refusal {
+            reason: format!(
+                "it still provides the export `{name}`, which its template no longer has. \
+                 CloudFormation would delete that export"
+            ),
+            hint: DEPLOY_UNTIL_SUCCESS,
+        });
+    }
+    None
+}
+
+/// An unfinished move shows as a departure in the old stack, and as an arrival in the new one.
+fn resource_of_unfinished_move(record: &Record) -> Option<ResourceAddress> {
+    if let Some((departed, _)) = record.departures().first() {
+        return Some(departed.address().clone());
+    }
+    record.arrived_resources().next().cloned()
 }
 
 /// Refuses a stack that still uses an outdated value of an import.
@@ -117,22 +143,19 @@ pub fn check_releasable(
 /// # Errors
 /// Returns `CannotRelease`.
 pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<String, Value>) -> Result<()> {
-    let has_outdated_value = |(name, values): &(String, Vec<Provenance>)| {
-        exports.get(name).is_some_and(|current| {
-            values
-                .iter()
-                .filter_map(|held| held.value.as_ref())
-                .any(|held_digest| *held_digest != digest(current))
-        })
-    };
-    let Some((name, _)) = holds::on_record(record).into_iter().find(has_outdated_value) else {
-        return Ok(());
-    };
-    let message = format!(
-        "{key} cannot go back to CloudFormation, because it still uses an earlier value of `{name}`, an export \
-             that has changed since"
-    );
-    Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first, and release again"))
+    for (name, values_in_use) in holds::on_record(record) {
+        let Some(current) = exports.get(&name) else { continue };
+        let mut digests_in_use = values_in_use.iter().filter_map(|provenance| provenance.value.as_ref());
+        if digests_in_use.any(|digest_in_use| *digest_in_use != digest(current)) {
+            let message = format!(
+                "{key} cannot go back to CloudFormation, because it still uses an earlier value of `{name}`, an export \
+                 that has changed since"
+            );
+            let hint = "deploy its app with cdkd first, and release again";
+            return Err(Error::new(Code::CannotRelease, message).hint(hint));
+        }
+    }
+    Ok(())
 }
 
 /// Returns an error for each custom resource that must not be created a second time, because its handler is known to do
@@ -146,20 +169,7 @@ pub fn obstacles_of_handlers(
     foreign_reads: &[ForeignRead],
     accepted: &[String],
 ) -> Vec<Error> {
-    let deployed: Vec<Deployed> =
-        stacks.iter().map(|(plan, _)| Deployed::from_template(&plan.template).unwrap_or_default()).collect();
-    let stack_names = stacks.iter().map(|(plan, _)| plan.key.stack.to_string());
-    let templates = stack_names.zip(deployed.iter().map(|deployed| &deployed.template)).collect();
-
-    // Returns the state of a resource, and whether CloudFormation creates the resource again.
-    let find_resource = |stack: &str, logical_id: &str| {
-        let (plan, record) = stacks.iter().find(|(plan, _)| plan.key.stack.as_str() == stack)?;
-        Some((record.view(logical_id)?, plan.anew.iter().any(|(anew, _)| anew == logical_id)))
-    };
-    let is_not_recreated =
-        |stack: &str, logical_id: &str| find_resource(stack, logical_id).is_some_and(|(_, is_anew)| !is_anew);
-
-    let drawn_values = drawn_names::find(&templates, foreign_reads, &is_not_recreated);
+    let drawn_values = find_drawn_names(stacks, foreign_reads);
 
     let mut errors = Vec::new();
     for (plan, record) in stacks {
@@ -169,33 +179,61 @@ pub fn obstacles_of_handlers(
                 continue;
             }
 
-            let flag = format!("--recreate {}", quoted(&resource.name));
-            let accept_hint = format!("add `{flag}` to accept that the custom resource is created again");
-            if second_create(state.type_name(), state.properties()) == SecondCreate::Harmful {
-                let message = format!(
-                    "CloudFormation cannot import custom resources, and would create `{}` ({}) a second time, which \
-                     may fail, or overwrite or delete data",
-                    resource.name,
-                    state.type_name()
-                );
-                errors.push(
-                    Error::new(Code::CannotRelease, message)
-                        .hint(accept_hint.clone())
-                        .detail(ACCEPTED_BY, flag.as_str()),
-                );
-            }
-
-            let is_from_resource = |name: &&DrawnName| {
-                name.source.stack == plan.key.stack.as_str() && name.source.logical_id == resource.logical_id
-            };
-            let refusals = drawn_values
-                .iter()
-                .filter(is_from_resource)
-                .filter_map(|name| refusal_of_drawn_name(name, state, &accept_hint));
-            errors.extend(refusals.map(|error| error.detail(ACCEPTED_BY, flag.as_str())));
+            let stack = plan.key.stack.as_str();
+            errors.extend(refusals_of_second_create(stack, &resource, state, &drawn_values));
         }
     }
     errors
+}
+
+/// Finds the drawn names in the templates that cdkd has deployed.
+fn find_drawn_names(stacks: &[(&HandBack, Record)], foreign_reads: &[ForeignRead]) -> Vec<DrawnName> {
+    let deployed: Vec<Deployed> =
+        stacks.iter().map(|(plan, _)| Deployed::from_template(&plan.template).unwrap_or_default()).collect();
+    let mut templates = BTreeMap::new();
+    for ((plan, _), deployed) in stacks.iter().zip(&deployed) {
+        templates.insert(plan.key.stack.to_string(), &deployed.template);
+    }
+
+    let must_stay = |stack: &str, logical_id: &str| is_kept_by_release(stacks, stack, logical_id);
+    drawn_names::find(&templates, foreign_reads, &must_stay)
+}
+
+/// Whether a resource exists, and CloudFormation takes it as it is instead of creating it again.
+fn is_kept_by_release(stacks: &[(&HandBack, Record)], stack: &str, logical_id: &str) -> bool {
+    let Some((plan, record)) = stacks.iter().find(|(plan, _)| plan.key.stack.as_str() == stack) else {
+        return false;
+    };
+    let is_created_again = plan.anew.iter().any(|(created_again, _)| created_again == logical_id);
+    record.view(logical_id).is_some() && !is_created_again
+}
+
+/// Returns the reasons not to create one custom resource of `stack` a second time.
+fn refusals_of_second_create(
+    stack: &str,
+    resource: &RecreatedResource,
+    state: &ResourceState,
+    drawn_values: &[DrawnName],
+) -> Vec<Error> {
+    let flag = format!("--recreate {}", quoted(&resource.name));
+    let accept_hint = format!("add `{flag}` to accept that the custom resource is created again");
+
+    let mut errors = Vec::new();
+    if second_create(state.type_name(), state.properties()) == SecondCreate::Harmful {
+        let message = format!(
+            "CloudFormation cannot import custom resources, and would create `{}` ({}) a second time, which \
+             may fail, or overwrite or delete data",
+            resource.name,
+            state.type_name()
+        );
+        errors.push(Error::new(Code::CannotRelease, message).hint(accept_hint.clone()));
+    }
+    for name in drawn_values {
+        if name.source.stack == stack && name.source.logical_id == resource.logical_id {
+            errors.extend(refusal_of_drawn_name(name, state, &accept_hint));
+        }
+    }
+    errors.into_iter().map(|error| error.detail(ACCEPTED_BY, flag.as_str())).collect()
 }
 
 /// Returns an error for each resource whose servers would get different user data, unless `accepted` names it.
@@ -231,9 +269,10 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, alternative_hi
         None => (logical_id.clone(), Some(state.id().into())),
     };
     // A secret must not appear in the hint.
-    let value = value.filter(|value| *value != MASK && lift(value, None).secrets().is_empty());
-    let mut properties = state.properties().as_object().into_iter().flat_map(Map::values);
-    if properties.any(|property| value.as_ref() == Some(property)) {
+    let value = value.filter(|value| !has_secret(value));
+    if let Some(value) = &value
+        && is_value_of_a_property(state, value)
+    {
         return None;
     }
 
@@ -252,55 +291,62 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, alternative_hi
     Some(Error::new(Code::CannotRelease, message).hint(hint))
 }
 
+/// Whether a recorded value is masked, or has a reference to a secret.
+fn has_secret(value: &Value) -> bool {
+    *value == MASK || !lift(value, None).secrets().is_empty()
+}
+
+fn is_value_of_a_property(state: &ResourceState, value: &Value) -> bool {
+    let Some(properties) = state.properties().as_object() else { return false };
+    properties.values().any(|property| property == value)
+}
+
 /// Returns a create-only property that refers to an attribute store, where cdkd keeps secret attributes.
 /// CloudFormation would import the reference, and then see the property as changed.
 fn create_only_property_from_store(record: &Record) -> Option<(&ResourceAddress, String)> {
-    let refers_to_store =
-        |value: &Value| json::strings(value).any(|text| attribute_store::named_in(text).is_some());
+    for (logical_id, state) in record.resource_states() {
+        let Some(schema) = schema::lookup(state.type_name()) else { continue };
+        for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
+            if path.first(state.properties()).is_some_and(refers_to_attribute_store) {
+                return Some((logical_id, path.to_string()));
+            }
+        }
+    }
+    None
+}
 
-    record.resource_states().find_map(|(logical_id, state)| {
-        let schema = schema::lookup(state.type_name())?;
-        let mut create_only_paths = schema.create_only.iter().chain(&schema.conditional_create_only);
-        Some((
-            logical_id,
-            create_only_paths
-                .find(|path| path.first(state.properties()).is_some_and(refers_to_store))?
-                .to_string(),
-        ))
-    })
+fn refers_to_attribute_store(value: &Value) -> bool {
+    json::strings(value).any(|text| attribute_store::named_in(text).is_some())
 }
 
 /// Describes a resource or an export that is in the record but not in the template, or the reverse. The template is
 /// not evaluated, so differences that depend on a condition or a transform are accepted. So are the resources that the last
 /// successful deploy has yet to delete (`is_left_over`).
-fn difference(
+fn describe_difference(
     record: &Record,
     template: &Value,
     is_left_over: impl Fn(&ResourceAddress) -> bool,
 ) -> Option<String> {
-    let resources = &template["Resources"];
     let has_transform = template.get("Transform").is_some();
-    let is_declared = |address: &ResourceAddress, type_name: &ResourceType| {
-        resources[address.as_str()]["Type"] == type_name
-    };
-    let mut states = record.resource_states().filter(|(address, _)| !has_transform && !is_left_over(address));
-    if let Some((address, _)) = states.find(|(address, state)| !is_declared(address, state.type_name())) {
-        return Some(format!(
-            "a failed or unfinished deploy left `{address}` in the stack. CloudFormation would get the \
-             template of the last successful deploy, which does not have this resource"
-        ));
+    if !has_transform {
+        for (address, state) in record.resource_states() {
+            let is_declared = template["Resources"][address.as_str()]["Type"] == state.type_name();
+            if !is_declared && !is_left_over(address) {
+                return Some(format!(
+                    "a failed or unfinished deploy left `{address}` in the stack. CloudFormation would get the \
+                     template of the last successful deploy, which does not have this resource"
+                ));
+            }
+        }
     }
 
-    // A pending delete beside a live resource shows a replacement, unless it is only the remains of a failed create. The list of
-    // leftovers has one address, such as `Queue#`, for all pending deletes of a resource.
-    let mut replaced = record.pending_resources().filter(|(address, old)| {
-        record.view(address).is_some()
-            && Taint::from_state(old).is_none()
-            && !is_left_over(&address.all_pending_deletes())
-    });
-
-    if let Some((address, _)) = replaced.next() {
-        return Some(format!("a failed or unfinished deploy replaced `{address}`"));
+    for (address, pending_delete) in record.pending_resources() {
+        // A pending delete beside a live resource shows a replacement, unless a failed create has left it (tainted).
+        let was_replaced = record.view(address).is_some() && Taint::from_state(pending_delete).is_none();
+        // The list of leftovers has one address, such as `Queue#`, for all pending deletes of a resource.
+        if was_replaced && !is_left_over(&address.all_pending_deletes()) {
+            return Some(format!("a failed or unfinished deploy replaced `{address}`"));
+        }
     }
 
     if let Some(address) = required_resources(template).find(|address| record.view(address).is_none()) {
@@ -310,24 +356,32 @@ fn difference(
         ));
     }
 
-    // An export name that is an expression cannot be compared. Each such name may account for one unlisted export.
+    if has_transform { None } else { describe_undeclared_exports(record, template) }
+}
+
+/// Describes the exports that are in the record but not in the template, if there are any.
+fn describe_undeclared_exports(record: &Record, template: &Value) -> Option<String> {
     let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
     let declared_export_names: Vec<&Value> =
         outputs.filter_map(|output| output.get("Export")?.get("Name")).collect();
-    let computed_count = declared_export_names.iter().filter(|name| !name.is_string()).count();
     let recorded_exports = record.exported_names();
     let unlisted: Vec<&ExportName> = recorded_exports
         .iter()
         .filter(|export| declared_export_names.iter().all(|name| name != export))
         .collect();
-    (!has_transform && unlisted.len() > computed_count).then(|| {
-        let unlisted: Vec<String> = unlisted.iter().map(|name| format!("`{name}`")).collect();
-        format!(
-            "the stack has exports that the template of its last successful deploy lacks. CloudFormation \
-             would remove some of these: {}",
-            unlisted.join(", ")
-        )
-    })
+
+    // An export name that is an expression cannot be compared. Each such name may account for one unlisted export.
+    let computed_count = declared_export_names.iter().filter(|name| !name.is_string()).count();
+    if unlisted.len() <= computed_count {
+        return None;
+    }
+
+    let unlisted: Vec<String> = unlisted.iter().map(|name| format!("`{name}`")).collect();
+    Some(format!(
+        "the stack has exports that the template of its last successful deploy lacks. CloudFormation \
+         would remove some of these: {}",
+        unlisted.join(", ")
+    ))
 }
 
 #[cfg(test)]

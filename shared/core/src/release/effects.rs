@@ -30,7 +30,10 @@ pub struct LiveSetting {
 
 impl LiveSetting {
     pub(super) fn new(logical_id: &str, difference: &Difference, is_kept: bool) -> Self {
-        let value = difference.now.as_ref().map_or_else(|| "gone".to_owned(), Value::to_string);
+        let value = match &difference.now {
+            Some(live_value) => live_value.to_string(),
+            None => "gone".to_owned(),
+        };
         let place = format!("{logical_id}.{}", one_line(&difference.property));
         Self { place, value: clipped(&one_line(&value), LONGEST_VALUE), is_kept }
     }

@@ -13,7 +13,7 @@ use crate::resource_types::facts;
 use crate::stack_plan::live::properties::{has_hidden_text, is_function_call};
 use crate::state::Record;
 
-/// Returns the names and the declarations of the parameters of a template that CloudFormation reads from Parameter Store.
+/// Returns the name and the declaration of each template parameter whose value comes from Parameter Store.
 fn fetched_parameters(template: &Value) -> impl Iterator<Item = (&String, &Value)> {
     let declared = template["Parameters"].as_object().into_iter().flatten();
     declared.filter(|(_, parameter)| {
@@ -28,13 +28,11 @@ impl Deployed {
         let given = self.parameter_texts();
         let mut names = Vec::new();
         for (name, parameter) in fetched_parameters(&self.template) {
-            names.extend(
-                given
-                    .get(name)
-                    .map(String::as_str)
-                    .or_else(|| parameter["Default"].as_str())
-                    .map(str::to_owned),
-            );
+            if let Some(given_name) = given.get(name) {
+                names.push(given_name.clone());
+            } else if let Some(default_name) = parameter["Default"].as_str() {
+                names.push(default_name.to_owned());
+            }
         }
         names
     }
@@ -43,22 +41,24 @@ impl Deployed {
 /// Replaces each expression that depends on Parameter Store with its value from the state record. Whole expressions
 /// are replaced, because the record does not have the values of the parameters themselves.
 pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
-    let user_data_names_stack = record
-        .resource_states()
-        .any(|(_, state)| known_name(state.type_name(), state.properties()).is_some());
-    let mut lookups = LookupFinder { patterns: vec!["{{resolve:ssm:".to_owned()], user_data_names_stack };
-    for (name, _) in fetched_parameters(template) {
-        lookups.patterns.extend([format!("{{\"Ref\":\"{name}\"}}"), format!("${{{name}}}")]);
-    }
+    let mut lookups = LookupFinder::new(template, record);
+    let dependent_conditions = lookups.add_conditions(template);
 
-    // A condition that depends on Parameter Store becomes a constant with its deployed value.
-    for condition in lookups.add_conditions(template) {
-        if let Some(was_condition_true) = was_true(&condition, template, record) {
-            template["Conditions"][&condition] =
-                json!({ "Fn::Equals": ["true", was_condition_true.to_string()] });
+    pin_conditions(template, record, &dependent_conditions);
+    pin_properties(template, record, &lookups);
+    pin_outputs(template, record, &lookups);
+}
+
+/// Turns each of the `conditions` into a constant with its deployed value, if the record shows that value.
+fn pin_conditions(template: &mut Value, record: &Record, conditions: &[String]) {
+    for condition in conditions {
+        if let Some(was_true) = deployed_value_of_condition(condition, template, record) {
+            template["Conditions"][condition] = json!({ "Fn::Equals": ["true", was_true.to_string()] });
         }
     }
+}
 
+fn pin_properties(template: &mut Value, record: &Record, lookups: &LookupFinder) {
     for (logical_id, state) in record.resource_states() {
         if let Some(resource) = template.pointer_mut(&format!("/Resources/{logical_id}"))
             && resource["Type"] == state.type_name()
@@ -67,21 +67,23 @@ pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
             lookups.replace_in(properties, state.properties());
         }
     }
+}
 
+fn pin_outputs(template: &mut Value, record: &Record, lookups: &LookupFinder) {
+    let Some(outputs) = template.get_mut("Outputs") else { return };
     for (name, value) in &record.outputs() {
-        if let Some(expression) =
-            template.get_mut("Outputs").and_then(|outputs| outputs.get_mut(name)?.get_mut("Value"))
-            && lookups.depends_on_store(expression)
-            && !has_hidden_text(value)
-        {
+        let Some(output) = outputs.get_mut(name) else { continue };
+        let Some(expression) = output.get_mut("Value") else { continue };
+        if lookups.depends_on_store(expression) && !has_hidden_text(value) {
             expression.clone_from(value);
         }
     }
 }
 
 /// Infers the deployed value of a condition from a resource or an output that exists only if the condition is true.
-fn was_true(condition: &str, template: &Value, record: &Record) -> Option<bool> {
+fn deployed_value_of_condition(condition: &str, template: &Value, record: &Record) -> Option<bool> {
     for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
+        // cdkd does not deploy some types, such as `AWS::CDK::Metadata`, so their absence from the record proves nothing.
         let is_always_recorded =
             facts(resource["Type"].as_str().unwrap_or_default()).plan.is_passed_over.is_none();
         if resource["Condition"] == condition && is_always_recorded {
@@ -104,6 +106,20 @@ struct LookupFinder {
 }
 
 impl LookupFinder {
+    fn new(template: &Value, record: &Record) -> Self {
+        let user_data_names_stack = record
+            .resource_states()
+            .any(|(_, state)| known_name(state.type_name(), state.properties()).is_some());
+
+        let mut patterns = vec!["{{resolve:ssm:".to_owned()];
+        for (name, _) in fetched_parameters(template) {
+            let in_ref = format!("{{\"Ref\":\"{name}\"}}");
+            let in_sub = format!("${{{name}}}");
+            patterns.extend([in_ref, in_sub]);
+        }
+        Self { patterns, user_data_names_stack }
+    }
+
     /// Whether the value of an expression depends on Parameter Store.
     fn depends_on_store(&self, expression: &Value) -> bool {
         let text = expression.to_string();
@@ -114,36 +130,42 @@ impl LookupFinder {
     /// them, so that an expression which uses such a condition depends on Parameter Store too.
     fn add_conditions(&mut self, template: &Value) -> Vec<String> {
         let mut dependent_conditions = Vec::new();
-        loop {
-            let mut conditions = template["Conditions"].as_object().into_iter().flatten();
-            let Some((name, _)) = conditions.find(|(name, expression)| {
-                !dependent_conditions.contains(*name) && self.depends_on_store(expression)
-            }) else {
-                return dependent_conditions;
-            };
-            self.patterns
-                .extend([format!("{{\"Condition\":\"{name}\"}}"), format!("{{\"Fn::If\":[\"{name}\",")]);
-            dependent_conditions.push(name.clone());
+        while let Some(name) = self.next_dependent_condition(template, &dependent_conditions) {
+            let in_other_condition = format!("{{\"Condition\":\"{name}\"}}");
+            let in_if = format!("{{\"Fn::If\":[\"{name}\",");
+            self.patterns.extend([in_other_condition, in_if]);
+            dependent_conditions.push(name);
         }
+        dependent_conditions
+    }
+
+    fn next_dependent_condition(&self, template: &Value, already_found: &[String]) -> Option<String> {
+        for (name, expression) in template["Conditions"].as_object()? {
+            if !already_found.contains(name) && self.depends_on_store(expression) {
+                return Some(name.clone());
+            }
+        }
+        None
     }
 
     /// Replaces the members that depend on Parameter Store with their `recorded` values, at any depth.
     fn replace_in(&self, members: &mut Map<String, Value>, recorded: &Value) {
-        // Remove the members that the record lacks because a condition chose `AWS::NoValue`.
+        // If the record lacks a member that is an `Fn::If`, then its condition chose `AWS::NoValue`.
         members.retain(|name, expression| {
-            recorded.get(name).is_some()
-                || expression.get("Fn::If").is_none()
-                || !self.depends_on_store(expression)
+            let chose_no_value = recorded.get(name).is_none() && expression.get("Fn::If").is_some();
+            !(chose_no_value && self.depends_on_store(expression))
         });
 
         for (name, expression) in members {
             let Some(value) = recorded.get(name) else { continue };
-            if !self.depends_on_store(expression) || name == "UserData" && self.user_data_names_stack {
+            let must_not_be_pinned = name == "UserData" && self.user_data_names_stack;
+            if must_not_be_pinned || !self.depends_on_store(expression) {
                 continue;
             }
 
             match expression {
                 Value::Object(members) if !is_function_call(members) => self.replace_in(members, value),
+                // The record has only a placeholder for a secret, so the expression has to stay.
                 _ if has_hidden_text(value) => {}
                 _ => expression.clone_from(value),
             }

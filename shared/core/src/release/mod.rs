@@ -12,7 +12,7 @@
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack", "Nesting an existing
 //! stack", and "Metadata", which cannot be the only change of an update.
 //!
-//! [`draft`] calls `hand_back` for each stack, which asks `choose_handover` about each resource. The result is a
+//! [`draft`] calls `plan_stack` for each stack, which asks `choose_handover` about each resource. The result is a
 //! [`HandBack`]. Maps by stack path have the root stack under the empty path.
 
 mod checks;
@@ -149,17 +149,25 @@ impl HandBack {
         if self.imported.is_empty() {
             return vec![(self.template.clone(), &[])];
         }
-        let batches = self.imported.chunks(IMPORT_BATCH_SIZE).enumerate().map(|(batch_index, batch)| {
-            let mut template = self.template.clone();
-            let in_later_batches = self.imported.iter().skip((batch_index + 1) * IMPORT_BATCH_SIZE);
-            let in_later_batches: BTreeSet<&String> =
-                in_later_batches.map(|resource| &resource.logical_id).collect();
-            if let Some(resources) = template["Resources"].as_object_mut() {
-                resources.retain(|logical_id, _| !in_later_batches.contains(logical_id));
-            }
-            (template, batch)
-        });
-        batches.collect()
+
+        let mut batches = Vec::new();
+        for (index, batch) in self.imported.chunks(IMPORT_BATCH_SIZE).enumerate() {
+            batches.push((self.template_of_batch(index), batch));
+        }
+        batches
+    }
+
+    /// Returns the import template without the resources of later batches.
+    fn template_of_batch(&self, batch_index: usize) -> Value {
+        let in_later_batches = self.imported.iter().skip((batch_index + 1) * IMPORT_BATCH_SIZE);
+        let in_later_batches: BTreeSet<&String> =
+            in_later_batches.map(|resource| &resource.logical_id).collect();
+
+        let mut template = self.template.clone();
+        if let Some(resources) = template["Resources"].as_object_mut() {
+            resources.retain(|logical_id, _| !in_later_batches.contains(logical_id));
+        }
+        template
     }
 }
 
@@ -188,8 +196,7 @@ const COPIES: &str = "cdkd:copies";
 
 /// Returns the inline policies that have a copy.
 pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
-    let copies = template.get("Metadata").and_then(|metadata| metadata.get(COPIES)).cloned();
-    copies.and_then(|copies| serde_json::from_value(copies).ok()).unwrap_or_default()
+    serde_json::from_value(template["Metadata"][COPIES].clone()).unwrap_or_default()
 }
 
 /// The key in the metadata of the import template that lists the resources which a stack policy protected before the adoption.
@@ -222,13 +229,22 @@ pub fn policy_after_release(template: &Value) -> Result<String> {
 /// Returns the inline policies of a resource that cdkd deploys in parts (an *expanded* one). An `AWS::IAM::Policy` has one for each of
 /// its roles, users and groups.
 fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
-    let policies = identifiers(state).into_iter().filter_map(|(type_name, identifier)| {
-        let of = facts(&type_name).migration.inline_policy_of?.to_owned();
-        let (name, owner) = identifier.split_once('|')?;
-        let document = state.properties()["PolicyDocument"].clone();
-        Some(InlinePolicy { of, owner: owner.to_owned(), name: name.to_owned(), document })
-    });
-    if schema::is_expanded(state.type_name()) { policies.collect() } else { Vec::new() }
+    if !schema::is_expanded(state.type_name()) {
+        return Vec::new();
+    }
+
+    let mut policies = Vec::new();
+    for (type_name, identifier) in identifiers(state) {
+        let Some(kind_of_owner) = facts(&type_name).migration.inline_policy_of else { continue };
+        let Some((name, owner)) = identifier.split_once('|') else { continue };
+        policies.push(InlinePolicy {
+            of: kind_of_owner.to_owned(),
+            owner: owner.to_owned(),
+            name: name.to_owned(),
+            document: state.properties()["PolicyDocument"].clone(),
+        });
+    }
+    policies
 }
 
 /// The template and the settings that cdkd had deployed. The final update of the release applies them.
@@ -267,11 +283,13 @@ pub fn draft(
 ) -> Vec<HandBack> {
     obstacles.extend(check_releasable(root, records, revision).err());
 
-    let plans = hand_back_all(account, root, records, revision, observed, obstacles);
-    plans.unwrap_or_else(|error| {
-        obstacles.push(error);
-        Vec::new()
-    })
+    match plan_all_stacks(account, root, records, revision, observed, obstacles) {
+        Ok(plans) => plans,
+        Err(error) => {
+            obstacles.push(error);
+            Vec::new()
+        }
+    }
 }
 
 /// Refuses to give a stack a new `AWS::StackId` if the stack passes its id to a nested stack. No change set shows
@@ -280,15 +298,8 @@ pub fn draft(
 /// # Errors
 /// Returns `CannotRelease`.
 pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
-    let resources = revision.templates.get("").and_then(|template| template["Resources"].as_object());
-    let gets_stack_id = |resource: &Value| {
-        resource["Type"] == NESTED
-            && resource["Properties"]["Parameters"].to_string().contains("AWS::StackId")
-    };
-    let Some((logical_id, _)) = resources.into_iter().flatten().find(|(_, resource)| gets_stack_id(resource))
-    else {
-        return Ok(());
-    };
+    let Some(template) = revision.templates.get(StackPath::root()) else { return Ok(()) };
+    let Some(logical_id) = nested_stack_that_gets_stack_id(template) else { return Ok(()) };
 
     let message = format!(
         "{root} cannot go back to CloudFormation, because it would get another `AWS::StackId` there. It \
@@ -298,8 +309,19 @@ pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
         .hint("write the current stack id into the app as a string, deploy, and release again"))
 }
 
+/// Returns the logical id of the first nested stack whose parameters use `AWS::StackId`.
+fn nested_stack_that_gets_stack_id(template: &Value) -> Option<&str> {
+    for (logical_id, resource) in template["Resources"].as_object()? {
+        let parameters = &resource["Properties"]["Parameters"];
+        if resource["Type"] == NESTED && parameters.to_string().contains("AWS::StackId") {
+            return Some(logical_id.as_str());
+        }
+    }
+    None
+}
+
 /// Plans the release of each stack. The paths are visited in reverse order, so that nested stacks precede the root.
-fn hand_back_all(
+fn plan_all_stacks(
     account: &Account,
     root: &RecordKey,
     records: &BTreeMap<StackPath, Record>,
@@ -308,25 +330,23 @@ fn hand_back_all(
     obstacles: &mut Vec<Error>,
 ) -> Result<Vec<HandBack>> {
     let nothing_observed = Observed::default();
-    let plans = records.iter().rev().map(|(path, record)| {
+    let mut plans = Vec::new();
+    for (path, record) in records.iter().rev() {
         let key = path.record_key(root);
-        let (name, mut deployed) = match path.as_str() {
-            "" => (root.stack.to_string(), deployed_root(revision, needs(root, records)?)),
-            path => deployed_nested_stack(records.get("").and_then(|parent| parent.view(path)))
-                .ok_or_else(|| too_deep(&key))?,
+        let (name, mut deployed) = if path.is_root() {
+            (root.stack.to_string(), deployed_root(revision, needed_stacks(root, records)?))
+        } else {
+            // The record of the root has a resource only for the stacks that are nested directly in it.
+            let state = records.get(StackPath::root()).and_then(|parent| parent.view(path));
+            let Some(state) = state else { return Err(nested_too_deeply(&key)) };
+            (stack_name_in_arn(state.id()), deployed_nested_stack(state))
         };
         deployed.template = revision.templates.get(path).cloned().unwrap_or_default();
-        hand_back(
-            account,
-            &key,
-            record,
-            observed.get(path).unwrap_or(&nothing_observed),
-            name,
-            deployed,
-            obstacles,
-        )
-    });
-    plans.collect()
+
+        let observed = observed.get(path).unwrap_or(&nothing_observed);
+        plans.push(plan_stack(account, &key, record, observed, name, deployed, obstacles)?);
+    }
+    Ok(plans)
 }
 
 /// Returns what CloudFormation has to know of the root stack besides its template.
@@ -341,17 +361,21 @@ fn deployed_root(revision: &Revision, needs: Vec<RecordKey>) -> Deployed {
     }
 }
 
-/// Returns the name of a nested stack, and what else its resource state says about it.
-fn deployed_nested_stack(state: Option<&ResourceState>) -> Option<(String, Deployed)> {
-    let name = stack_name_in_arn(state?.id());
-    let properties = state?.properties();
-    let tags = properties["Tags"].as_array().into_iter().flatten();
-    let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone()))).collect();
+/// Returns the parameters and tags of a nested stack, from the state of its resource in the parent.
+fn deployed_nested_stack(state: &ResourceState) -> Deployed {
+    let properties = state.properties();
     let parameters = properties["Parameters"].as_object().cloned().unwrap_or_default();
-    Some((name, Deployed { parameters, tags, ..Deployed::default() }))
+
+    let mut tags = Map::new();
+    for tag in properties["Tags"].as_array().into_iter().flatten() {
+        if let Some(key) = tag["Key"].as_str() {
+            tags.insert(key.to_owned(), tag["Value"].clone());
+        }
+    }
+    Deployed { parameters, tags, ..Deployed::default() }
 }
 
-fn too_deep(key: &RecordKey) -> Error {
+fn nested_too_deeply(key: &RecordKey) -> Error {
     let message = format!(
         "{key} is nested in another nested stack, and CloudFormation can import only one level of nested stacks"
     );
@@ -382,21 +406,7 @@ enum Handover {
 /// Decides how a resource gets into the released stack. `address` is where CloudFormation will have the resource.
 fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<Handover> {
     let logical_id = address.logical_id;
-    let refuse = |message: String, hint: &str| Err(Error::new(Code::CannotRelease, message).hint(hint));
     let type_name = state.type_name();
-    let to_import = |identifier: IndexMap<String, String>| ImportedResource {
-        logical_id: logical_id.to_owned(),
-        type_name: type_name.to_string(),
-        identifier,
-    };
-
-    let move_from_stack = |identifier, stack: String| {
-        Ok(Handover::Move(MovedResource {
-            resource: to_import(identifier),
-            definition: definition(state),
-            stack,
-        }))
-    };
 
     if state.is_unfinished() {
         return refuse(
@@ -411,7 +421,13 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     }
 
     if type_name == NESTED {
-        return move_from_stack(IndexMap::new(), stack_name_in_arn(state.id()));
+        let identifier_not_known_yet = IndexMap::new();
+        return Ok(move_from_stack(
+            stack_name_in_arn(state.id()),
+            logical_id,
+            state,
+            identifier_not_known_yet,
+        ));
     }
 
     if type_name == WAIT_CONDITION {
@@ -426,10 +442,10 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     if let Some(Address { stack, logical_id: former_logical_id }) = Address::from_state(state) {
         // The adoption has left the resource in CloudFormation, but the app has since renamed or moved it. A custom resource that was
         // only renamed can be created again, because the stack retains the old one.
-        if stack == address.stack
-            && schema::is_custom(type_name)
-            && !facts(type_name).migration.is_created_once
-        {
+        let was_only_renamed = stack == address.stack;
+        let allows_second_create =
+            schema::is_custom(type_name) && !facts(type_name).migration.is_created_once;
+        if was_only_renamed && allows_second_create {
             return Ok(Handover::CreateAgain);
         }
 
@@ -463,19 +479,11 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         // every type that Cloud Control supports and that can be in such a stack.
         let schema = schema::lookup(type_name).unwrap_or_default();
         let name = schema.primary_identifier.first().map(ToString::to_string).unwrap_or_default();
-        return move_from_stack(IndexMap::from([(name, state.id().to_string())]), stack.to_owned());
+        let identifier = IndexMap::from([(name, state.id().to_string())]);
+        return Ok(move_from_stack(stack.to_owned(), logical_id, state, identifier));
     }
 
-    // A resource that cannot be imported is created a second time, which some types do not allow. Others allow it only
-    // without a fixed name, which is in the property `coexists_without`. For all other types, `has_conflicting_name` is true.
-    // A security group rule that the record identifies by its content (`is_rule`) instead of an id cannot be imported either.
-    let has_conflicting_name =
-        facts(type_name).migration.coexists_without.is_none_or(|name| state.properties().get(name).is_some());
-    let has_identifiers = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
-    if direct_calls::lacks_cloud_control(type_name) && has_conflicting_name
-        || facts(type_name).migration.is_created_once
-        || !has_identifiers
-    {
+    if allows_neither_import_nor_second_create(state) {
         return refuse(
             format!(
                 "CloudFormation can neither import `{logical_id}` of {key} nor create it again beside the existing one, because of its type {type_name}"
@@ -487,9 +495,59 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
             ),
         );
     }
+
     // Only a single physical resource that Cloud Control supports has the identifier that an import needs.
-    Ok(identifier_by_name(state)
-        .map_or(Handover::CreateAgain, |identifier| Handover::Import(to_import(identifier))))
+    match identifier_by_name(state) {
+        Some(identifier) => Ok(Handover::Import(resource_to_import(logical_id, state, identifier))),
+        None => Ok(Handover::CreateAgain),
+    }
+}
+
+/// Whether CloudFormation cannot import a resource, and cannot create a second one beside it either.
+fn allows_neither_import_nor_second_create(state: &ResourceState) -> bool {
+    let type_name = state.type_name();
+    if facts(type_name).migration.is_created_once {
+        return true;
+    }
+
+    // The record identifies some security group rules by their content, and an import needs an id.
+    if identifiers(state).iter().any(|(part_type, identifier)| is_rule(part_type, identifier)) {
+        return true;
+    }
+
+    // A type without Cloud Control cannot be imported. Some of these types allow a second resource, as long as the app
+    // has not given it a fixed name.
+    let allows_second_resource = match facts(type_name).migration.coexists_without {
+        Some(name_property) => state.properties().get(name_property).is_none(),
+        None => false,
+    };
+    direct_calls::lacks_cloud_control(type_name) && !allows_second_resource
+}
+
+fn refuse(message: String, hint: &str) -> Result<Handover> {
+    Err(Error::new(Code::CannotRelease, message).hint(hint))
+}
+
+fn move_from_stack(
+    stack: String,
+    logical_id: &str,
+    state: &ResourceState,
+    identifier: IndexMap<String, String>,
+) -> Handover {
+    let resource = resource_to_import(logical_id, state, identifier);
+    Handover::Move(MovedResource { resource, definition: definition(state), stack })
+}
+
+fn resource_to_import(
+    logical_id: &str,
+    state: &ResourceState,
+    identifier: IndexMap<String, String>,
+) -> ImportedResource {
+    ImportedResource {
+        logical_id: logical_id.to_owned(),
+        type_name: state.type_name().to_string(),
+        identifier,
+    }
 }
 
 /// Returns the definition of a resource for the import template.
@@ -500,7 +558,7 @@ fn definition(state: &ResourceState) -> Value {
 }
 
 /// Plans the release of one stack or nested stack, which gets this `name` in CloudFormation.
-fn hand_back(
+fn plan_stack(
     account: &Account,
     key: &RecordKey,
     record: &Record,
@@ -525,34 +583,26 @@ fn hand_back(
     let mut anew = Vec::new();
     let mut moved = IndexMap::new();
     for (logical_id, state) in record.resource_states() {
-        let handover = choose_handover(key, Address { stack: &name, logical_id }, state);
-
-        // A refused resource is noted as an obstacle and skipped, so that the other resources are checked too.
-        match handover.map_err(|error| obstacles.push(error)).unwrap_or(Handover::Stay) {
-            Handover::Import(mut resource) => {
-                // An optional part of an identifier may be empty, but `ResourceToImport` accepts no empty value.
-                resource.identifier.retain(|_, value| !value.is_empty());
-                // A recorded identifier may have `*` or a mask in the place of its account or region. `located` fills them in.
-                for value in resource.identifier.values_mut() {
-                    *value = located(PhysicalId::borrowed(value), account, &key.region).into();
-                }
+        match choose_handover(key, Address { stack: &name, logical_id }, state) {
+            Ok(Handover::Import(mut resource)) => {
+                complete_identifier(&mut resource, account, key);
                 let mut definition = definition(state);
                 definition["Properties"] = imports.properties_to_import(logical_id, state);
                 resources.insert(logical_id.to_string(), definition);
                 imported.push(resource);
             }
-            Handover::Move(mut resource) => {
+            Ok(Handover::Move(mut resource)) => {
                 resource.definition["Properties"] = imports.properties_to_import(logical_id, state);
                 moved.insert(logical_id.to_owned(), resource);
             }
-            Handover::Stay => {}
-            Handover::CreateAgain => {
+            Ok(Handover::CreateAgain) => {
                 deployed.policies.extend(inline_policies(state));
-                deployed
-                    .unused
-                    .extend(state.stack().filter(|stack| Address::parse(stack).is_none()).map(str::to_owned));
-                anew.push((logical_id.to_owned(), state.type_name().to_owned()));
+                deployed.unused.extend(single_resource_stack_of(state));
+                anew.push((logical_id.to_string(), state.type_name().to_string()));
             }
+            Ok(Handover::Stay) => {}
+            // Planning continues, so that the other resources are checked too.
+            Err(refusal) => obstacles.push(refusal),
         }
     }
 
@@ -566,13 +616,53 @@ fn hand_back(
         resources.insert("CdkdRelease".to_owned(), placeholder);
     }
 
-    let with_dependencies = |id: &ResourceAddress| {
-        (id.clone(), record.resource(id).map(|state| state.dependency_list()).unwrap_or_default())
-    };
-    let order = dependencies_first(&moved.keys().map(with_dependencies).collect())?;
-    deployed.moved = order.iter().filter_map(|id| moved.shift_remove(id)).collect();
-    // The metadata of the import template carries everything that the later phases need.
+    deployed.moved = in_dependency_order(moved, record)?;
+    let template = build_import_template(record, &deployed, &resources, &effects);
+    check_limits(key, record, &template, &deployed)?;
+    Ok(HandBack { key: key.clone(), name, template, imported, anew })
+}
+
+/// Brings the recorded identifier of a resource into the form that an import accepts.
+fn complete_identifier(resource: &mut ImportedResource, account: &Account, key: &RecordKey) {
+    // An optional part of an identifier may be empty, but `ResourceToImport` accepts no empty value.
+    resource.identifier.retain(|_, value| !value.is_empty());
+    // A recorded identifier may have `*` or a mask in the place of its account or region. `located` fills them in.
+    for value in resource.identifier.values_mut() {
+        *value = located(PhysicalId::borrowed(value), account, &key.region).into();
+    }
+}
+
+/// Returns the name of the single-resource stack that has the resource, if it is in one.
+fn single_resource_stack_of(state: &ResourceState) -> Option<String> {
+    let stack = state.stack()?;
+    let was_left_by_adoption = Address::parse(stack).is_some();
+    if was_left_by_adoption { None } else { Some(stack.to_owned()) }
+}
+
+/// Orders the moved resources so that each comes after those on which it depends.
+fn in_dependency_order(
+    mut moved: IndexMap<ResourceAddress, MovedResource>,
+    record: &Record,
+) -> Result<Vec<MovedResource>> {
+    let mut dependencies: IndexMap<ResourceAddress, Vec<ResourceAddress>> = IndexMap::new();
+    for id in moved.keys() {
+        let depends_on = record.resource(id).map(|state| state.dependency_list()).unwrap_or_default();
+        dependencies.insert(id.clone(), depends_on);
+    }
+
+    let order = dependencies_first(&dependencies)?;
+    Ok(order.iter().filter_map(|id| moved.shift_remove(id)).collect())
+}
+
+/// Returns the import template with these `resources`. Its metadata carries everything that the later phases need.
+fn build_import_template(
+    record: &Record,
+    deployed: &Deployed,
+    resources: &Map<String, Value>,
+    effects: &Effects,
+) -> Value {
     let mut template = json!({ "Metadata": { DEPLOYED: deployed }, "Resources": resources });
+
     let protected = record.resource_states().filter(|(_, state)| state.is_protected());
     let protected: Vec<&str> = protected.map(|(logical_id, _)| logical_id.as_str()).collect();
     if !protected.is_empty() {
@@ -584,12 +674,10 @@ fn hand_back(
     if is_large(&template) {
         template["Metadata"][DEPLOYED] = pack(&template["Metadata"][DEPLOYED]);
     }
-    check_limits(key, record, &template, &deployed)?;
-    let anew = anew.into_iter().map(|(address, type_name)| (address.into(), type_name.into())).collect();
-    Ok(HandBack { key: key.clone(), name, template, imported, anew })
+    template
 }
 
-/// Refuses a release whose later steps would exceed CloudFormation's limits. They run when cdkd's record is gone.
+/// Refuses a release whose later phases would exceed CloudFormation's limits. By then cdkd's record would be gone.
 fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &Deployed) -> Result<()> {
     // This becomes the import template at the end of the second phase.
     let mut complete_import_template = template.clone();
@@ -606,7 +694,7 @@ fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &D
 }
 
 /// Returns the other stacks from which a stack and its nested stacks read.
-fn needs(root: &RecordKey, records: &BTreeMap<StackPath, Record>) -> Result<Vec<RecordKey>> {
+fn needed_stacks(root: &RecordKey, records: &BTreeMap<StackPath, Record>) -> Result<Vec<RecordKey>> {
     let mut needs = BTreeSet::new();
     for record in records.values() {
         let imports =
@@ -652,8 +740,9 @@ impl Deployed {
         inline_imports(&mut template, exports);
         // The change set would create these resources, and CloudFormation refuses names that exist.
         for MovedResource { resource, .. } in &self.moved {
-            let properties = template["Resources"][resource.logical_id.as_str()].get_mut("Properties");
-            for (name, value) in properties.and_then(Value::as_object_mut).into_iter().flatten() {
+            let definition = &mut template["Resources"][resource.logical_id.as_str()];
+            let Some(Value::Object(properties)) = definition.get_mut("Properties") else { continue };
+            for (name, value) in properties {
                 if resource.identifier.contains_key(name) {
                     *value = json!("cdkd-preview");
                 }
@@ -681,13 +770,21 @@ impl Deployed {
 
     /// Returns the values of the parameters as texts, without those that the template does not declare.
     pub fn parameter_texts(&self) -> IndexMap<String, String> {
-        let to_text = |value: &Value| match value {
-            Value::Array(items) => items.iter().filter_map(json::scalar).collect::<Vec<_>>().join(","),
-            other => json::scalar(other).unwrap_or_default(),
-        };
-        let is_declared = |name: &String| self.template["Parameters"].get(name).is_some();
-        let declared = self.parameters.iter().filter(|(name, _)| is_declared(name));
-        declared.map(|(name, value)| (name.clone(), to_text(value))).collect()
+        let mut texts = IndexMap::new();
+        for (name, value) in &self.parameters {
+            if self.template["Parameters"].get(name).is_some() {
+                texts.insert(name.clone(), parameter_text(value));
+            }
+        }
+        texts
+    }
+}
+
+/// Returns the value of a parameter as CloudFormation takes it. A list is separated by commas.
+fn parameter_text(value: &Value) -> String {
+    match value {
+        Value::Array(items) => items.iter().filter_map(json::scalar).collect::<Vec<_>>().join(","),
+        scalar => json::scalar(scalar).unwrap_or_default(),
     }
 }
 
@@ -719,7 +816,7 @@ mod tests {
         let templates =
             deployed.iter().map(|(path, (_, template))| (path.clone(), template.clone())).collect();
         let mut obstacles = Vec::new();
-        let plans = hand_back_all(
+        let plans = plan_all_stacks(
             account,
             root,
             &records,

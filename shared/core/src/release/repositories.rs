@@ -50,21 +50,8 @@ impl AddedStatements {
         }
 
         let declared_policy = parse_embedded_json(&state.properties()[POLICY_PROPERTY]);
-        let is_declared = |statement: &Value| {
-            listed(&declared_policy["Statement"]).iter().any(|declared_statement| {
-                let differences = compare(
-                    schema,
-                    &json!({ POLICY_PROPERTY: declared_statement }),
-                    None,
-                    &json!({ POLICY_PROPERTY: statement }),
-                );
-                has_same_id(declared_statement, statement) || differences.deployed.is_empty()
-            })
-        };
-
         let mut policy = parse_embedded_json(model.get(POLICY_PROPERTY)?).into_owned();
-        let is_added =
-            |statement: &Value| statement["Principal"].get("Service").is_some() && !is_declared(statement);
+        let is_added = |statement: &Value| is_added_by_aws(schema, statement, &declared_policy);
         let (added, other_statements): (Vec<Value>, Vec<Value>) =
             listed(&policy["Statement"]).iter().cloned().partition(is_added);
         if added.is_empty() {
@@ -98,6 +85,22 @@ impl AddedStatements {
         policy["Statement"] = statements.into();
         Some(policy)
     }
+}
+
+/// Whether a statement of the live policy is for an AWS service, and is not in the policy that the app declares.
+fn is_added_by_aws(schema: &TypeSchema, statement: &Value, declared_policy: &Value) -> bool {
+    if statement["Principal"].get("Service").is_none() {
+        return false;
+    }
+    let declared_statements = listed(&declared_policy["Statement"]);
+    !declared_statements.iter().any(|declared| is_same_statement(schema, declared, statement))
+}
+
+/// Whether two statements have the same `Sid`, or drift detection finds no difference between them.
+fn is_same_statement(schema: &TypeSchema, declared: &Value, live: &Value) -> bool {
+    let differences =
+        compare(schema, &json!({ POLICY_PROPERTY: declared }), None, &json!({ POLICY_PROPERTY: live }));
+    has_same_id(declared, live) || differences.deployed.is_empty()
 }
 
 fn has_same_id(one: &Value, other: &Value) -> bool {

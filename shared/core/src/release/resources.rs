@@ -80,8 +80,10 @@ impl Imports<'_> {
     /// Returns the properties of a resource for the import template, and collects the effects of its release.
     pub fn properties_to_import(&mut self, logical_id: &ResourceAddress, state: &ResourceState) -> Value {
         let schema = schema::lookup(state.type_name()).unwrap_or_default();
-        // `known_name` is the name of the single-resource stack, if instances refer to it, as with `cfn-signal`.
-        if known_name(state.type_name(), state.properties()).is_some() {
+        // Instances may refer to their single-resource stack (through which cdkd manages one resource) by its name, as
+        // with `cfn-signal`. The release deletes that stack, so their user data changes.
+        let names_single_resource_stack = known_name(state.type_name(), state.properties()).is_some();
+        if names_single_resource_stack {
             self.effects.new_user_data.push(logical_id.to_string());
         }
         self.check_user_data(logical_id, state, &schema);
@@ -98,8 +100,8 @@ impl Imports<'_> {
             self.effects.unread.push(logical_id.to_string());
         }
 
-        // In old records, a masked secret looks like asterisks that the app has written. They count as the app's own text only if a
-        // part of the template that can have reached this resource has asterisks, and not if only another resource has some.
+        // In old records, a masked secret looks like asterisks that the app has written. So asterisks count as the app's
+        // own text only if they also occur in the definition of this resource, in the parameters or in the mappings.
         let template = &self.template;
         let app_texts =
             json!([template["Resources"][logical_id.as_str()], template["Parameters"], template["Mappings"]]);
@@ -117,20 +119,11 @@ impl Imports<'_> {
         schema: &TypeSchema,
         model: &Value,
     ) -> Value {
-        // Of the texts that somebody has set in AWS, only those that drift detection would show are taken. A property is `withheld`
-        // if its live value must not go into a template.
+        // A text that somebody has set in AWS may be a secret. `Shown` accepts only the texts that drift detection would
+        // show, and a property with any other text is `withheld`.
         let for_import = LiveModel::new(schema, state, model, ForeignTexts::Shown).properties();
         for name in &for_import.withheld {
-            let revert = NextCommand::revert_drift([self.key]);
-            let message = format!(
-                "importing `{logical_id}` of {} into CloudFormation would overwrite its {name}, which was changed \
-                 outside of the app. The new value may be a secret, so cdkd does not copy it into a template",
-                self.key
-            );
-            self.obstacles.push(
-                Error::new(Code::CannotRelease, message)
-                    .hint(format!("write the change into the app and deploy it, or undo it with {revert}")),
-            );
+            self.refuse_withheld_property(logical_id, name);
         }
 
         // The import template gets `for_import`. The final template gets `for_final_template`, which lacks the statements that AWS has
@@ -161,6 +154,19 @@ impl Imports<'_> {
         for_import.properties
     }
 
+    fn refuse_withheld_property(&mut self, logical_id: &ResourceAddress, name: &str) {
+        let revert = NextCommand::revert_drift([self.key]);
+        let message = format!(
+            "importing `{logical_id}` of {} into CloudFormation would overwrite its {name}, which was changed \
+             outside of the app. The new value may be a secret, so cdkd does not copy it into a template",
+            self.key
+        );
+        self.obstacles.push(
+            Error::new(Code::CannotRelease, message)
+                .hint(format!("write the change into the app and deploy it, or undo it with {revert}")),
+        );
+    }
+
     /// Removes a masked secret, or a reference that CloudFormation cannot resolve, from a property that the import
     /// does not write. The final update then sets the real value. It is an obstacle if the import would write the property, or if
     /// the update would replace the resource.
@@ -174,8 +180,7 @@ impl Imports<'_> {
         if properties.get(name).is_none() {
             return;
         }
-        let mut create_only_paths = schema.create_only.iter().filter(|path| path.top() == name);
-        let would_replace = create_only_paths.any(|path| path.first(properties).is_some_and(has_hidden_text));
+        let would_replace = has_create_only_part(schema, properties, name, has_hidden_text);
 
         if would_replace || !import_ignores(&schema.type_name, name) {
             let message = format!(
@@ -226,6 +231,7 @@ impl Imports<'_> {
         state: &ResourceState,
         schema: &TypeSchema,
     ) {
+        // A stack id ends with a UUID, of which apps often use only one part, such as for a unique name.
         let uuid = self.stack_id.rsplit('/').next().unwrap_or_default();
         let uuid_parts: Vec<&str> = uuid.split('-').filter(|part| !part.is_empty()).collect();
         let has_old_id =
@@ -238,8 +244,7 @@ impl Imports<'_> {
             }
             self.effects.new_stack_id.push(format!("{logical_id}.{name}"));
 
-            let mut create_only_paths = schema.create_only.iter().filter(|path| path.top() == name);
-            if create_only_paths.any(|path| path.first(state.properties()).is_some_and(has_old_id)) {
+            if has_create_only_part(schema, state.properties(), name, has_old_id) {
                 let message = format!(
                     "CloudFormation would replace `{logical_id}` of {}: its {name} depends on `AWS::StackId`, which \
                      changes when the stack is released",
@@ -252,6 +257,18 @@ impl Imports<'_> {
             }
         }
     }
+}
+
+/// Whether the property `name` has a create-only part whose value satisfies `predicate`. A change of such a part
+/// replaces the resource.
+fn has_create_only_part(
+    schema: &TypeSchema,
+    properties: &Value,
+    name: &str,
+    predicate: impl Fn(&Value) -> bool,
+) -> bool {
+    let create_only_paths = schema.create_only.iter().filter(|path| path.top() == name);
+    create_only_paths.filter_map(|path| path.first(properties)).any(predicate)
 }
 
 #[cfg(test)]

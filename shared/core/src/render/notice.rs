@@ -34,19 +34,40 @@ impl EndedExecution {
     /// one has superseded, or to a run that has stopped to ask the user.
     pub fn needs_attention(&self) -> bool {
         let input = parse_json(self.input.as_deref());
-        let is_superseded = self.error.as_deref() == Some(Code::Superseded.name());
         let has_failed = ["FAILED", "TIMED_OUT"].contains(&self.status.as_str());
-        has_failed && !is_superseded && !asks_for_dry_run(&input) && !self.has_stopped_to_ask(&input)
+        if !has_failed || self.has_failed_with(Code::Superseded) {
+            return false;
+        }
+        !asks_for_dry_run(&input) && !self.has_stopped_to_ask(&input)
     }
 
     /// Whether the run has stopped before any change, so that `cdkdctl` can show the plan and ask for approval.
     fn has_stopped_to_ask(&self, input: &Value) -> bool {
-        let failed_with = |code: Code| self.error.as_deref() == Some(code.name());
         let details = &parse_json(self.cause.as_deref())["details"];
-
-        let needs_answer = failed_with(Code::ApprovalRequired)
-            || failed_with(Code::RefusedByRule) && details["rule"] == "savedPlan";
+        let needs_saved_plan = self.has_failed_with(Code::RefusedByRule) && details["rule"] == "savedPlan";
+        let needs_answer = self.has_failed_with(Code::ApprovalRequired) || needs_saved_plan;
         input["stopToAsk"] == true && needs_answer
+    }
+
+    fn has_failed_with(&self, code: Code) -> bool {
+        self.error.as_deref() == Some(code.name())
+    }
+
+    /// Returns the error of the execution. One that was aborted or has timed out has none, so its status stands in.
+    fn error_code(&self) -> Option<&str> {
+        match &self.error {
+            Some(error) => Some(error.as_str()),
+            None if self.status == "SUCCEEDED" => None,
+            None => Some(self.status.as_str()),
+        }
+    }
+
+    /// Returns the message of the error. `cause` is the parsed cause of the execution, if the error is one of cdkd.
+    fn error_message(&self, cause: Option<&Cause>) -> String {
+        match cause {
+            Some(cause) => cause.message.clone(),
+            None => self.cause.clone().unwrap_or_else(|| "the execution was ended".to_owned()),
+        }
     }
 }
 
@@ -112,50 +133,28 @@ impl Notice {
         let stack_summaries =
             if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
         let stack_summaries = stack_summaries.as_array().map(Vec::as_slice).unwrap_or_default();
-        let text_field =
-            |summary: &Value, field: &str| summary[field].as_str().unwrap_or_default().to_owned();
 
-        // A run that was stopped or has failed early has reported nothing about its stacks.
-        let mut names: Vec<String> =
-            stack_summaries.iter().map(|summary| text_field(summary, "stack")).collect();
-        if names.is_empty() {
-            names = stacks.iter().map(|key| key.stack.to_string()).collect();
-        }
-        if names.is_empty() {
-            let requested_stacks = input["stacks"].as_array().into_iter().flatten();
-            names = requested_stacks.filter_map(Value::as_str).map(str::to_owned).collect();
-        }
-        let has_failed = ended.status != "SUCCEEDED";
-        let retains_all = input["retainAll"] == true;
         let verb = verb_of_title(run.operation, ended, &input, &output);
+        let names = stack_names(stack_summaries, stacks, &input);
         let title = cut(&format!("{verb} {}", list_of_stacks(&names)), MAX_TITLE_LENGTH);
 
         // The body has a line for each stack, followed by the error if there is one.
-        let line_of_stack = |entry: &Value| {
-            let outcome = match entry["outcome"].as_str().unwrap_or_default() {
-                "destroyed" => Outcome::Destroyed.in_words_of_run(retains_all),
-                other => other,
-            };
-            format!("{} ({}): {outcome}", text_field(entry, "stack"), text_field(entry, "region"))
-        };
-        let mut lines: Vec<String> = stack_summaries.iter().map(line_of_stack).collect();
-        if lines.is_empty() {
-            lines.extend(stacks.iter().map(ToString::to_string));
+        let mut body = lines_of_stacks(stack_summaries, stacks, &input);
+        let error_code = ended.error_code();
+        if let Some(error_code) = error_code {
+            body.push(format!("{error_code}: {}", ended.error_message(cause.as_ref())));
         }
 
-        let error_code = ended.error.clone().or_else(|| has_failed.then(|| ended.status.clone()));
-        if let Some(error_code) = &error_code {
-            let message = cause.as_ref().map(|cause| cause.message.clone()).or_else(|| ended.cause.clone());
-            lines.push(format!(
-                "{error_code}: {}",
-                message.unwrap_or_else(|| "the execution was ended".to_owned())
-            ));
-        }
-
-        let hint = cause.as_ref().and_then(|cause| cause.hint.clone());
+        // An email has the hint in its text, and a chat message has a field for it.
+        let hint = cause.and_then(|cause| cause.hint);
         let started_by = input["startedBy"].as_str().map(|started_by| format!("started by {started_by}"));
-        let text: Vec<String> = lines.iter().cloned().chain(hint.clone()).chain(started_by.clone()).collect();
+        let mut email_lines = body.clone();
+        email_lines.extend(hint.clone());
+        email_lines.extend(started_by.clone());
+        let mut chat_lines = body;
+        chat_lines.extend(started_by);
 
+        let has_failed = ended.status != "SUCCEEDED";
         let mut chat = json!({
             "version": "1.0",
             "source": "custom",
@@ -163,7 +162,7 @@ impl Notice {
             "content": {
                 "textType": "client-markdown",
                 "title": title,
-                "description": cut(&lines.iter().cloned().chain(started_by).collect::<Vec<_>>().join("\n"), MAX_DESCRIPTION_LENGTH),
+                "description": cut(&chat_lines.join("\n"), MAX_DESCRIPTION_LENGTH),
             },
             "metadata": {
                 "threadId": run.name,
@@ -171,7 +170,7 @@ impl Notice {
                 "eventType": format!("cdkd-{}", if has_failed { "failed" } else { "succeeded" }),
                 "relatedResources": [run.execution],
                 "additionalContext": {
-                    "outcome": output["outcome"].as_str().or(error_code.as_deref()).unwrap_or_default(),
+                    "outcome": output["outcome"].as_str().or(error_code).unwrap_or_default(),
                     "execution": run.execution,
                 },
             },
@@ -180,9 +179,48 @@ impl Notice {
             chat["content"]["nextSteps"] = json!([cut(&hint, MAX_DESCRIPTION_LENGTH)]);
         }
 
-        let is_printable = |letter: &char| (' '..='~').contains(letter);
-        Some(Self { title: title.chars().filter(is_printable).collect(), text: text.join("\n"), chat })
+        let subject = title.chars().filter(|letter| (' '..='~').contains(letter)).collect();
+        Some(Self { title: subject, text: email_lines.join("\n"), chat })
     }
+}
+
+/// Returns the names of the stacks for the title. A run that was stopped or has failed early has reported no
+/// `summaries`. Then the names are those of the stacks that it has `selected`, or else those in its `input`.
+fn stack_names(summaries: &[Value], selected: &[RecordKey], input: &Value) -> Vec<String> {
+    if !summaries.is_empty() {
+        return summaries.iter().map(|summary| text_field(summary, "stack").to_owned()).collect();
+    }
+    if !selected.is_empty() {
+        return selected.iter().map(|key| key.stack.to_string()).collect();
+    }
+    let requested = input["stacks"].as_array().into_iter().flatten();
+    requested.filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+/// Returns a line for each stack, with its outcome if the run has reported `summaries`.
+fn lines_of_stacks(summaries: &[Value], selected: &[RecordKey], input: &Value) -> Vec<String> {
+    if summaries.is_empty() {
+        return selected.iter().map(ToString::to_string).collect();
+    }
+
+    let retains_all = input["retainAll"] == true;
+    let mut lines = Vec::new();
+    for summary in summaries {
+        let outcome = match text_field(summary, "outcome") {
+            "destroyed" => Outcome::Destroyed.in_words_of_run(retains_all),
+            outcome => outcome,
+        };
+        lines.push(format!(
+            "{} ({}): {outcome}",
+            text_field(summary, "stack"),
+            text_field(summary, "region")
+        ));
+    }
+    lines
+}
+
+fn text_field<'s>(summary: &'s Value, field: &str) -> &'s str {
+    summary[field].as_str().unwrap_or_default()
 }
 
 /// Returns the words before the names of the stacks in the title, such as "Could not deploy".

@@ -57,6 +57,10 @@ impl ResultView {
 /// Names the resources that a failed run has created, and that its rollback has retained. Steps with a warning of their own are
 /// left out.
 fn retained_by_rollback(stack: &StackResult) -> Vec<String> {
+    if stack.error.is_none() {
+        return Vec::new();
+    }
+
     let steps = stack.steps.as_deref().unwrap_or_default();
     let was_created_in_run =
         |id: &str| steps.iter().any(|step| step.operation == Work::Create && step.logical_id == id);
@@ -65,7 +69,6 @@ fn retained_by_rollback(stack: &StackResult) -> Vec<String> {
     for step in steps.iter().filter(|step| step.operation == Work::Retain && step.warning.is_none()) {
         if let (Some(type_name), Some(physical_id)) = (&step.type_name, &step.physical_id)
             && was_created_in_run(&step.logical_id)
-            && stack.error.is_some()
         {
             retained.push(format!("the {type_name} `{physical_id}`"));
         }
@@ -107,7 +110,7 @@ pub struct PlanView {
     pub deleted_paths: BTreeMap<ResourceAddress, String>,
 }
 
-/// Reads a view of a document. One that has another form gives an empty view.
+/// Reads a document into one of the view types above. Returns an empty view if the document has an unexpected form.
 pub fn view<T: for<'de> Deserialize<'de> + Default>(document: &Value) -> T {
     crate::state::field::convert(document).unwrap_or_default()
 }

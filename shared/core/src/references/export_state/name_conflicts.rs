@@ -40,7 +40,7 @@ pub fn conflicts<'r>(
     records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences)>,
 ) -> Result<()> {
     let mut taken: Vec<TakenName<'_>> = Vec::new();
-    // The stacks for the rollback command in the hint. It also needs a stack that would drop its export in this run.
+    // The hint rolls back all stacks that export one of the names, even those that give up the name in this run.
     let mut exporters = BTreeSet::new();
     for (key, record) in records {
         if key == own || key.region != own.region {
@@ -51,12 +51,14 @@ pub fn conflicts<'r>(
             if !is_only_claimed {
                 exporters.insert(key);
             }
-            if !dropped.contains(&(key.clone(), name.clone())) {
+            let is_given_up = dropped.contains(&(key.clone(), name.clone()));
+            if !is_given_up {
                 taken.push(TakenName { name: name.clone(), owner: key, is_only_claimed });
             }
         }
     }
 
+    // The message lists all taken names, and the hint is about the first one.
     taken.sort();
     let Some(TakenName { owner, is_only_claimed, .. }) = taken.first() else { return Ok(()) };
     let hint = if *is_only_claimed {

@@ -55,19 +55,21 @@ pub(crate) fn recheck_export(
     Err(being_destroyed(key, &[name], why))
 }
 
-/// Checks whether another tool is destroying the producer. `lock` is the one that covers its record ([`root_stack_of`](super::root_stack_of)).
+/// Checks whether another tool is destroying the producer. `lock` is the lock of the producer's
+/// [root stack](super::root_stack_of).
 ///
-/// Another tool writes no intent into the record, so the lock has to be read *before* the record. In the
-/// other order, a destroy could end between the two reads and go unnoticed. An expired lock still counts,
-/// because its owner may be running.
+/// Unlike cdkd, another tool does not note in the record that it is removing exports. So the caller has to read the
+/// lock *before* the record. In the other order, a destroy could end between the two reads and go unnoticed. An expired
+/// lock still counts, because its owner may be running.
 ///
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] while another tool destroys the producer.
 pub(crate) fn check_producer_lock(key: &RecordKey, names: &[&ExportName], lock: Option<&Lock>) -> Result<()> {
     let Some(lock) = lock else { return Ok(()) };
 
-    // A lock with an execution belongs to a run of cdkd, which records its intent. `recheck_export` covers that case.
-    if lock.execution().is_some() || lock.operation() != Some("destroy") {
+    // A run of cdkd notes in the record that it is removing exports, so `recheck_export` covers that case.
+    let is_held_by_cdkd = lock.execution().is_some();
+    if is_held_by_cdkd || lock.operation() != Some("destroy") {
         return Ok(());
     }
     Err(being_destroyed(key, names, &format!("`{}` is destroying the stack", lock.owner())))

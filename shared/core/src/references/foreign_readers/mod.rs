@@ -23,7 +23,7 @@ use crate::name::{RecordKey, Region};
 use crate::next_command::NextCommand;
 
 /// How many readers or reasons a message names.
-const NAMED: usize = 5;
+const MAX_LISTED: usize = 5;
 
 /// The result of a search through the templates of CloudFormation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +47,17 @@ pub fn is_denied_region(region: &Region, home: &Region, message: &str) -> bool {
     region != home && message.contains("service control policy")
 }
 
+/// The outputs of one stack, by how certain it is that a CloudFormation stack reads them.
+#[derive(Default)]
+struct OutputUse<'s> {
+    certainly_read: BTreeSet<&'s str>,
+    /// The stacks that read the outputs in `certainly_read`.
+    readers: BTreeSet<String>,
+    possibly_read: BTreeSet<&'s str>,
+    /// Why the search cannot rule out a reader of the outputs in `possibly_read`.
+    reasons: BTreeSet<String>,
+}
+
 impl ReaderSearch {
     pub fn extend(&mut self, other: Self) {
         self.reads.extend(other.reads);
@@ -61,36 +72,12 @@ impl ReaderSearch {
     pub fn outputs_of(&self, key: &RecordKey, stack: &StackDescription) -> Result<ReadOutputs> {
         self.check_nested(key, stack)?;
 
-        let mut certainly_read = BTreeSet::new();
-        let mut readers = BTreeSet::new();
-        let mut possibly_read = BTreeSet::new();
-        let mut reasons = BTreeSet::new();
-        for name in &stack.outputs {
-            for read in self.reads.iter().filter(|read| read.may_name(key, name)) {
-                if read.is_certain() {
-                    certainly_read.insert(name.as_str());
-                    readers.insert(read.reader.to_string());
-                } else {
-                    possibly_read.insert(name.as_str());
-                    reasons.insert(format!(
-                        "{} has an `Fn::GetStackOutput` whose target cdkd cannot determine",
-                        read.reader
-                    ));
-                }
-            }
-        }
-
-        // A template that was not searched may read any output.
-        if !self.gaps.is_empty() {
-            possibly_read.extend(stack.outputs.iter().map(String::as_str));
-            reasons.extend(self.gaps.iter().cloned());
-        }
-
+        let OutputUse { certainly_read, readers, possibly_read, reasons } = self.find_output_use(key, stack);
         let (with_secrets, possibly_read): (BTreeSet<&str>, BTreeSet<&str>) =
             possibly_read.difference(&certainly_read).partition(|name| secrets::may_have_secret(stack, name));
 
-        let readers = abridged(&Vec::from_iter(readers), NAMED, ", ");
-        let reasons = abridged(&Vec::from_iter(reasons), NAMED, "; ");
+        let readers = abridged(&Vec::from_iter(readers), MAX_LISTED, ", ");
+        let reasons = abridged(&Vec::from_iter(reasons), MAX_LISTED, "; ");
         let mut warnings = Vec::new();
         if !certainly_read.is_empty() {
             warnings.push(format!(
@@ -120,15 +107,42 @@ impl ReaderSearch {
         Ok(ReadOutputs { names, warnings })
     }
 
+    fn find_output_use<'s>(&self, key: &RecordKey, stack: &'s StackDescription) -> OutputUse<'s> {
+        let mut found = OutputUse::default();
+        for name in &stack.outputs {
+            for read in self.reads.iter().filter(|read| read.may_read_output(key, name)) {
+                if read.is_certain() {
+                    found.certainly_read.insert(name.as_str());
+                    found.readers.insert(read.reader.to_string());
+                } else {
+                    found.possibly_read.insert(name.as_str());
+                    found.reasons.insert(format!(
+                        "{} has an `Fn::GetStackOutput` whose target cdkd cannot determine",
+                        read.reader
+                    ));
+                }
+            }
+        }
+
+        // A template that was not searched may read any output.
+        if !self.gaps.is_empty() {
+            found.possibly_read.extend(stack.outputs.iter().map(String::as_str));
+            found.reasons.extend(self.gaps.iter().cloned());
+        }
+        found
+    }
+
     /// Refuses to finish an interrupted adoption if one of the outputs that would leave CloudFormation is certainly read. The record
     /// is written by then, so later deploys would not keep that output current.
     ///
     /// # Errors
     /// Returns `CannotAdopt`, which names the readers.
     pub fn check_unread(&self, key: &RecordKey, leaving: &[String]) -> Result<()> {
-        let is_affected =
-            |read: &&ForeignRead| read.is_certain() && leaving.iter().any(|name| read.may_name(key, name));
-        let Some(readers) = list_readers(self.reads.iter().filter(is_affected)) else { return Ok(()) };
+        let certain_reads = self.reads.iter().filter(|read| read.is_certain());
+        let reads_of_leaving =
+            certain_reads.filter(|read| leaving.iter().any(|name| read.may_read_output(key, name)));
+        let Some(readers) = list_readers(reads_of_leaving) else { return Ok(()) };
+
         let message = format!(
             "an earlier adoption of {key} was interrupted, and finishing it would remove outputs that these \
              CloudFormation stacks read: {readers}"
@@ -140,15 +154,15 @@ impl ReaderSearch {
         )))
     }
 
-    /// Fails if a CloudFormation stack reads an output of one of the nested stacks. The first id is that of the root.
+    /// Fails if a CloudFormation stack reads an output of one of the nested stacks.
     fn check_nested(&self, key: &RecordKey, stack: &StackDescription) -> Result<()> {
+        // The first id is that of the root stack.
         let ids = stack.ids();
         let nested: Vec<&str> = ids.iter().skip(1).map(|id| reads::stack_name(id)).collect();
-        let reads_nested = |read: &&ForeignRead| {
-            read.stack.as_deref().is_some_and(|name| nested.contains(&name))
-                && read.region.as_deref() == Some(key.region.as_str())
-        };
-        let Some(readers) = list_readers(self.reads.iter().filter(reads_nested)) else { return Ok(()) };
+        let reads_of_nested =
+            self.reads.iter().filter(|read| read.reads_from_any(&nested, key.region.as_str()));
+        let Some(readers) = list_readers(reads_of_nested) else { return Ok(()) };
+
         let message =
             format!("these CloudFormation stacks read outputs of a nested stack of {key}: {readers}");
         Err(Error::new(Code::CannotAdopt, message).hint(
@@ -160,5 +174,8 @@ impl ReaderSearch {
 /// Lists the stacks that have these reads, if there are any.
 fn list_readers<'r>(reads: impl Iterator<Item = &'r ForeignRead>) -> Option<String> {
     let readers: BTreeSet<String> = reads.map(|read| read.reader.to_string()).collect();
-    (!readers.is_empty()).then(|| abridged(&Vec::from_iter(readers), NAMED, ", "))
+    if readers.is_empty() {
+        return None;
+    }
+    Some(abridged(&Vec::from_iter(readers), MAX_LISTED, ", "))
 }

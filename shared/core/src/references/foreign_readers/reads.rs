@@ -36,10 +36,16 @@ pub struct ForeignRead {
 
 impl ForeignRead {
     /// Whether this call may read an output of the stack `key`. An unknown argument matches anything.
-    pub(super) fn may_name(&self, key: &RecordKey, output: &str) -> bool {
+    pub(super) fn may_read_output(&self, key: &RecordKey, output: &str) -> bool {
         self.stack.as_deref().is_none_or(|name| name == key.stack.as_str())
             && self.region.as_deref().is_none_or(|name| name == key.region.as_str())
             && self.output.as_deref().is_none_or(|name| name == output)
+    }
+
+    /// Whether this call is known to read from one of the `stacks` in `region`.
+    pub(super) fn reads_from_any(&self, stacks: &[&str], region: &str) -> bool {
+        let Some(stack) = self.stack.as_deref() else { return false };
+        stacks.contains(&stack) && self.region.as_deref() == Some(region)
     }
 
     /// Whether all arguments of the call are known.
@@ -67,9 +73,11 @@ impl ForeignStack<'_> {
         while let Some(value) = to_visit.pop() {
             match value {
                 Value::Object(members) => {
-                    reads.extend(
-                        members.get(GET_STACK_OUTPUT).and_then(|arguments| self.evaluate_call(arguments)),
-                    );
+                    if let Some(arguments) = members.get(GET_STACK_OUTPUT)
+                        && let Some(read) = self.evaluate_call(arguments)
+                    {
+                        reads.push(read);
+                    }
                     to_visit.extend(members.values());
                 }
                 Value::Array(items) => to_visit.extend(items),
@@ -86,6 +94,8 @@ impl ForeignStack<'_> {
         if account.is_some_and(|account| account != self.account.as_str()) {
             return None;
         }
+
+        // Without a region, the call reads from the region of its own stack.
         let region = match arguments.get("Region") {
             Some(given) if given["Ref"] != "AWS::NoValue" => self.evaluate(given),
             _ => Some(self.key.region.to_string()),
@@ -101,7 +111,8 @@ impl ForeignStack<'_> {
     /// Evaluates an expression, if its value is known without the resources.
     fn evaluate(&self, expression: &Value) -> Option<String> {
         if let Some(text) = expression.as_str() {
-            return (!text.contains("{{resolve:")).then(|| text.to_owned());
+            let has_dynamic_reference = text.contains("{{resolve:");
+            return if has_dynamic_reference { None } else { Some(text.to_owned()) };
         }
         let (function, argument) = expression.as_object()?.iter().next()?;
         match function.as_str() {

@@ -57,18 +57,23 @@ impl Scope<'_> {
     /// `name` is a parameter, or has the form `LogicalId.Attribute`.
     fn is_secret_variable(&self, name: &str) -> bool {
         let Some((logical_id, attribute)) = name.split_once('.') else {
-            let value = self.stack.parameters.get(name).and_then(Value::as_str).unwrap_or_default();
-            return self.secret_parameters.iter().any(|secret| secret == name) || has_secret_reference(value);
+            return self.is_secret_parameter(name);
         };
 
         let properties = &self.stack.template["Resources"][logical_id]["Properties"];
-        match self.stack.nested.get(logical_id).zip(attribute.strip_prefix("Outputs.")) {
-            Some((nested, output)) => {
-                self.nested_scope(nested, &properties["Parameters"]).is_secret_output(output)
-            }
-            // An attribute may return the value of the property with the same name.
-            None => self.is_secret_expression(&properties[attribute]),
+        if let Some(nested) = self.stack.nested.get(logical_id)
+            && let Some(output) = attribute.strip_prefix("Outputs.")
+        {
+            return self.nested_scope(nested, &properties["Parameters"]).is_secret_output(output);
         }
+
+        // An attribute may return the value of the property with the same name.
+        self.is_secret_expression(&properties[attribute])
+    }
+
+    fn is_secret_parameter(&self, name: &str) -> bool {
+        let value = self.stack.parameters.get(name).and_then(Value::as_str).unwrap_or_default();
+        self.secret_parameters.iter().any(|secret| secret == name) || has_secret_reference(value)
     }
 
     /// Returns the scope of a nested stack. `parameters` are the expressions that this stack passes to it.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Drawing, Kind};
+use super::{Drawing, Kind, LineKey};
 
 /// The place of a box or a lane, in pixels.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -32,7 +32,7 @@ const MAX_COLUMN_OFFSET: f64 = 248.0;
 pub(super) enum Slot {
     /// The box with this position in the drawing.
     Box(usize),
-    /// The room in which lines cross a column. Those that look alike and lead to the same box share it.
+    /// The room in which lines cross a column. Lines share a lane if they look alike and lead to the same box, `to`.
     Lane { column: usize, to: usize, kind: Kind, has_problem: bool },
 }
 
@@ -59,37 +59,26 @@ impl Layout {
     pub fn new(drawing: &Drawing<'_>) -> Self {
         // Boxes are identified by their index in `drawing.vertices`. A line leads from the stack that reads to its source.
         let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-        for (from, to, ..) in drawing.lines.keys() {
+        for LineKey { from, to, .. } in drawing.lines.keys() {
             reads.entry(*from).or_default().push(*to);
         }
         let column_of = assign_columns(&reads);
         let chains = chains(drawing, &column_of);
 
-        // Order the slots within each column, so that linked slots are close to each other.
-        let mut neighbors: BTreeMap<Slot, BTreeSet<Slot>> = BTreeMap::new();
-        for chain in &chains {
-            for (right, left) in chain.iter().zip(chain.iter().skip(1)) {
-                neighbors.entry(*right).or_default().insert(*left);
-                neighbors.entry(*left).or_default().insert(*right);
-            }
-        }
-
-        let mut by_column: BTreeMap<usize, Vec<Slot>> = BTreeMap::new();
-        for slot in neighbors.keys() {
-            let column = match slot {
-                Slot::Box(index) => column_of.get(index).copied().unwrap_or_default(),
-                Slot::Lane { column, .. } => *column,
-            };
-            by_column.entry(column).or_default().push(*slot);
-        }
-        let mut columns: Vec<Vec<Slot>> = by_column.into_values().collect();
+        let neighbors = neighbors_of_slots(&chains);
+        let mut columns = group_by_column(&neighbors, &column_of);
         reduce_crossings(&mut columns, &neighbors);
 
-        // Turn the order into pixels. A column is as wide as its widest box, and is centered beside the tallest one.
+        Self::place_columns(drawing, &columns, chains)
+    }
+
+    /// Turns the order of the slots into pixels. A column is as wide as its widest box, and is centered beside the
+    /// tallest column.
+    fn place_columns(drawing: &Drawing<'_>, columns: &[Vec<Slot>], chains: Vec<Vec<Slot>>) -> Self {
         let tallest = columns.iter().map(|column| height_of(column)).fold(0.0, f64::max);
         let mut spots = BTreeMap::new();
         let mut x = MARGIN;
-        for column in &columns {
+        for column in columns {
             let width = column.iter().map(|slot| slot_width(drawing, *slot)).fold(0.0, f64::max);
             let mut y = MARGIN + ((tallest - height_of(column)) / 2.0).min(MAX_COLUMN_OFFSET);
             for slot in column {
@@ -114,7 +103,7 @@ impl Layout {
 fn chains(drawing: &Drawing<'_>, column_of: &BTreeMap<usize, usize>) -> Vec<Vec<Slot>> {
     let column_of_box = |index: usize| column_of.get(&index).copied().unwrap_or_default();
     let mut chains = Vec::new();
-    for &(from, to, kind, problem) in drawing.lines.keys() {
+    for &LineKey { from, to, kind, problem } in drawing.lines.keys() {
         // The line that closes a cycle leads to the right.
         let (right, left) = if column_of_box(from) < column_of_box(to) { (to, from) } else { (from, to) };
         let mut chain = vec![Slot::Box(right)];
@@ -127,6 +116,34 @@ fn chains(drawing: &Drawing<'_>, column_of: &BTreeMap<usize, usize>) -> Vec<Vec<
     chains
 }
 
+/// Returns for each slot the slots that come directly before or after it on any line.
+fn neighbors_of_slots(chains: &[Vec<Slot>]) -> BTreeMap<Slot, BTreeSet<Slot>> {
+    let mut neighbors: BTreeMap<Slot, BTreeSet<Slot>> = BTreeMap::new();
+    for chain in chains {
+        for (right, left) in chain.iter().zip(chain.iter().skip(1)) {
+            neighbors.entry(*right).or_default().insert(*left);
+            neighbors.entry(*left).or_default().insert(*right);
+        }
+    }
+    neighbors
+}
+
+/// Returns the slots of each column, from left to right. A box that no line touches is in no column.
+fn group_by_column(
+    neighbors: &BTreeMap<Slot, BTreeSet<Slot>>,
+    column_of: &BTreeMap<usize, usize>,
+) -> Vec<Vec<Slot>> {
+    let mut by_column: BTreeMap<usize, Vec<Slot>> = BTreeMap::new();
+    for slot in neighbors.keys() {
+        let column = match slot {
+            Slot::Box(index) => column_of.get(index).copied().unwrap_or_default(),
+            Slot::Lane { column, .. } => *column,
+        };
+        by_column.entry(column).or_default().push(*slot);
+    }
+    by_column.into_values().collect()
+}
+
 fn height_of(column: &[Slot]) -> f64 {
     column.iter().map(|slot| slot.height()).sum()
 }
@@ -134,15 +151,21 @@ fn height_of(column: &[Slot]) -> f64 {
 /// Returns a width that is enough for the name, and for the region with a note in smaller letters.
 fn slot_width(drawing: &Drawing<'_>, slot: Slot) -> f64 {
     const NOTE_LETTERS: usize = 18;
+    const NAME_LETTER_WIDTH: f64 = 7.6;
+    const SMALL_LETTER_WIDTH: f64 = 6.2;
+    const PADDING: f64 = 24.0;
+
     let Slot::Box(index) = slot else { return 0.0 };
-    let text_width = |letters: usize, letter_width: f64| {
-        f64::from(u32::try_from(letters.min(60)).unwrap_or(60)) * letter_width
-    };
     let Some((vertex, _)) = drawing.vertices.get(index) else { return 0.0 };
 
-    // 7.6 and 6.2 are the pixels per letter of the two lines, and 24 is the padding on both sides.
-    let name_width = text_width(vertex.short_name().chars().count(), 7.6);
-    name_width.max(text_width(vertex.region.chars().count() + NOTE_LETTERS, 6.2)) + 24.0
+    let name_width = text_width(vertex.short_name().chars().count(), NAME_LETTER_WIDTH);
+    let region_width = text_width(vertex.region.chars().count() + NOTE_LETTERS, SMALL_LETTER_WIDTH);
+    name_width.max(region_width) + PADDING
+}
+
+/// Returns the width of a text in a box, which shows at most 60 letters.
+fn text_width(letters: usize, letter_width: f64) -> f64 {
+    f64::from(u32::try_from(letters.min(60)).unwrap_or(60)) * letter_width
 }
 
 /// Returns the column of each box: one more than the highest column of those from which it reads. Only
@@ -161,9 +184,11 @@ fn assign_columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize>
         let mut to_visit = vec![Visit::Enter(*start)];
         while let Some(visit) = to_visit.pop() {
             match visit {
-                Visit::Enter(index) if column_of.contains_key(&index) || on_current_path.contains(&index) => {
-                }
                 Visit::Enter(index) => {
+                    let closes_cycle = on_current_path.contains(&index);
+                    if closes_cycle || column_of.contains_key(&index) {
+                        continue;
+                    }
                     on_current_path.insert(index);
                     to_visit.push(Visit::Leave(index));
                     to_visit.extend(reads.get(&index).into_iter().flatten().map(|to| Visit::Enter(*to)));
@@ -185,32 +210,42 @@ fn assign_columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize>
 /// alternate between left to right and right to left.
 fn reduce_crossings(columns: &mut [Vec<Slot>], neighbors: &BTreeMap<Slot, BTreeSet<Slot>>) {
     let mut middles: BTreeMap<Slot, f64> = BTreeMap::new();
-    let update_middles = |column: &[Slot], middles: &mut BTreeMap<Slot, f64>| {
-        let mut top = -height_of(column) / 2.0;
-        for slot in column {
-            middles.insert(*slot, top + slot.height() / 2.0);
-            top += slot.height();
-        }
-    };
     for column in columns.iter() {
         update_middles(column, &mut middles);
     }
 
     for sweep in 0..SWEEPS {
         for column_index in 0..columns.len() {
-            let column_index = if sweep % 2 == 0 { column_index } else { columns.len() - 1 - column_index };
+            let is_left_to_right = sweep % 2 == 0;
+            let column_index = if is_left_to_right { column_index } else { columns.len() - 1 - column_index };
             let Some(column) = columns.get_mut(column_index) else { continue };
-            let barycenter = |slot: &Slot| {
-                let linked_slots = neighbors.get(slot).into_iter().flatten();
-                let neighbor_middles: Vec<f64> =
-                    linked_slots.filter_map(|other| middles.get(other).copied()).collect();
-                let count = f64::from(u32::try_from(neighbor_middles.len()).unwrap_or(u32::MAX)).max(1.0);
-                neighbor_middles.iter().sum::<f64>() / count
-            };
-            column.sort_by(|a, b| barycenter(a).total_cmp(&barycenter(b)).then(a.cmp(b)));
+
+            let best_height = |slot: &Slot| average_middle_of_neighbors(*slot, neighbors, &middles);
+            column.sort_by(|a, b| best_height(a).total_cmp(&best_height(b)).then(a.cmp(b)));
             update_middles(column, &mut middles);
         }
     }
+}
+
+/// Notes the height of the middle of each slot, measured from the middle of its column.
+fn update_middles(column: &[Slot], middles: &mut BTreeMap<Slot, f64>) {
+    let mut top = -height_of(column) / 2.0;
+    for slot in column {
+        middles.insert(*slot, top + slot.height() / 2.0);
+        top += slot.height();
+    }
+}
+
+fn average_middle_of_neighbors(
+    slot: Slot,
+    neighbors: &BTreeMap<Slot, BTreeSet<Slot>>,
+    middles: &BTreeMap<Slot, f64>,
+) -> f64 {
+    let linked_slots = neighbors.get(&slot).into_iter().flatten();
+    let neighbor_middles: Vec<f64> =
+        linked_slots.filter_map(|neighbor| middles.get(neighbor).copied()).collect();
+    let count = f64::from(u32::try_from(neighbor_middles.len()).unwrap_or(u32::MAX)).max(1.0);
+    neighbor_middles.iter().sum::<f64>() / count
 }
 
 #[cfg(test)]
@@ -225,7 +260,7 @@ mod tests {
         let layout = Layout::new(&drawing);
         let spots: BTreeMap<usize, Spot> = layout.boxes().collect();
         let Layout { width, height, .. } = layout;
-        for (from, to, ..) in drawing.lines.keys() {
+        for LineKey { from, to, .. } in drawing.lines.keys() {
             assert!(spots[from].x > spots[to].x + spots[to].width, "{from} reads {to}");
         }
         let all: Vec<&Spot> = spots.values().collect();

@@ -19,6 +19,7 @@ use crate::name::{ExportName, RecordKey};
 use crate::references::edges::Extract;
 use crate::references::export_state::root_stack_of;
 use crate::references::extract::{RecordReferences, digest};
+use crate::references::imports::Reads;
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Outputs};
 use crate::references::scan::cannot_say;
@@ -139,6 +140,14 @@ enum Kind {
     CfnImport,
 }
 
+/// The references of one stack, from a record that could be read in full.
+struct StackReferences<'r> {
+    record: &'r RecordReferences,
+    reads: &'r Reads,
+}
+
+type ReferencesByStack<'r> = BTreeMap<&'r RecordKey, StackReferences<'r>>;
+
 /// Creates a picture from the records of all stacks.
 ///
 /// # Errors
@@ -147,72 +156,98 @@ enum Kind {
 pub fn from_records<'r>(
     records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
 ) -> Result<Picture> {
-    let mut extracts = BTreeMap::new();
+    let mut all_stacks = ReferencesByStack::new();
     for (key, record) in records {
         let record = record.map_err(|error| unreadable(key, error))?;
         let reads = record.reads.as_ref().map_err(|error| unreadable(key, error))?;
-        extracts.insert(key, (record, reads));
+        all_stacks.insert(key, StackReferences { record, reads });
     }
-
-    let extract_of = |source: &VertexId| match source {
-        VertexId::Stack(key) => extracts.get(key).map(|(record, _)| *record),
-        _ => None,
-    };
 
     let mut stacks = Vec::new();
     let mut with_unknown_imports = Vec::new();
-    for (key, (record, reads)) in &extracts {
-        let mut stack_reads = Vec::new();
-        for Import { export_name, source_stack, source_region } in &reads.imports {
-            let source = VertexId::parse(source_stack, source_region);
-            let producer = extract_of(&source);
-            stack_reads.push(Read::for_import(ExportName::borrowed(export_name), source, record, producer));
+    for (&key, stack) in &all_stacks {
+        if !stack.record.says_imports {
+            with_unknown_imports.push(key.clone());
         }
-
-        for read @ OutputRead { source_stack, source_region, output_name } in &reads.output_reads {
-            let source = VertexId::parse(source_stack, source_region);
-            let missing = extract_of(&source).is_none();
-            // The source has no record because CloudFormation manages it.
-            if missing && reads.is_from_cloudformation(read) {
-                continue;
-            }
-            stack_reads.push(Read { missing, ..Read::new(Kind::OutputRead, output_name, source) });
-        }
-
-        for CfnImport { export_name, source_region } in &reads.cfn_imports {
-            let source = VertexId::CloudFormation(source_region.clone());
-            stack_reads.push(Read::new(Kind::CfnImport, export_name, source));
-        }
-
-        if !record.says_imports {
-            with_unknown_imports.push((*key).clone());
-        }
-
-        let retired = record.retired.iter().map(|(export, resources)| {
-            let is_this_export = |import: &Import| {
-                import.export_name == *export && key.region.as_str() == import.source_region
-            };
-            let importers =
-                extracts.iter().filter(|(_, (_, reads))| reads.imports.iter().any(is_this_export));
-            Retired {
-                export: export.clone(),
-                resources: resources.clone(),
-                importers: importers.map(|(key, _)| (*key).clone()).collect(),
-                is_in_proxy: extracts.get(&root_stack_of(key)).is_some_and(|(root, _)| root.has_proxy),
-            }
-        });
-
         stacks.push(StackNode {
-            retired: retired.collect(),
-            key: (*key).clone(),
-            exports: record.exports.keys().cloned().collect(),
-            withdrawing: record.withdrawing.clone(),
-            reads: stack_reads,
+            key: key.clone(),
+            exports: stack.record.exports.keys().cloned().collect(),
+            withdrawing: stack.record.withdrawing.clone(),
+            retired: retired_exports(key, stack.record, &all_stacks),
+            reads: reads_of_stack(stack, &all_stacks),
         });
     }
 
     let warnings = cannot_say("what these stacks import", &with_unknown_imports).into_iter().collect();
     Ok(Picture { stacks, warnings })
+}
+
+/// Returns the exports and outputs that a stack reads from other stacks.
+fn reads_of_stack(stack: &StackReferences<'_>, all_stacks: &ReferencesByStack<'_>) -> Vec<Read> {
+    let mut reads = Vec::new();
+    for Import { export_name, source_stack, source_region } in &stack.reads.imports {
+        let source = VertexId::parse(source_stack, source_region);
+        let producer = record_of_source(&source, all_stacks);
+        reads.push(Read::for_import(ExportName::borrowed(export_name), source, stack.record, producer));
+    }
+
+    for read in &stack.reads.output_reads {
+        let OutputRead { source_stack, source_region, output_name } = read;
+        let source = VertexId::parse(source_stack, source_region);
+        let missing = record_of_source(&source, all_stacks).is_none();
+        // The source has no record because CloudFormation manages it.
+        if missing && stack.reads.is_from_cloudformation(read) {
+            continue;
+        }
+        reads.push(Read { missing, ..Read::new(Kind::OutputRead, output_name, source) });
+    }
+
+    for CfnImport { export_name, source_region } in &stack.reads.cfn_imports {
+        let source = VertexId::CloudFormation(source_region.clone());
+        reads.push(Read::new(Kind::CfnImport, export_name, source));
+    }
+    reads
+}
+
+fn record_of_source<'r>(
+    source: &VertexId,
+    all_stacks: &ReferencesByStack<'r>,
+) -> Option<&'r RecordReferences> {
+    let VertexId::Stack(key) = source else { return None };
+    all_stacks.get(key).map(|stack| stack.record)
+}
+
+/// Returns the retired exports of the stack `key`, each with the stacks that still import it.
+fn retired_exports(
+    key: &RecordKey,
+    record: &RecordReferences,
+    all_stacks: &ReferencesByStack<'_>,
+) -> Vec<Retired> {
+    let mut retired = Vec::new();
+    for (export, resources) in &record.retired {
+        retired.push(Retired {
+            export: export.clone(),
+            resources: resources.clone(),
+            importers: importers_of(export, key.region.as_str(), all_stacks),
+            is_in_proxy: all_stacks.get(&root_stack_of(key)).is_some_and(|root| root.record.has_proxy),
+        });
+    }
+    retired
+}
+
+fn importers_of(
+    export: &ExportName,
+    region: &str,
+    all_stacks: &ReferencesByStack<'_>,
+) -> BTreeSet<RecordKey> {
+    let mut importers = BTreeSet::new();
+    for (&key, stack) in all_stacks {
+        let imports = &stack.reads.imports;
+        if imports.iter().any(|import| import.export_name == *export && region == import.source_region) {
+            importers.insert(key.clone());
+        }
+    }
+    importers
 }
 
 fn unreadable(key: &RecordKey, error: &Error) -> Error {
@@ -246,11 +281,13 @@ impl Picture {
     /// Returns the retired exports that CloudFormation stacks may import through a proxy stack, each with its stack and its set
     /// of importers. The caller adds the importers that CloudFormation knows to that set.
     pub fn retired_in_proxies(&mut self) -> Vec<(RecordKey, ExportName, &mut BTreeSet<RecordKey>)> {
-        let retired_of_all_stacks = self.stacks.iter_mut().flat_map(|StackNode { key, retired, .. }| {
-            let in_proxy = retired.iter_mut().filter(|retired| retired.is_in_proxy);
-            in_proxy.map(|retired| (key.clone(), retired.export.clone(), &mut retired.importers))
-        });
-        retired_of_all_stacks.collect()
+        let mut in_proxies = Vec::new();
+        for StackNode { key, retired, .. } in &mut self.stacks {
+            for retired in retired.iter_mut().filter(|retired| retired.is_in_proxy) {
+                in_proxies.push((key.clone(), retired.export.clone(), &mut retired.importers));
+            }
+        }
+        in_proxies
     }
 
     /// Returns the document of [`Self::to_json`] for [`Format::Json`], and text for the other formats.
@@ -318,12 +355,13 @@ impl Read {
         let Some(producer) = producer else { return Self { missing: true, ..read } };
 
         let value = producer.exports.get(export_name.as_str());
-        let stale = value.is_some_and(|value| match consumer.built_on.get(export_name.as_str()) {
-            Some(used_digest) => digest(value) != *used_digest,
-            // Older deploys did not record the value that they used. Then the import is stale if any consumer may still have
+        let stale = match (value, consumer.built_on.get(export_name.as_str())) {
+            (None, _) => false,
+            (Some(value), Some(used_digest)) => digest(value) != *used_digest,
+            // The consumer has not recorded which value it uses. Then the import is stale if any consumer may still have
             // an earlier value of the export.
-            None => producer.superseded.contains(export_name),
-        });
+            (Some(_), None) => producer.superseded.contains(export_name),
+        };
 
         let is_withdrawn = producer.withdrawing.contains(export_name);
         Self {
@@ -424,12 +462,22 @@ struct Line<'p> {
     names: Vec<&'p str>,
 }
 
+/// What all reads of one [`Line`] have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LineKey {
+    /// The index of the box that reads.
+    from: usize,
+    /// The index of the box that it reads from.
+    to: usize,
+    kind: Kind,
+    problem: Option<&'static str>,
+}
+
 /// The boxes, and the lines between them.
 struct Drawing<'p> {
     /// Each box, with its stack if that has a state record.
     vertices: Vec<(Vertex, Option<&'p StackNode>)>,
-    /// The key is the index of the box that reads, the index of the box that it reads from, the kind, and the problem.
-    lines: BTreeMap<(usize, usize, Kind, Option<&'static str>), Line<'p>>,
+    lines: BTreeMap<LineKey, Line<'p>>,
 }
 
 impl<'p> Drawing<'p> {
@@ -449,8 +497,9 @@ impl<'p> Drawing<'p> {
             for read in &stack.reads {
                 let to = positions.get(&Vertex::source(&read.source)).copied().unwrap_or_default();
                 let problem = read.problem();
+                let key = LineKey { from, to, kind: read.kind, problem };
                 let empty_line = Line { kind: read.kind, problem, names: Vec::new() };
-                lines.entry((from, to, read.kind, problem)).or_insert(empty_line).names.push(&read.name);
+                lines.entry(key).or_insert(empty_line).names.push(&read.name);
             }
         }
         Self { vertices: vertices.into_iter().collect(), lines }

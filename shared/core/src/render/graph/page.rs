@@ -12,7 +12,7 @@ use super::routes::{Point, routes};
 use crate::assembly::manifests::automatic_output;
 use crate::name::ExportName;
 
-use super::{Drawing, Kind, Line, Picture, StackNode};
+use super::{Drawing, Kind, Line, LineKey, Picture, StackNode};
 use crate::html::{escaped, fill};
 use crate::text::{clipped, several};
 
@@ -90,12 +90,15 @@ fn svg(drawing: &Drawing<'_>) -> String {
 /// Draws the lines, and returns the SVG of their labels.
 fn add_lines(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) -> String {
     let mut labels = String::new();
-    let mut label_positions = Vec::new();
+    let mut label_positions: Vec<Point> = Vec::new();
 
+    // The lines, their chains and their routes all have the same order.
     let routes = layout.chains.iter().zip(routes(layout));
-    for (((from, to, ..), line), (chain, mut points)) in drawing.lines.iter().zip(routes) {
+    for ((key, line), (chain, mut points)) in drawing.lines.iter().zip(routes) {
+        let LineKey { from, to, .. } = key;
         let Some(right_end) = points.first().copied() else { continue };
-        // The tip is at the last point, and the line that closes a cycle leads to the right.
+        // The arrowhead is at the last point. The points go from right to left, but a line that closes a cycle leads
+        // to the right.
         if chain.first() != Some(&Slot::Box(*from)) {
             points.reverse();
         }
@@ -108,13 +111,15 @@ fn add_lines(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) -> String
             "<path class=\"line {class}\" {end_attributes} marker-end=\"url(#tip)\" d=\"{}\"><title>{title}</title></path>",
             curve(&points),
         );
+
         // The label stands in the gap before the box on the right. It is hidden if it would cover another one.
         let x = right_end.x - 8.0;
         let y = right_end.y - 3.0;
-        let is_crowded = label_positions
-            .iter()
-            .any(|(left, top): &(f64, f64)| (left - x).abs() < 1.0 && (top - y).abs() < LABEL_HEIGHT);
-        label_positions.extend((!is_crowded).then_some((x, y)));
+        let position = Point { x, y };
+        let is_crowded = label_positions.iter().any(|earlier| labels_overlap(*earlier, position));
+        if !is_crowded {
+            label_positions.push(position);
+        }
 
         let crowded_class = if is_crowded { " crowded" } else { "" };
         let text = escaped(&short_label(line));
@@ -124,6 +129,11 @@ fn add_lines(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) -> String
         );
     }
     labels
+}
+
+fn labels_overlap(one: Point, other: Point) -> bool {
+    let is_in_same_gap = (one.x - other.x).abs() < 1.0;
+    is_in_same_gap && (one.y - other.y).abs() < LABEL_HEIGHT
 }
 
 /// Draws the box of each stack.
@@ -138,6 +148,8 @@ fn add_boxes(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) {
             Some(stack) if stack.exports.is_empty() => ("", String::new()),
             Some(stack) => ("", several(stack.exports.len(), "export")),
         };
+        let subtitle =
+            if note.is_empty() { vertex.region.clone() } else { format!("{} · {note}", vertex.region) };
 
         let exports = stack.iter().flat_map(|stack| stack.exports.iter().chain(&stack.withdrawing));
         let exports = exports.map(ExportName::as_str).collect::<Vec<_>>().join(", ");
@@ -152,11 +164,7 @@ fn add_boxes(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) {
             escaped(&exports),
             spot.width,
             escaped(&shortened(&vertex.short_name())),
-            escaped(&if note.is_empty() {
-                vertex.region.clone()
-            } else {
-                format!("{} · {note}", vertex.region)
-            }),
+            escaped(&subtitle),
         );
     }
 }
@@ -210,13 +218,7 @@ fn css_class(line: &Line<'_>) -> String {
 /// Returns the rows of the table, one for each line of the drawing.
 fn rows(drawing: &Drawing<'_>) -> String {
     let mut out = String::new();
-    let name_of_box = |index: usize| {
-        let vertex = drawing.vertices.get(index).map(|(vertex, _)| vertex);
-        vertex
-            .map(|vertex| escaped(&format!("{} ({})", vertex.short_name(), vertex.region)))
-            .unwrap_or_default()
-    };
-    for ((from, to, ..), line) in &drawing.lines {
+    for (LineKey { from, to, .. }, line) in &drawing.lines {
         let kind_in_words = match line.kind {
             Kind::Import => "import",
             Kind::OutputRead => "output",
@@ -226,18 +228,28 @@ fn rows(drawing: &Drawing<'_>) -> String {
         let _ = writeln!(
             out,
             "<tr data-from=\"{from}\" data-to=\"{to}\"><td>{}</td><td>{}</td><td>{}</td><td>{kind_in_words}</td><td>{}</td></tr>",
-            name_of_box(*from),
-            readable_names(line)
-                .iter()
-                .zip(&line.names)
-                .map(|(words, name)| format!("<div title=\"{}\">{}</div>", escaped(name), escaped(words)))
-                .collect::<Vec<_>>()
-                .concat(),
-            name_of_box(*to),
+            stack_cell(drawing, *from),
+            names_cell(line),
+            stack_cell(drawing, *to),
             problem.unwrap_or_default(),
         );
     }
     out
+}
+
+/// Returns the content of the table cell that names the box with this index.
+fn stack_cell(drawing: &Drawing<'_>, index: usize) -> String {
+    let Some((vertex, _)) = drawing.vertices.get(index) else { return String::new() };
+    escaped(&format!("{} ({})", vertex.short_name(), vertex.region))
+}
+
+/// Returns the content of the table cell with the exports or outputs of a line. The tooltip has the exact name.
+fn names_cell(line: &Line<'_>) -> String {
+    let mut cell = String::new();
+    for (readable_name, name) in readable_names(line).iter().zip(&line.names) {
+        let _ = write!(cell, "<div title=\"{}\">{}</div>", escaped(name), escaped(readable_name));
+    }
+    cell
 }
 
 /// Lists the exports that an unfinished run is removing.
@@ -257,11 +269,12 @@ fn withdrawing(picture: &Picture) -> String {
 
 /// Lists the stacks that no line touches.
 fn stacks_without_references(drawing: &Drawing<'_>) -> String {
-    let linked: BTreeSet<usize> = drawing.lines.keys().flat_map(|(from, to, ..)| [*from, *to]).collect();
-    let unlinked_vertices = drawing.vertices.iter().enumerate().filter(|(index, _)| !linked.contains(index));
+    let linked: BTreeSet<usize> = drawing.lines.keys().flat_map(|line| [line.from, line.to]).collect();
     let mut items = String::new();
-    for (_, (vertex, _)) in unlinked_vertices {
-        let _ = writeln!(items, "<li>{} ({})</li>", escaped(&vertex.name), escaped(&vertex.region));
+    for (index, (vertex, _)) in drawing.vertices.iter().enumerate() {
+        if !linked.contains(&index) {
+            let _ = writeln!(items, "<li>{} ({})</li>", escaped(&vertex.name), escaped(&vertex.region));
+        }
     }
     if items.is_empty() {
         return String::new();

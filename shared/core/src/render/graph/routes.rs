@@ -33,13 +33,14 @@ pub(super) fn routes(layout: &Layout) -> Vec<Vec<Point>> {
     let right_ends: Vec<End> = layout.chains.iter().filter_map(|chain| End::first_of(chain.iter())).collect();
     let left_ends: Vec<End> =
         layout.chains.iter().filter_map(|chain| End::first_of(chain.iter().rev())).collect();
-    let heights = heights_of_ends(layout, &right_ends).into_iter().zip(heights_of_ends(layout, &left_ends));
-    layout
-        .chains
-        .iter()
-        .zip(heights)
-        .map(|(chain, (right_y, left_y))| route(layout, chain, right_y, left_y))
-        .collect()
+    let right_heights = heights_of_ends(layout, &right_ends);
+    let left_heights = heights_of_ends(layout, &left_ends);
+
+    let mut routes = Vec::new();
+    for ((chain, right_y), left_y) in layout.chains.iter().zip(right_heights).zip(left_heights) {
+        routes.push(route(layout, chain, right_y, left_y));
+    }
+    routes
 }
 
 /// Returns the points of one line: its end at the right box, both sides of each lane, and its end at the left box.
@@ -80,9 +81,8 @@ fn heights_of_ends(layout: &Layout, ends: &[End]) -> Vec<f64> {
     for (slot_of_box, mut lines) in by_box {
         lines.sort_by(|(_, one), (_, other)| spot(layout, *one).y.total_cmp(&spot(layout, *other).y));
 
-        // A bundle is one line, or all lines that go on through the same lane. The bundles get equal distances.
-        let bundles: Vec<_> =
-            lines.chunk_by(|(_, one), (_, other)| one == other && matches!(one, Slot::Lane { .. })).collect();
+        // A bundle is one line, or all lines that go on through the same lane. The bundles are spaced evenly.
+        let bundles: Vec<_> = lines.chunk_by(|(_, one), (_, other)| is_same_lane(*one, *other)).collect();
         let distance = HEIGHT / f64::from(u32::try_from(bundles.len() + 1).unwrap_or(u32::MAX));
         let mut y = spot(layout, slot_of_box).y;
         for bundle in bundles {
@@ -93,13 +93,17 @@ fn heights_of_ends(layout: &Layout, ends: &[End]) -> Vec<f64> {
     heights.into_values().collect()
 }
 
+fn is_same_lane(one: Slot, other: Slot) -> bool {
+    one == other && matches!(one, Slot::Lane { .. })
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
     use proptest::prelude::*;
 
-    use super::super::{Drawing, Kind, Line, Vertex};
+    use super::super::{Drawing, Kind, Line, LineKey, Vertex};
     use super::*;
     use crate::references::testing::key;
 
@@ -110,7 +114,7 @@ mod tests {
             let mut drawing = Drawing { vertices: places, lines: BTreeMap::new() };
             for (from, to, is_weak) in reads {
                 let kind = if is_weak { Kind::OutputRead } else { Kind::Import };
-                drawing.lines.insert((from, to, kind, None), Line { kind, problem: None, names: Vec::new() });
+                drawing.lines.insert(LineKey { from, to, kind, problem: None }, Line { kind, problem: None, names: Vec::new() });
             }
             let layout = Layout::new(&drawing);
             let routes = routes(&layout);

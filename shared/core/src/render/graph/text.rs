@@ -5,18 +5,16 @@
 
 use std::fmt::Write as _;
 
-use super::{Drawing, Kind, Line, Picture};
+use super::{Drawing, Kind, Line, LineKey, Picture};
 
 /// Returns a graph in DOT, for Graphviz.
 pub(super) fn dot(picture: &Picture) -> String {
-    let quoted =
-        |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', " "));
     let drawing = Drawing::new(picture);
     let mut out = String::from(
         "digraph estate {\n  rankdir=RL;\n  node [shape=box, style=rounded, fontname=\"Helvetica\"];\n  edge [fontname=\"Helvetica\", fontsize=10];\n",
     );
     for (index, (vertex, stack)) in drawing.vertices.iter().enumerate() {
-        let label = quoted(&format!("{} ({})", vertex.name, vertex.region));
+        let label = quoted_for_dot(&format!("{} ({})", vertex.name, vertex.region));
         let style = match stack {
             None => ", style=\"rounded,dashed\"",
             Some(stack) if !stack.withdrawing.is_empty() => ", color=red",
@@ -24,35 +22,29 @@ pub(super) fn dot(picture: &Picture) -> String {
         };
         let _ = writeln!(out, "  n{index} [label={label}{style}];");
     }
-    for ((from, to, ..), line) in &drawing.lines {
+    for (LineKey { from, to, .. }, line) in &drawing.lines {
         let style = match line.kind {
             Kind::Import => "solid",
             Kind::OutputRead => "dashed",
             Kind::CfnImport => "dotted",
         };
         let color = if line.problem.is_some() { ", color=orange" } else { "" };
-        let _ = writeln!(out, "  n{from} -> n{to} [label={}, style={style}{color}];", quoted(&label(line)));
+        let _ = writeln!(
+            out,
+            "  n{from} -> n{to} [label={}, style={style}{color}];",
+            quoted_for_dot(&label(line))
+        );
     }
     out.push_str("}\n");
     out
 }
 
+fn quoted_for_dot(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', " "))
+}
+
 /// Returns a flowchart in Mermaid.
 pub(super) fn mermaid(picture: &Picture) -> String {
-    let quoted = |text: &str| {
-        let mut out = String::from("\"");
-        for letter in text.chars() {
-            match letter {
-                '"' | '#' | '<' | '>' | '&' | '`' => {
-                    let _ = write!(out, "#{};", u32::from(letter));
-                }
-                '\n' | '\r' => out.push(' '),
-                other => out.push(other),
-            }
-        }
-        out.push('"');
-        out
-    };
     let drawing = Drawing::new(picture);
     let mut out = String::from("flowchart RL\n");
     for (index, (vertex, stack)) in drawing.vertices.iter().enumerate() {
@@ -61,26 +53,42 @@ pub(super) fn mermaid(picture: &Picture) -> String {
             Some(stack) if !stack.withdrawing.is_empty() => ":::withdrawing",
             Some(_) => "",
         };
-        let label = quoted(&format!("{} ({})", vertex.name, vertex.region));
+        let label = quoted_for_mermaid(&format!("{} ({})", vertex.name, vertex.region));
         let _ = writeln!(out, "  n{index}[{label}]{class}");
     }
-    for ((from, to, ..), line) in &drawing.lines {
+    for (LineKey { from, to, .. }, line) in &drawing.lines {
         let arrow = match line.kind {
             Kind::Import => "-->",
             Kind::OutputRead | Kind::CfnImport => "-.->",
         };
-        let _ = writeln!(out, "  n{from} {arrow}|{}| n{to}", quoted(&label(line)));
+        let _ = writeln!(out, "  n{from} {arrow}|{}| n{to}", quoted_for_mermaid(&label(line)));
     }
     out.push_str("  classDef absent stroke-dasharray:4\n  classDef withdrawing stroke:#d33\n");
     out
 }
 
+/// Quotes a text, and writes the characters that Mermaid would interpret as entity codes, such as `#34;`.
+fn quoted_for_mermaid(text: &str) -> String {
+    let mut out = String::from("\"");
+    for letter in text.chars() {
+        match letter {
+            '"' | '#' | '<' | '>' | '&' | '`' => {
+                let _ = write!(out, "#{};", u32::from(letter));
+            }
+            '\n' | '\r' => out.push(' '),
+            other => out.push(other),
+        }
+    }
+    out.push('"');
+    out
+}
+
 /// Returns the text on a line: the first names for which it stands, and what is wrong with them.
 fn label(line: &Line<'_>) -> String {
-    const MOST: usize = 3;
-    let mut names = line.names.iter().take(MOST).copied().collect::<Vec<_>>().join(", ");
-    if line.names.len() > MOST {
-        let _ = write!(names, " and {} more", line.names.len() - MOST);
+    const MAX_NAMES: usize = 3;
+    let mut names = line.names.iter().take(MAX_NAMES).copied().collect::<Vec<_>>().join(", ");
+    if line.names.len() > MAX_NAMES {
+        let _ = write!(names, " and {} more", line.names.len() - MAX_NAMES);
     }
     match line.problem {
         Some(problem) => format!("{names} ({problem})"),
