@@ -4,6 +4,7 @@
 //! A template is identified by its *position* in the app's list of templates. [`References`] chooses what `Ref` and
 //! `Fn::GetAtt` evaluate to, since the resources may not exist.
 
+use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,10 +60,17 @@ pub(super) struct App<'a> {
     known: &'a Known,
     references: References,
     /// The parsed templates by position, filled on first use. `None` means that a template cannot be parsed.
-    opened: Vec<OnceCell<Option<ParsedTemplate>>>,
-    /// The evaluations that are in progress, to detect stacks that import each other in a cycle. Each entry is the position of a
-    /// template and the name of an output. The name is empty while the template itself is being opened.
-    in_progress: RefCell<BTreeSet<(usize, String)>>,
+    parsed: Vec<OnceCell<Option<ParsedTemplate>>>,
+    /// The evaluations that are in progress, to detect stacks that import each other in a cycle.
+    in_progress: RefCell<BTreeSet<Evaluation>>,
+}
+
+/// A piece of work that may need the values of other templates, and through them its own result.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Evaluation {
+    position: usize,
+    /// The output that is evaluated. It is empty while the template itself is parsed.
+    output_name: String,
 }
 
 /// A template with the parameters and conditions that are known.
@@ -75,13 +83,13 @@ struct ParsedTemplate {
 
 impl<'a> App<'a> {
     pub fn new(templates: &'a [DeclaredTemplate], known: &'a Known, references: References) -> Self {
-        let opened = templates.iter().map(|_| OnceCell::new()).collect();
-        Self { templates, known, references, opened, in_progress: RefCell::default() }
+        let parsed = templates.iter().map(|_| OnceCell::new()).collect();
+        Self { templates, known, references, parsed, in_progress: RefCell::default() }
     }
 
     /// Evaluates an expression of the template at a position.
     pub fn evaluate(&self, position: usize, expression: &Value) -> Node {
-        let Some(ParsedTemplate { template, pseudo, parameters, conditions }) = self.opened(position) else {
+        let Some(ParsedTemplate { template, pseudo, parameters, conditions }) = self.parsed(position) else {
             return unknown();
         };
         let view = &TemplateView { app: self, position };
@@ -93,7 +101,7 @@ impl<'a> App<'a> {
 
     /// Whether a condition of the template at a position is known to be false.
     pub(crate) fn is_false(&self, position: usize, condition: &str) -> bool {
-        self.opened(position).is_some_and(|opened| opened.conditions.get(condition) == Some(&false))
+        self.parsed(position).is_some_and(|parsed| parsed.conditions.get(condition) == Some(&false))
     }
 
     /// Returns the position of the template and the logical id of the resource for which a symbolic value stands.
@@ -126,67 +134,52 @@ impl<'a> App<'a> {
     /// Returns the account and the region of a template, with made-up ones where they are not known.
     fn environment(&self, position: usize) -> Option<(Account, Region)> {
         let account = self.account(position).unwrap_or(SOME_ACCOUNT).parse().ok()?;
-        Some((account, self.region(position).unwrap_or(SOME_REGION).parse().ok()?))
+        let region = self.region(position).unwrap_or(SOME_REGION).parse().ok()?;
+        Some((account, region))
     }
 
     /// Returns the parsed template at a position, and parses it on first use. Returns `None` if it cannot be parsed, or if it is needed for
     /// its own parameters.
-    fn opened(&self, position: usize) -> Option<&ParsedTemplate> {
-        let cell = &self.opened[position];
-        if cell.get().is_none() {
-            let opened = self.unless_circular(position, "", || self.open(position))?;
-            return cell.get_or_init(|| opened).as_ref();
+    fn parsed(&self, position: usize) -> Option<&ParsedTemplate> {
+        let cell = &self.parsed[position];
+        if let Some(parsed) = cell.get() {
+            return parsed.as_ref();
         }
-        cell.get()?.as_ref()
+
+        let evaluation = Evaluation { position, output_name: String::new() };
+        let parsed = self.unless_circular(&evaluation, || self.parse(position))?;
+        cell.get_or_init(|| parsed).as_ref()
     }
 
     /// Runs `work`, or returns `None` if the same evaluation is already in progress.
-    fn unless_circular<T>(&self, position: usize, output_name: &str, work: impl FnOnce() -> T) -> Option<T> {
-        let entry = (position, output_name.to_owned());
-        if !self.in_progress.borrow_mut().insert(entry.clone()) {
+    fn unless_circular<T>(&self, evaluation: &Evaluation, work: impl FnOnce() -> T) -> Option<T> {
+        if !self.in_progress.borrow_mut().insert(evaluation.clone()) {
             return None;
         }
         let result = work();
-        self.in_progress.borrow_mut().remove(&entry);
+        self.in_progress.borrow_mut().remove(evaluation);
         Some(result)
     }
 
     /// Parses a template, and evaluates its parameters and conditions as far as they are known.
-    fn open(&self, position: usize) -> Option<ParsedTemplate> {
+    fn parse(&self, position: usize) -> Option<ParsedTemplate> {
         let declared = &self.templates[position];
         let (account, region) = self.environment(position)?;
-        let key = declared.path.record_key(&RecordKey::new(declared.stack.parse().ok()?, region));
+        let root_key = RecordKey::new(declared.stack.parse().ok()?, region);
+        let key = declared.path.record_key(&root_key);
         let mut pseudo = selection::pseudo(&key, &account, &[]);
         pseudo.stack_name = flatten(&pseudo.stack_name);
+
         let template = Template::parse(declared.document.to_string().as_bytes(), key.stack.as_str()).ok()?;
         let declared_parameters = known_parameters(&template, &self.parameter_sources(position));
 
-        // Pseudo parameters without a known value are made unknown, by shadowing each with a parameter of the same
-        // name.
         let mut parameters = declared_parameters.clone();
-        let mut unknown_pseudo_parameters = vec!["AWS::StackId", "AWS::NotificationARNs"];
-        if self.account(position).is_none() {
-            unknown_pseudo_parameters.push("AWS::AccountId");
-        }
-
-        if self.region(position).is_none() {
-            unknown_pseudo_parameters.extend(["AWS::Region", "AWS::Partition", "AWS::URLSuffix"]);
-        }
-        parameters
-            .values
-            .extend(unknown_pseudo_parameters.into_iter().map(|name| (name.to_owned(), unknown())));
-
+        self.hide_made_up_pseudo_parameters(position, &mut parameters);
         if self.references == References::Described {
-            // The default of a parameter of an SSM type names where its value comes from.
-            for (name, parameter) in
-                template.parameters.iter().filter(|(_, parameter)| parameter.is_fetched())
-            {
-                let source = Reason::Other(parameter.default.clone().unwrap_or_default());
-                parameters.values.insert(name.clone(), Node::Unknown(source));
-            }
+            describe_ssm_parameters(&template, &mut parameters);
         }
 
-        let expanded = template.expand(&parameters, &pseudo).ok().map(std::borrow::Cow::into_owned);
+        let expanded = template.expand(&parameters, &pseudo).ok().map(Cow::into_owned);
         let template = expanded.unwrap_or(template);
         let conditions = known_conditions(&template, &parameters, &pseudo);
 
@@ -197,70 +190,104 @@ impl<'a> App<'a> {
         Some(ParsedTemplate { template, pseudo, parameters, conditions })
     }
 
+    /// Makes the pseudo parameters with made-up values unknown, by shadowing each with a parameter of the same name.
+    fn hide_made_up_pseudo_parameters(&self, position: usize, parameters: &mut BoundParameters) {
+        let mut made_up = vec!["AWS::StackId", "AWS::NotificationARNs"];
+        if self.account(position).is_none() {
+            made_up.push("AWS::AccountId");
+        }
+        if self.region(position).is_none() {
+            made_up.extend(["AWS::Region", "AWS::Partition", "AWS::URLSuffix"]);
+        }
+
+        for name in made_up {
+            parameters.values.insert(name.to_owned(), unknown());
+        }
+    }
+
     /// Returns the parameter values of a template. A root stack has them from the manifest and the last deploy, and a
     /// nested stack from its parent.
     fn parameter_sources(&self, position: usize) -> ParameterSources {
         let declared = &self.templates[position];
-        if declared.path.is_root() {
-            let manifest_parameters = declared.parameters.iter();
-            let previous = self.known.parameters.get(&declared.stack).cloned().unwrap_or_default();
+        if !declared.path.is_root() {
             return ParameterSources {
-                manifest: manifest_parameters
-                    .map(|(name, value)| (name.clone(), value.as_str().into()))
-                    .collect(),
-                previous: previous.into_iter().collect(),
+                passed: self.parameters_from_parent(position),
                 ..ParameterSources::default()
             };
         }
 
-        let (path, logical_id) = declared.path.address().parts();
-        let passed = self.find_in_same_stack(position, &path).map(|parent| {
-            let resource = &self.templates[parent].document["Resources"][logical_id.as_str()];
-            self.evaluate(parent, &resource["Properties"]["Parameters"])
-        });
+        let manifest: IndexMap<String, Value> =
+            declared.parameters.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
+        let previous = self.known.parameters.get(&declared.stack).cloned().unwrap_or_default();
+        ParameterSources { manifest, previous: previous.into_iter().collect(), ..ParameterSources::default() }
+    }
 
-        let passed = match passed {
-            Some(Node::Map(passed)) => passed,
-            Some(Node::Null) => IndexMap::new(),
-            _ => {
-                let names = declared.document["Parameters"].as_object().into_iter().flat_map(Map::keys);
-                names.map(|name| (name.clone(), unknown())).collect()
+    /// Returns the values that a nested stack gets from its parent. If they cannot be evaluated, each parameter is unknown.
+    fn parameters_from_parent(&self, position: usize) -> IndexMap<String, Node> {
+        let declared = &self.templates[position];
+        let (parent_path, logical_id) = declared.path.address().parts();
+        if let Some(parent) = self.find_in_same_stack(position, &parent_path) {
+            let resource = &self.templates[parent].document["Resources"][logical_id.as_str()];
+            match self.evaluate(parent, &resource["Properties"]["Parameters"]) {
+                Node::Map(passed) => return passed,
+                Node::Null => return IndexMap::new(),
+                _ => {}
             }
-        };
-        ParameterSources { passed, ..ParameterSources::default() }
+        }
+
+        let Some(parameters) = declared.document["Parameters"].as_object() else { return IndexMap::new() };
+        parameters.keys().map(|name| (name.clone(), unknown())).collect()
     }
 
     /// Returns the position of the nested template at `path`, in the same root stack as the template at `position`.
     fn find_in_same_stack(&self, position: usize, path: &str) -> Option<usize> {
         let own = &self.templates[position];
-        let is_template_at_path = |other: &DeclaredTemplate| {
-            other.stack == own.stack && other.region == own.region && other.path == path
-        };
-        self.templates.iter().position(is_template_at_path)
+        self.templates.iter().position(|template| {
+            template.stack == own.stack && template.region == own.region && template.path == path
+        })
     }
 
-    /// Returns the positions of the templates that may be deployed in a region.
+    /// Returns the positions of the templates that may be deployed in a region. An unknown region matches all others.
     fn positions_in_region(&self, region: Option<&str>) -> impl Iterator<Item = usize> {
-        (0..self.templates.len()).filter(move |position| {
-            region.zip(self.region(*position)).is_none_or(|(wanted, own)| wanted == own)
+        (0..self.templates.len()).filter(move |position| match (region, self.region(*position)) {
+            (Some(wanted), Some(own)) => wanted == own,
+            _ => true,
         })
     }
 
     /// Evaluates an output. Returns `None` if the template lacks it, or if it depends on itself.
     fn output(&self, position: usize, name: &str) -> Option<Node> {
         let value = self.templates[position].document["Outputs"][name].get("Value")?;
-        self.unless_circular(position, name, || self.evaluate(position, value))
+        let evaluation = Evaluation { position, output_name: name.to_owned() };
+        self.unless_circular(&evaluation, || self.evaluate(position, value))
     }
 
     /// Returns the outputs of a template that are exported under this name, each with the template's position.
     fn outputs_exported_as(&self, position: usize, export: &ExportName) -> Vec<(usize, &'a str)> {
-        let outputs = self.templates[position].document["Outputs"].as_object().into_iter().flatten();
-        let has_name = |(_, output): &(&String, &Value)| match &output["Export"]["Name"] {
-            Value::Null => false,
-            Value::String(name) => name == export,
-            computed => self.evaluate(position, computed).as_plain() == Some(export),
+        let Some(outputs) = self.templates[position].document["Outputs"].as_object() else {
+            return Vec::new();
         };
-        outputs.filter(has_name).map(|(name, _)| (position, name.as_str())).collect()
+
+        let mut exported = Vec::new();
+        for (output_name, output) in outputs {
+            let has_export_name = match &output["Export"]["Name"] {
+                Value::Null => false,
+                Value::String(name) => name == export,
+                computed => self.evaluate(position, computed).as_plain() == Some(export),
+            };
+            if has_export_name {
+                exported.push((position, output_name.as_str()));
+            }
+        }
+        exported
+    }
+}
+
+/// Describes each parameter of an SSM type by its default, which names the SSM parameter that has the value.
+fn describe_ssm_parameters(template: &Template, parameters: &mut BoundParameters) {
+    for (name, parameter) in template.parameters.iter().filter(|(_, parameter)| parameter.is_fetched()) {
+        let source = Reason::Other(parameter.default.clone().unwrap_or_default());
+        parameters.values.insert(name.clone(), Node::Unknown(source));
     }
 }
 
@@ -279,8 +306,8 @@ impl TemplateView<'_, '_> {
         self.app.known.records.get(&self.template().path).map(Recorded)
     }
 
-    /// Follows an export into the stack of the app that has it.
-    fn follow_export(&self, export: &ExportName) -> Option<Node> {
+    /// Evaluates an export in the stack of the app that has it. Returns `None` unless exactly one output has that export name.
+    fn evaluate_export(&self, export: &ExportName) -> Option<Node> {
         let region = self.app.region(self.position);
         let owners = self
             .app
@@ -290,16 +317,18 @@ impl TemplateView<'_, '_> {
         self.app.output(position, name)
     }
 
-    /// Follows an `Fn::GetStackOutput` into the stack of the app that has the output.
-    fn follow_output_read(&self, read: &OutputRead) -> Option<Node> {
+    /// Evaluates an `Fn::GetStackOutput` in the stack of the app that has the output.
+    fn evaluate_output_read(&self, read: &OutputRead) -> Option<Node> {
         // If the region of this stack is not known, the region of the read may be made up, and all regions are searched.
-        let region = self.app.region(self.position).and(Some(read.source.region.as_str()));
-        let is_source_stack = |position: &usize| {
+        let is_region_known = self.app.region(self.position).is_some();
+        let region = if is_region_known { Some(read.source.region.as_str()) } else { None };
+
+        let source_stacks = self.app.positions_in_region(region).filter(|position| {
             let template = &self.app.templates[*position];
             template.path.is_root() && template.stack == read.source.stack.as_str()
-        };
-        self.app
-            .output(only_item(self.app.positions_in_region(region).filter(is_source_stack))?, &read.output)
+        });
+        let position = only_item(source_stacks)?;
+        self.app.output(position, &read.output)
     }
 }
 
@@ -309,14 +338,19 @@ impl Resources for TemplateView<'_, '_> {
             References::Symbolic | References::Described => {
                 Node::text(format!("{MARKER_PREFIX}{} {address}", self.position))
             }
-            References::Recorded => self.record().map_or_else(unknown, |record| record.reference(address)),
+            References::Recorded => match self.record() {
+                Some(record) => record.reference(address),
+                None => unknown(),
+            },
         }
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         // An attribute `Outputs.X` of a nested stack is evaluated from the template of that stack.
         let nested_position = self.app.find_in_same_stack(self.position, &self.template().path.join(address));
-        if let Some((nested_position, output)) = nested_position.zip(name.strip_prefix("Outputs.")) {
+        if let Some(nested_position) = nested_position
+            && let Some(output) = name.strip_prefix("Outputs.")
+        {
             return Ok(self.app.output(nested_position, output).unwrap_or_else(unknown));
         }
         match self.app.references {
@@ -324,9 +358,10 @@ impl Resources for TemplateView<'_, '_> {
             References::Described => {
                 Ok(Node::text(format!("{MARKER_PREFIX}{} {address}.{name}", self.position)))
             }
-            References::Recorded => {
-                self.record().map_or_else(|| Ok(unknown()), |record| record.attribute(address, name))
-            }
+            References::Recorded => match self.record() {
+                Some(record) => record.attribute(address, name),
+                None => Ok(unknown()),
+            },
         }
     }
 }
@@ -336,7 +371,7 @@ impl Resources for TemplateView<'_, '_> {
 impl Imports for TemplateView<'_, '_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
         Ok(match self.app.references {
-            References::Symbolic => self.follow_export(export).unwrap_or_else(unknown),
+            References::Symbolic => self.evaluate_export(export).unwrap_or_else(unknown),
             References::Described => Node::text(format!("(export {export})")),
             References::Recorded => unknown(),
         })
@@ -344,7 +379,7 @@ impl Imports for TemplateView<'_, '_> {
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
         Ok(match self.app.references {
-            References::Symbolic => self.follow_output_read(read).unwrap_or_else(unknown),
+            References::Symbolic => self.evaluate_output_read(read).unwrap_or_else(unknown),
             References::Described => Node::text(format!("({read})")),
             References::Recorded => unknown(),
         })

@@ -8,10 +8,15 @@
 //! Source: AWS Lambda Developer Guide, "Defined runtime environment variables".
 
 use super::app::App;
-use super::{Image, Values, Variable, field, items, plain, refuse, unresolved, unsupported, words};
-use crate::assembly::manifests::asset_manifest::{FileSource, Packaging};
+use super::{
+    Image, Values, Variable, argument_list, field, items, plain, refuse_if_set, unresolved, unsupported,
+};
+use crate::assembly::manifests::asset_manifest::{FileAsset, FileSource, Packaging};
 use crate::error::{Code, Error, Result};
 use crate::value::{Node, Text};
+
+/// Lambda's default for `Timeout`.
+const DEFAULT_TIMEOUT_SECONDS: u64 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Function {
@@ -63,18 +68,21 @@ impl Function {
 
     /// Returns the variables that Lambda sets, and then those of the function. `name` is that of the deployed function.
     pub fn environment(properties: &Node, name: &str) -> Vec<Variable> {
-        let set_by_lambda = variables_of_lambda(properties, name).into_iter();
-        let mut variables: Vec<Variable> = set_by_lambda
-            .filter_map(|(variable, value)| Some((variable.to_owned(), Some(Text::plain(value?)))))
-            .collect();
+        let mut variables: Vec<Variable> = Vec::new();
+        for (variable, value) in variables_of_lambda(properties, name) {
+            if let Some(value) = value {
+                variables.push((variable.to_owned(), Some(Text::plain(value))));
+            }
+        }
+
         let environment = field(properties, "Environment");
         match field(environment, "Variables") {
             Node::Map(declared) => {
                 variables.extend(declared.iter().map(|(name, value)| (name.clone(), value.scalar_text())));
             }
-
-            // `NoValue` marks a value that could not be resolved. That is reported as one unresolved variable.
+            // The function declares no variables.
             Node::Null if *environment != Node::NoValue => {}
+            // `Environment` or its `Variables` are not known. That is reported as one unresolved variable.
             _ => variables.push(("Environment".to_owned(), None)),
         }
         variables
@@ -83,95 +91,116 @@ impl Function {
     /// Fails with `InvalidInput` if it cannot run here, and with `UnsupportedAsset` if the assembly lacks its code.
     pub fn new(values: &Values<'_>) -> Result<Self> {
         let properties = &values.properties;
-        refuse(properties, &["FileSystemConfigs"])?;
-        let seconds = match field(properties, "Timeout") {
-            // Lambda's default.
-            Node::Null => 3,
-            given => {
-                plain(given).and_then(|text| text.parse().ok()).ok_or_else(|| unresolved("Timeout", given))?
-            }
-        };
+        refuse_if_set(properties, &["FileSystemConfigs"])?;
+        let seconds = timeout_seconds(properties)?;
 
-        let symbolic_code = field(&values.symbolic, "Code");
-        let code = field(properties, "Code");
-        if *field(code, "ImageUri") != Node::Null {
-            let image_config = field(properties, "ImageConfig");
-            let package = Package::Image {
-                image: Image::from_values(values, field(symbolic_code, "ImageUri"), field(code, "ImageUri"))?,
-                entry_point: words(image_config, "EntryPoint")?,
-                command: words(image_config, "Command")?,
-                directory: plain(field(image_config, "WorkingDirectory")),
-            };
-            return Ok(Self { package, seconds });
-        }
-
-        let required_property = |name: &str| {
-            let value = field(properties, name);
-            plain(value).ok_or_else(|| unresolved(name, value))
-        };
-        let runtime = match required_property("Runtime")? {
-            name if name.starts_with("nodejs") => Runtime::Node,
-            name if name.starts_with("python") => Runtime::Python(name),
-            name if name.starts_with("provided") => Runtime::Provided,
-            other => return Err(unsupported(&other)),
-        };
-
-        let code = match field(code, "ZipFile") {
-            Node::Null => code_of_asset(&values.app, symbolic_code),
-            inline => plain(inline).map(SourceOfCode::Inline),
-        };
-        let code = code.ok_or_else(|| {
-            Error::new(
-                Code::UnsupportedAsset,
-                format!(
-                    "`{}` cannot run locally, because its code is not in the cloud assembly",
-                    values.resource.name
-                ),
-            )
-            .hint("give the function its code with `Code.fromAsset`, or as inline text without tokens")
-        })?;
-
-        // A layer whose code is not in the assembly is only listed, by its ARN or in words that can follow "the layer".
-        let mut layers = Vec::new();
-        let mut missing_layers = Vec::new();
-        let symbolic_layers = field(&values.symbolic, "Layers");
-        if matches!(symbolic_layers, Node::Unknown(_)) {
-            missing_layers.push("that `Layers` names".to_owned());
-        }
-
-        for (index, layer) in items(symbolic_layers).iter().enumerate() {
-            if let Some(source) = layer_code(&values.app, layer) {
-                layers.push(source);
-            } else {
-                let arn = items(field(properties, "Layers")).get(index).and_then(plain);
-                missing_layers.push(arn.unwrap_or_else(|| format!("number {}", index + 1)));
-            }
-        }
-        let package =
-            Package::Files { runtime, handler: required_property("Handler")?, code, layers, missing_layers };
+        let is_image = *field(field(properties, "Code"), "ImageUri") != Node::Null;
+        let package = if is_image { image_package(values)? } else { files_package(values)? };
         Ok(Self { package, seconds })
     }
 }
 
+fn timeout_seconds(properties: &Node) -> Result<u64> {
+    let timeout = field(properties, "Timeout");
+    if *timeout == Node::Null {
+        return Ok(DEFAULT_TIMEOUT_SECONDS);
+    }
+    plain(timeout).and_then(|text| text.parse().ok()).ok_or_else(|| unresolved("Timeout", timeout))
+}
+
+/// Reads a function that is packaged as a container image.
+fn image_package(values: &Values<'_>) -> Result<Package> {
+    let symbolic_uri = field(field(&values.symbolic, "Code"), "ImageUri");
+    let resolved_uri = field(field(&values.properties, "Code"), "ImageUri");
+    let image_config = field(&values.properties, "ImageConfig");
+    Ok(Package::Image {
+        image: Image::from_values(values, symbolic_uri, resolved_uri)?,
+        entry_point: argument_list(image_config, "EntryPoint")?,
+        command: argument_list(image_config, "Command")?,
+        directory: plain(field(image_config, "WorkingDirectory")),
+    })
+}
+
+/// Reads a function that has a zip file or inline code.
+fn files_package(values: &Values<'_>) -> Result<Package> {
+    let runtime = match required_property(&values.properties, "Runtime")? {
+        name if name.starts_with("nodejs") => Runtime::Node,
+        name if name.starts_with("python") => Runtime::Python(name),
+        name if name.starts_with("provided") => Runtime::Provided,
+        other => return Err(unsupported(&other)),
+    };
+    let code = function_code(values)?;
+    let layers = find_layers(values);
+    let handler = required_property(&values.properties, "Handler")?;
+    Ok(Package::Files { runtime, handler, code, layers: layers.found, missing_layers: layers.missing })
+}
+
+fn required_property(properties: &Node, name: &str) -> Result<String> {
+    let value = field(properties, name);
+    plain(value).ok_or_else(|| unresolved(name, value))
+}
+
+/// Returns the inline code of the function, or else its asset.
+fn function_code(values: &Values<'_>) -> Result<SourceOfCode> {
+    let code = match field(field(&values.properties, "Code"), "ZipFile") {
+        Node::Null => code_of_asset(&values.app, field(&values.symbolic, "Code")),
+        inline => plain(inline).map(SourceOfCode::Inline),
+    };
+    code.ok_or_else(|| {
+        let message = format!(
+            "`{}` cannot run locally, because its code is not in the cloud assembly",
+            values.resource.name
+        );
+        Error::new(Code::UnsupportedAsset, message)
+            .hint("give the function its code with `Code.fromAsset`, or as inline text without tokens")
+    })
+}
+
+/// The layers of a function, by whether the cloud assembly has their code.
+#[derive(Default)]
+struct Layers {
+    found: Vec<SourceOfCode>,
+    /// Each is an ARN, or words that can follow "the layer" in a message, such as "number 2".
+    missing: Vec<String>,
+}
+
+fn find_layers(values: &Values<'_>) -> Layers {
+    let symbolic_layers = field(&values.symbolic, "Layers");
+    let arns = items(field(&values.properties, "Layers"));
+
+    let mut layers = Layers::default();
+    if matches!(symbolic_layers, Node::Unknown(_)) {
+        layers.missing.push("that `Layers` names".to_owned());
+    }
+    for (index, layer) in items(symbolic_layers).iter().enumerate() {
+        if let Some(source) = layer_code(&values.app, layer) {
+            layers.found.push(source);
+        } else {
+            let arn = arns.get(index).and_then(plain);
+            layers.missing.push(arn.unwrap_or_else(|| format!("number {}", index + 1)));
+        }
+    }
+    layers
+}
+
 /// Returns the environment variables that Lambda sets for a function. One whose value is `None` is not set.
 fn variables_of_lambda(properties: &Node, name: &str) -> Vec<(&'static str, Option<String>)> {
-    let logging_setting = |name: &str| plain(field(field(properties, "LoggingConfig"), name));
-    let set_to = |value: &str| Some(value.to_owned());
-    let managed_runtime = plain(field(properties, "Runtime")).filter(|name| !name.starts_with("provided"));
+    let managed_runtime =
+        plain(field(properties, "Runtime")).filter(|runtime| !runtime.starts_with("provided"));
+    let memory_size = plain(field(properties, "MemorySize")).unwrap_or_else(|| "128".to_owned());
+    let logging = field(properties, "LoggingConfig");
+    let log_group = plain(field(logging, "LogGroup")).unwrap_or_else(|| format!("/aws/lambda/{name}"));
     vec![
         ("AWS_EXECUTION_ENV", managed_runtime.map(|runtime| format!("AWS_Lambda_{runtime}"))),
-        ("AWS_LAMBDA_FUNCTION_NAME", set_to(name)),
-        ("AWS_LAMBDA_FUNCTION_VERSION", set_to("$LATEST")),
-        ("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", plain(field(properties, "MemorySize")).or_else(|| set_to("128"))),
-        ("AWS_LAMBDA_INITIALIZATION_TYPE", set_to("on-demand")),
-        (
-            "AWS_LAMBDA_LOG_GROUP_NAME",
-            logging_setting("LogGroup").or_else(|| Some(format!("/aws/lambda/{name}"))),
-        ),
-        ("AWS_LAMBDA_LOG_STREAM_NAME", set_to("local")),
-        ("AWS_LAMBDA_LOG_FORMAT", logging_setting("LogFormat")),
-        ("AWS_LAMBDA_LOG_LEVEL", logging_setting("ApplicationLogLevel")),
-        ("TZ", set_to(":UTC")),
+        ("AWS_LAMBDA_FUNCTION_NAME", Some(name.to_owned())),
+        ("AWS_LAMBDA_FUNCTION_VERSION", Some("$LATEST".to_owned())),
+        ("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", Some(memory_size)),
+        ("AWS_LAMBDA_INITIALIZATION_TYPE", Some("on-demand".to_owned())),
+        ("AWS_LAMBDA_LOG_GROUP_NAME", Some(log_group)),
+        ("AWS_LAMBDA_LOG_STREAM_NAME", Some("local".to_owned())),
+        ("AWS_LAMBDA_LOG_FORMAT", plain(field(logging, "LogFormat"))),
+        ("AWS_LAMBDA_LOG_LEVEL", plain(field(logging, "ApplicationLogLevel"))),
+        ("TZ", Some(":UTC".to_owned())),
     ]
 }
 
@@ -182,19 +211,25 @@ fn layer_code(app: &App<'_>, layer: &Node) -> Option<SourceOfCode> {
     code_of_asset(app, &app.evaluate(position, &properties["Content"]))
 }
 
-/// Finds the asset that the app publishes under the `S3Key` of a function or a layer.
+/// Returns the code that the app publishes under the `S3Key` of a function or a layer.
 fn code_of_asset(app: &App<'_>, location: &Node) -> Option<SourceOfCode> {
     let s3_key = field(location, "S3Key").as_plain()?;
-    let matching_asset = app.templates.iter().enumerate().find_map(|(position, template)| {
-        let redirections = app.assets(position);
-        let mut assets = template.manifests.iter().flat_map(|manifest| manifest.files.values());
-        assets.find(|asset| {
-            asset.destinations.values().any(|destination| redirections.fill(&destination.key) == s3_key)
-        })
-    })?;
-    match &matching_asset.source {
+    match &find_file_asset(app, s3_key)?.source {
         FileSource::Path { path, packaging: Packaging::Zip } => Some(SourceOfCode::Folder(path.clone())),
         FileSource::Path { path, packaging: Packaging::File } => Some(SourceOfCode::Zip(path.clone())),
         FileSource::Executable(_) => None,
     }
+}
+
+fn find_file_asset<'a>(app: &App<'a>, s3_key: &str) -> Option<&'a FileAsset> {
+    for (position, template) in app.templates.iter().enumerate() {
+        let redirections = app.assets(position);
+        for asset in template.manifests.iter().flat_map(|manifest| manifest.files.values()) {
+            // `fill` replaces the placeholders of a manifest, such as that for the account.
+            if asset.destinations.values().any(|destination| redirections.fill(&destination.key) == s3_key) {
+                return Some(asset);
+            }
+        }
+    }
+    None
 }

@@ -2,9 +2,10 @@
 //! the image is built or loaded from the cloud assembly. Otherwise it is pulled from its registry.
 
 use super::{Values, plain, unresolved, unsupported};
-use crate::assembly::manifests::asset_manifest::{ImageBuild, ImageSource};
+use crate::assembly::manifests::asset_manifest::{ImageBuild, ImageDestination, ImageSource};
+use crate::assets::table::AssetRedirections;
 use crate::error::Result;
-use crate::secrets::dynamic_reference::HEAD;
+use crate::secrets::dynamic_reference;
 use crate::value::Node;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,40 +23,65 @@ impl Image {
     /// has deployed values filled in. The template is tried first, because it names the current asset and not the
     /// deployed one.
     pub(super) fn from_values(values: &Values<'_>, symbolic: &Node, resolved: &Node) -> Result<Self> {
-        let asset = [symbolic, resolved].into_iter().find_map(|address| asset(values, address.as_plain()?));
-        asset.or_else(|| plain(resolved).map(Self::Published)).ok_or_else(|| unresolved("Image", resolved))
+        for address in [symbolic, resolved] {
+            if let Some(address) = address.as_plain()
+                && let Some(asset) = find_asset(values, address)
+            {
+                return Ok(asset);
+            }
+        }
+
+        let address = plain(resolved).ok_or_else(|| unresolved("Image", resolved))?;
+        Ok(Self::Published(address))
     }
 }
 
-/// Returns the asset that the app publishes under an address.
-fn asset(values: &Values<'_>, address: &str) -> Option<Image> {
+/// Returns the asset that the app publishes under an address of the form `registry/repository:tag`.
+fn find_asset(values: &Values<'_>, address: &str) -> Option<Image> {
     let (registry, name) = address.split_once('/')?;
     let (repository, tag) = name.rsplit_once(':')?;
     if !registry.contains(".dkr.ecr.") {
         return None;
     }
-    values.app.templates.iter().enumerate().find_map(|(position, template)| {
+
+    for (position, template) in values.app.templates.iter().enumerate() {
         let redirections = values.app.assets(position);
-        let mut assets = template.manifests.iter().flat_map(|manifest| manifest.images.values());
-        let found = assets.find(|asset| {
-            asset.destinations.values().any(|destination| {
-                let redirected =
-                    redirections.repository(&destination.repository, destination.access.region.as_deref());
-                redirections.fill(&destination.tag) == tag
-                    && (redirections.fill(&destination.repository) == repository || redirected == repository)
-            })
-        })?;
-        Some(Image::Asset { tag: tag.to_owned(), source: Box::new(found.source.clone()) })
-    })
+        for asset in template.manifests.iter().flat_map(|manifest| manifest.images.values()) {
+            let mut destinations = asset.destinations.values();
+            if destinations.any(|destination| has_address(destination, &redirections, repository, tag)) {
+                return Some(Image::Asset { tag: tag.to_owned(), source: Box::new(asset.source.clone()) });
+            }
+        }
+    }
+    None
+}
+
+/// Whether a destination has this repository and tag. A deploy redirects images to cdkd's own repository, so both the
+/// repository of the manifest and the redirected one count.
+fn has_address(
+    destination: &ImageDestination,
+    redirections: &AssetRedirections,
+    repository: &str,
+    tag: &str,
+) -> bool {
+    // `fill` replaces the placeholders of a manifest, such as that for the account.
+    if redirections.fill(&destination.tag) != tag {
+        return false;
+    }
+    let declared = redirections.fill(&destination.repository);
+    let redirected = redirections.repository(&destination.repository, destination.access.region.as_deref());
+    declared == repository || redirected == repository
 }
 
 /// Returns the arguments of `docker build` in the folder of an image, without the tag and the folder.
 ///
 /// Fails with `InvalidInput` if a secret would be an argument.
 pub fn build_arguments(build: &ImageBuild) -> Result<Vec<String>> {
-    if build.secrets.values().chain(build.args.values()).any(|value| value.contains(HEAD)) {
+    let mut passed_values = build.secrets.values().chain(build.args.values());
+    if passed_values.any(|value| value.contains(dynamic_reference::HEAD)) {
         return Err(unsupported("{{resolve:…}} in buildArgs or buildSecrets"));
     }
+
     let options = [
         ("file", &build.file),
         ("target", &build.target),
@@ -64,11 +90,18 @@ pub fn build_arguments(build: &ImageBuild) -> Result<Vec<String>> {
         ("ssh", &build.ssh),
     ];
 
-    let options =
-        options.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value.as_ref()?)));
-    let args = build.args.iter().map(|(name, value)| format!("--build-arg={name}={value}"));
-    let contexts = build.contexts.iter().map(|(name, value)| format!("--build-context={name}={value}"));
-    let secrets = build.secrets.iter().map(|(id, value)| format!("--secret=id={id},{value}"));
-    let cache = build.cache_disabled.then(|| "--no-cache".to_owned());
-    Ok(options.chain(args).chain(contexts).chain(secrets).chain(cache).collect())
+    let mut arguments = Vec::new();
+    for (name, value) in options {
+        if let Some(value) = value {
+            arguments.push(format!("--{name}={value}"));
+        }
+    }
+
+    arguments.extend(build.args.iter().map(|(name, value)| format!("--build-arg={name}={value}")));
+    arguments.extend(build.contexts.iter().map(|(name, value)| format!("--build-context={name}={value}")));
+    arguments.extend(build.secrets.iter().map(|(id, value)| format!("--secret=id={id},{value}")));
+    if build.cache_disabled {
+        arguments.push("--no-cache".to_owned());
+    }
+    Ok(arguments)
 }

@@ -2,7 +2,8 @@
 //! client starts the processes and containers.
 //!
 //! The current template says what runs. Values that only a deploy can tell, such as a table's generated name, come from
-//! the stack's state record, or are reported as unresolved. This file has the helpers for reading evaluated properties.
+//! the stack's state record, or are reported as unresolved. This file has the helpers for reading evaluated properties,
+//! in which `Node::NoValue` marks a value that is not known.
 
 mod app;
 mod function;
@@ -36,21 +37,23 @@ fn field<'n>(node: &'n Node, name: &str) -> &'n Node {
     }
 }
 
+/// Returns the items of a list. Any other node has none.
 fn items(node: &Node) -> &[Node] {
     if let Node::List(items) = node { items } else { &[] }
 }
 
-/// Returns a value that is known and no secret.
+/// Returns a string, number or boolean as text, if it is known and no secret.
 fn plain(node: &Node) -> Option<String> {
     node.scalar_text()?.as_plain().map(str::to_owned)
 }
 
-/// Returns a list of words, such as a command. They become arguments, so they may not be secrets.
-fn words(parent: &Node, name: &str) -> Result<Vec<String>, Error> {
-    let node = field(parent, name);
-    let words =
-        if *node == Node::NoValue { None } else { items(node).iter().map(plain).collect::<Option<_>>() };
-    words.ok_or_else(|| unresolved(name, node))
+/// Reads a property that is a list of command-line arguments, such as `Command`. They have to be known, and may not be secrets.
+fn argument_list(parent: &Node, name: &str) -> Result<Vec<String>, Error> {
+    let list = field(parent, name);
+    if *list == Node::NoValue {
+        return Err(unresolved(name, list));
+    }
+    items(list).iter().map(|item| plain(item).ok_or_else(|| unresolved(name, list))).collect()
 }
 
 /// Returns the error for a property whose value is unknown or a secret.
@@ -74,11 +77,16 @@ fn unsupported(what: &str) -> Error {
 }
 
 /// Refuses the first of these properties that is set.
-fn refuse(node: &Node, names: &[&str]) -> Result<(), Error> {
-    let is_set = |name: &&&str| match field(node, name) {
-        Node::Null | Node::Bool(false) => false,
-        Node::List(items) => !items.is_empty(),
-        _ => true,
-    };
-    names.iter().find(is_set).map_or(Ok(()), |name| Err(unsupported(name)))
+fn refuse_if_set(node: &Node, names: &[&str]) -> Result<(), Error> {
+    for name in names {
+        let is_set = match field(node, name) {
+            Node::Null | Node::Bool(false) => false,
+            Node::List(items) => !items.is_empty(),
+            _ => true,
+        };
+        if is_set {
+            return Err(unsupported(name));
+        }
+    }
+    Ok(())
 }

@@ -6,7 +6,7 @@
 //!
 //! Source: Amazon ECS Developer Guide, "Task definition parameters".
 
-use super::{Image, Values, Variable, field, items, plain, refuse, unsupported, words};
+use super::{Image, Values, Variable, argument_list, field, items, plain, refuse_if_set, unsupported};
 use crate::error::{Code, Error, Result};
 use crate::value::{Node, Piece, Secret, Text};
 
@@ -67,9 +67,11 @@ impl Task {
     /// Fails with `InvalidInput` if there is none.
     pub fn environment(properties: &Node, name: Option<&str>) -> Result<Vec<Variable>> {
         let definitions = items(field(properties, "ContainerDefinitions"));
-        let is_selected =
-            |container: &&Node| name.map_or(is_essential(container), |name| name_of(container) == name);
-        definitions.iter().find(is_selected).map(environment).ok_or_else(|| {
+        let selected = match name {
+            Some(name) => definitions.iter().find(|container| name_of(container) == name),
+            None => definitions.iter().find(|container| is_essential(container)),
+        };
+        selected.map(container_environment).ok_or_else(|| {
             let names: Vec<&str> = definitions.iter().map(name_of).collect();
             Error::new(
                 Code::InvalidInput,
@@ -85,25 +87,9 @@ impl Task {
 
         let mut unsorted = Vec::new();
         for definition in items(field(&values.properties, "ContainerDefinitions")) {
-            unsorted.push(container(values, definition)?);
+            unsorted.push(read_container(values, definition)?);
         }
-
-        // Sort the containers into their start order.
-        let mut containers = Vec::<Container>::new();
-        while !unsorted.is_empty() {
-            let Some(next) = unsorted.iter().position(|container| can_start_after(container, &containers))
-            else {
-                let message = format!(
-                    "the container `{}` waits for a condition that can never be met",
-                    unsorted[0].name
-                );
-                return Err(Error::new(Code::InvalidInput, message).hint(
-                    "check the container's `DependsOn` for a cycle, an unknown container, or `HEALTHY` \
-                     without a health check",
-                ));
-            };
-            containers.push(unsorted.remove(next));
-        }
+        let containers = in_start_order(unsorted)?;
 
         if !containers.iter().any(|container| container.is_essential) {
             return Err(Error::new(
@@ -124,6 +110,7 @@ fn refuse_external_volumes(properties: &Node) -> Result<()> {
             let is_external = match name.as_str() {
                 "Name" => false,
                 "Host" => *field(value, "SourcePath") != Node::Null,
+                // Any other setting that is present or unknown, such as `EFSVolumeConfiguration`, counts as external.
                 _ => matches!(value, Node::Map(_) | Node::NoValue) || is_true(value),
             };
 
@@ -135,20 +122,40 @@ fn refuse_external_volumes(properties: &Node) -> Result<()> {
     Ok(())
 }
 
+/// Sorts the containers so that each comes after those that it depends on.
+fn in_start_order(mut unsorted: Vec<Container>) -> Result<Vec<Container>> {
+    let mut containers = Vec::<Container>::new();
+    while !unsorted.is_empty() {
+        let Some(next) = unsorted.iter().position(|container| can_start_after(container, &containers)) else {
+            let message =
+                format!("the container `{}` waits for a condition that can never be met", unsorted[0].name);
+            return Err(Error::new(Code::InvalidInput, message).hint(
+                "check the container's `DependsOn` for a cycle, an unknown container, or `HEALTHY` \
+                 without a health check",
+            ));
+        };
+        containers.push(unsorted.remove(next));
+    }
+    Ok(containers)
+}
+
 /// Whether the containers in `started` can meet all conditions for which `container` waits.
 fn can_start_after(container: &Container, started: &[Container]) -> bool {
     container.depends_on.iter().all(|(name, condition)| {
-        let needs_health_check = *condition == Condition::Healthy;
-        started
-            .iter()
-            .any(|other| other.name == *name && (!needs_health_check || other.health_check.is_some()))
+        started.iter().any(|dependency| dependency.name == *name && can_reach(dependency, *condition))
     })
+}
+
+/// Whether a container can ever meet a condition. Only one with a health check becomes healthy.
+fn can_reach(container: &Container, condition: Condition) -> bool {
+    condition != Condition::Healthy || container.health_check.is_some()
 }
 
 fn name_of(node: &Node) -> &str {
     field(node, "Name").as_plain().unwrap_or_default()
 }
 
+/// A container is essential unless it says otherwise.
 fn is_essential(container: &Node) -> bool {
     !plain(field(container, "Essential")).is_some_and(|value| value.eq_ignore_ascii_case("false"))
 }
@@ -158,71 +165,79 @@ fn is_true(value: &Node) -> bool {
 }
 
 /// Reads one item of `ContainerDefinitions`.
-fn container(values: &Values<'_>, definition: &Node) -> Result<Container> {
-    refuse(definition, UNSUPPORTED_SETTINGS)?;
-    let mut symbolic_definitions = items(field(&values.symbolic, "ContainerDefinitions")).iter();
-    let symbolic_definition =
-        symbolic_definitions.find(|other| name_of(other) == name_of(definition)).unwrap_or(&Node::Null);
-    let list_property = |name| items(field(definition, name)).iter();
-    let text_field = |object, name| plain(field(object, name));
-    let parse_mount = |mount| {
-        Some((
-            text_field(mount, "SourceVolume")?,
-            text_field(mount, "ContainerPath")?,
-            is_true(field(mount, "ReadOnly")),
-        ))
-    };
+fn read_container(values: &Values<'_>, definition: &Node) -> Result<Container> {
+    refuse_if_set(definition, UNSUPPORTED_SETTINGS)?;
 
-    let parse_dependency = |dependency| {
-        Some((text_field(dependency, "ContainerName")?, text_field(dependency, "Condition")?.parse().ok()?))
-    };
+    let name = name_of(definition);
+    let symbolic_definitions = items(field(&values.symbolic, "ContainerDefinitions"));
+    let symbolic_definition =
+        symbolic_definitions.iter().find(|symbolic| name_of(symbolic) == name).unwrap_or(&Node::Null);
+
     Ok(Container {
-        name: name_of(definition).to_owned(),
+        name: name.to_owned(),
         image: Image::from_values(values, field(symbolic_definition, "Image"), field(definition, "Image"))?,
-        entry_point: words(definition, "EntryPoint")?,
-        command: words(definition, "Command")?,
-        directory: text_field(definition, "WorkingDirectory"),
-        user: text_field(definition, "User"),
-        environment: environment(definition),
-        ports: list_property("PortMappings")
-            .filter_map(|mapping| text_field(mapping, "ContainerPort")?.parse().ok())
-            .collect(),
-        mounts: list_property("MountPoints").filter_map(parse_mount).collect(),
+        entry_point: argument_list(definition, "EntryPoint")?,
+        command: argument_list(definition, "Command")?,
+        directory: plain(field(definition, "WorkingDirectory")),
+        user: plain(field(definition, "User")),
+        environment: container_environment(definition),
+        ports: items(field(definition, "PortMappings")).iter().filter_map(read_port).collect(),
+        mounts: items(field(definition, "MountPoints")).iter().filter_map(read_mount).collect(),
         is_root_read_only: is_true(field(definition, "ReadonlyRootFilesystem")),
         is_essential: is_essential(definition),
-        depends_on: list_property("DependsOn").filter_map(parse_dependency).collect(),
-        health_check: health_check(field(definition, "HealthCheck"))?,
+        depends_on: items(field(definition, "DependsOn")).iter().filter_map(read_dependency).collect(),
+        health_check: read_health_check(field(definition, "HealthCheck"))?,
     })
 }
 
+fn read_port(mapping: &Node) -> Option<u16> {
+    plain(field(mapping, "ContainerPort"))?.parse().ok()
+}
+
+fn read_mount(mount: &Node) -> Option<(String, String, bool)> {
+    let volume = plain(field(mount, "SourceVolume"))?;
+    let container_path = plain(field(mount, "ContainerPath"))?;
+    let is_read_only = is_true(field(mount, "ReadOnly"));
+    Some((volume, container_path, is_read_only))
+}
+
+fn read_dependency(dependency: &Node) -> Option<(String, Condition)> {
+    let container_name = plain(field(dependency, "ContainerName"))?;
+    let condition = plain(field(dependency, "Condition"))?.parse().ok()?;
+    Some((container_name, condition))
+}
+
 /// Reads the `HealthCheck` of a container, with the defaults of ECS. Returns `None` if it has no command.
-fn health_check(node: &Node) -> Result<Option<HealthCheck>> {
-    let number_or_default = |name: &str, default: u64| {
-        plain(field(node, name)).and_then(|text| text.parse().ok()).unwrap_or(default)
-    };
-    let command = match words(node, "Command")?.split_first() {
+fn read_health_check(node: &Node) -> Result<Option<HealthCheck>> {
+    let command = match argument_list(node, "Command")?.split_first() {
         Some((kind, arguments)) if kind == "CMD-SHELL" => {
             vec!["sh".to_owned(), "-c".to_owned(), arguments.join(" ")]
         }
         Some((kind, arguments)) if kind == "CMD" => arguments.to_vec(),
         _ => return Ok(None),
     };
-    Ok(Some(HealthCheck {
-        command,
-        seconds: number_or_default("StartPeriod", 0)
-            + number_or_default("Retries", 3) * number_or_default("Interval", 30),
-    }))
+
+    let start_period = read_number(node, "StartPeriod").unwrap_or(0);
+    let retries = read_number(node, "Retries").unwrap_or(3);
+    let interval = read_number(node, "Interval").unwrap_or(30);
+    Ok(Some(HealthCheck { command, seconds: start_period + retries * interval }))
+}
+
+fn read_number(node: &Node, name: &str) -> Option<u64> {
+    plain(field(node, name))?.parse().ok()
 }
 
 /// Returns the variables and secrets of a container. A list that could not be resolved becomes one unresolved variable.
-fn environment(container: &Node) -> Vec<Variable> {
+fn container_environment(container: &Node) -> Vec<Variable> {
     let mut variables = Vec::new();
     for (property_name, is_secret) in [("Environment", false), ("Secrets", true)] {
         let entries = field(container, property_name);
-        variables.extend((*entries == Node::NoValue).then(|| (property_name.to_owned(), None)));
+        if *entries == Node::NoValue {
+            variables.push((property_name.to_owned(), None));
+        }
         for item in items(entries) {
             let value = if is_secret {
-                plain(field(item, "ValueFrom")).map(|source| secret(&source))
+                plain(field(item, "ValueFrom")).map(|source| secret_reference(&source))
             } else {
                 field(item, "Value").scalar_text()
             };
@@ -233,7 +248,7 @@ fn environment(container: &Node) -> Vec<Variable> {
 }
 
 /// Turns the `ValueFrom` of a secret into a dynamic reference. After the ARN of a secret may come its key, stage and version.
-fn secret(value_from: &str) -> Text {
+fn secret_reference(value_from: &str) -> Text {
     // The ARN of a secret has seven parts. The eighth has all that follows it.
     let parts: Vec<&str> = value_from.splitn(8, ':').collect();
     let reference_body = match parts.as_slice() {

@@ -11,6 +11,7 @@ use super::{field, items};
 use crate::address::StackPath;
 use crate::assembly::manifests::resource::{DeclaredResource, DeclaredTemplate};
 use crate::assets::table::AssetRedirections;
+use crate::state::ResourceState;
 use crate::template::MovedAssets as _;
 use crate::template::partial::unknown;
 use crate::value::Node;
@@ -41,8 +42,9 @@ impl<'v> Values<'v> {
         // What is still unknown is taken from the properties with which the resource itself was last deployed.
         let (path, logical_id) = resource.id.parts();
         let state = known.records.get(&path).and_then(|record| record.view(&logical_id));
-        let deployed = state.map(crate::state::ResourceState::lifted);
+        let deployed = state.map(ResourceState::lifted);
         let properties = with_deployed_values(&evaluated, deployed.as_ref());
+
         let app = App::new(&resource.templates, known, References::Symbolic);
         let symbolic = app.evaluate(position, resource.properties());
         Self { resource, properties, evaluated, symbolic, app, known }
@@ -66,35 +68,45 @@ impl<'v> Values<'v> {
             template.document = deployed.get(&template.path).cloned().unwrap_or_default();
         }
 
-        let current_sources = self.sources(&self.resource.templates);
-        let deployed_sources = self.sources(&deployed_templates);
-        let is_edited = |name: &String| {
-            deployed_sources.get(name).is_some_and(|source| current_sources.get(name) != Some(source))
-        };
-        let unresolved =
-            variables(&self.evaluated).into_iter().filter(|(_, value)| value.unknown().is_some());
-        unresolved.map(|(name, _)| name).filter(is_edited).collect()
+        let current_sources = self.variable_sources(&self.resource.templates);
+        let deployed_sources = self.variable_sources(&deployed_templates);
+
+        let mut edited = Vec::new();
+        for (name, value) in variables(&self.evaluated) {
+            // Only a variable that the template leaves unknown gets its deployed value.
+            if value.unknown().is_some()
+                && let Some(deployed_source) = deployed_sources.get(&name)
+                && current_sources.get(&name) != Some(deployed_source)
+            {
+                edited.push(name);
+            }
+        }
+        edited
     }
 
     /// Returns for each variable a description of where these templates take its value from.
-    fn sources(&self, templates: &[DeclaredTemplate]) -> BTreeMap<String, Node> {
+    fn variable_sources(&self, templates: &[DeclaredTemplate]) -> BTreeMap<String, Node> {
         let position = self.resource.position;
         let properties =
             &templates[position].document["Resources"][self.resource.id.logical_id().as_str()]["Properties"];
         let described = App::new(templates, self.known, References::Described).evaluate(position, properties);
-        let mut sources = BTreeMap::new();
         let written = Node::literal(properties);
 
-        // An expression that cannot be evaluated is compared as it is written.
+        // The described source overwrites the written one. So an expression that cannot be evaluated is compared as it is written.
+        let mut sources = BTreeMap::new();
         for (name, source) in variables(&written).into_iter().chain(variables(&described)) {
-            // The function `unknown()` returns what a failed evaluation yields, and the method returns why a value is unknown. So this
-            // skips the values whose evaluation has failed.
-            if source.unknown() != unknown().unknown() {
+            if !is_failed_evaluation(source) {
                 sources.insert(name, source.clone());
             }
         }
         sources
     }
+}
+
+/// Whether a value is unknown only for the general reason that a failed evaluation gives, which says nothing about its source.
+fn is_failed_evaluation(value: &Node) -> bool {
+    let failed_evaluation = unknown();
+    value.unknown() == failed_evaluation.unknown()
 }
 
 /// Marks every string that names the storage of `cdk bootstrap` as unknown. A deploy redirects such references, so only
@@ -108,31 +120,45 @@ fn make_old_storage_unknown(value: &mut Node, assets: &AssetRedirections) {
     }
 }
 
-/// Replaces unknown values with the deployed ones. List items are matched by their `Name`, or else by index.
+/// Replaces unknown values with the deployed ones. An unknown value without a deployed one becomes `Node::NoValue`.
 fn with_deployed_values(evaluated: &Node, deployed: Option<&Node>) -> Node {
     match evaluated {
         Node::Map(fields) => {
             let merged = fields.iter().map(|(name, value)| {
-                (name.clone(), with_deployed_values(value, deployed.map(|deployed| field(deployed, name))))
+                let deployed_field = deployed.map(|deployed| field(deployed, name));
+                (name.clone(), with_deployed_values(value, deployed_field))
             });
             Node::Map(merged.collect())
         }
-        Node::List(evaluated) => {
-            let deployed = deployed.map_or(&[][..], items);
-            let merged = evaluated.iter().enumerate().map(|(index, item)| {
-                let deployed_item = match field(item, "Name").as_plain() {
-                    Some(name) => deployed.iter().find(|other| field(other, "Name").as_plain() == Some(name)),
-                    None if deployed.len() == evaluated.len() => deployed.get(index),
-                    // After an item was added or removed, a position says nothing.
-                    None => None,
-                };
-                with_deployed_values(item, deployed_item)
-            });
-            Node::List(merged.collect())
+        Node::List(list) => {
+            let deployed_list = deployed.map(items).unwrap_or_default();
+            Node::List(list_with_deployed_values(list, deployed_list))
         }
-        known if known.unknown().is_none() => known.clone(),
-        _ => deployed.filter(|deployed| **deployed != Node::Null).cloned().unwrap_or(Node::NoValue),
+        _ if evaluated.unknown().is_none() => evaluated.clone(),
+        _ => match deployed {
+            None | Some(Node::Null) => Node::NoValue,
+            Some(deployed) => deployed.clone(),
+        },
     }
+}
+
+/// Does the same for the items of a list. They are matched with the deployed ones by their `Name`, or else by index.
+fn list_with_deployed_values(evaluated: &[Node], deployed: &[Node]) -> Vec<Node> {
+    let mut merged = Vec::new();
+    for (index, item) in evaluated.iter().enumerate() {
+        let deployed_item = match name_of(item) {
+            Some(name) => deployed.iter().find(|candidate| name_of(candidate) == Some(name)),
+            None if deployed.len() == evaluated.len() => deployed.get(index),
+            // After an item was added or removed, a position says nothing.
+            None => None,
+        };
+        merged.push(with_deployed_values(item, deployed_item));
+    }
+    merged
+}
+
+fn name_of(node: &Node) -> Option<&str> {
+    field(node, "Name").as_plain()
 }
 
 /// Returns the variables of a function, or those of all containers of a task. Those of a container are named like `PORT of web`.
@@ -142,11 +168,11 @@ fn variables(properties: &Node) -> Vec<(String, &Node)> {
         named_values.extend(declared.iter().map(|(name, value)| (name.clone(), value)));
     }
     for container in items(field(properties, "ContainerDefinitions")) {
+        let container_name = name_of(container).unwrap_or_default();
         for (list_property, value_field) in [("Environment", "Value"), ("Secrets", "ValueFrom")] {
             for item in items(field(container, list_property)) {
-                let names =
-                    [item, container].map(|named| field(named, "Name").as_plain().unwrap_or_default());
-                named_values.push((names.join(" of "), field(item, value_field)));
+                let variable_name = name_of(item).unwrap_or_default();
+                named_values.push((format!("{variable_name} of {container_name}"), field(item, value_field)));
             }
         }
     }

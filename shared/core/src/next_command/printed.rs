@@ -1,4 +1,6 @@
-//! Finds the commands in a message again. A hint reaches `cdkdctl` as text, because it passes through the cause of an execution.
+//! Finds the `cdkdctl` commands in a message, such as the command that the hint of an error suggests.
+//!
+//! The client has to parse them, because a hint reaches it only as text, in the failure cause of a Step Functions execution.
 
 use super::PROGRAM;
 

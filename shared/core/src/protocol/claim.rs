@@ -31,7 +31,12 @@ impl Claim {
     /// Whether this claim blocks another one. `locked_by` is the execution that currently holds the lock of this claim's stack.
     /// A claim of another run lapses with that run's lock, because AWS itself then shows whether the resource exists.
     pub fn excludes(&self, other: &Self, locked_by: Option<&str>) -> bool {
-        self.stack != other.stack && (self.execution == other.execution || locked_by == Some(&self.execution))
+        if self.stack == other.stack {
+            return false;
+        }
+        let is_same_run = self.execution == other.execution;
+        let still_holds_lock = locked_by == Some(&self.execution);
+        is_same_run || still_holds_lock
     }
 }
 

@@ -12,10 +12,16 @@
 //!
 //! Each operation is a [`Machine`]: it returns the next requests to make, and its caller passes back the replies.
 //!
-//! The machines are [`TakeOver`] for the first invocation of a run, [`Enter`] for each later one, [`Append`] for each
-//! write, [`Close`] at the end of the run, and [`FenceOff`] before a lock is broken. They check the lock by running the
-//! machine [`Hold`] inside themselves. A method named `follow_…` passes on the requests of such an inner machine, and
-//! continues when it has ended. The reply `Written(None)` means that another writer was faster.
+//! | machine | runs |
+//! |---|---|
+//! | [`TakeOver`] | in the first invocation of a run |
+//! | [`Enter`] | in each later invocation |
+//! | [`Append`] | for each write to the journal |
+//! | [`Close`] | at the end of the run |
+//! | [`FenceOff`] | before a lock is broken |
+//!
+//! A machine may run another one inside itself, such as [`Hold`] to check the lock. A method named `continue_…` passes on the requests
+//! of the inner machine, and goes on when that has ended. The reply `Written(None)` means that another writer was faster.
 
 use std::time::Duration;
 
@@ -78,6 +84,13 @@ pub struct Entered {
     pub has_records: bool,
 }
 
+impl Entered {
+    /// Whether the stack had a journal before this invocation stored its fence.
+    fn has_found_journal(&self) -> bool {
+        self.found.next > 0
+    }
+}
+
 /// The machine that enters a stack. It checks that the run holds the lock, stores a fence, waits for earlier
 /// invocations and checks the lock again. Together with that check, it reads the records.
 ///
@@ -87,6 +100,7 @@ pub struct Entered {
 pub struct Enter {
     lease: Lease,
     tries: u32,
+    /// Whether a check of the lock has renewed the lock.
     renewed: bool,
     state: Entering,
 }
@@ -114,8 +128,11 @@ enum Entering {
     },
     /// The fences of earlier invocations have not ended yet.
     Waiting(Entered),
-    /// The wait is over, and the fence is renewed until this time.
-    Renewing(Entered, Timestamp),
+    /// The wait is over, and the fence is being renewed.
+    Renewing {
+        entered: Entered,
+        until: Timestamp,
+    },
     /// The records are read together with the second read of the lock.
     ReadingLockAgain(Entered, Hold),
     /// The second check of the lock needs more requests.
@@ -146,17 +163,21 @@ impl Enter {
                 self.state = Entering::ReadingLock(hold);
                 Next::Go(self, [vec![Effect::ReadJournal], effects].concat())
             }
-            ended @ Next::End(_) => self.follow_lock_check(ended),
+            ended @ Next::End(_) => self.continue_lock_check(ended),
         }
     }
 
     /// Uses the journal that was read if one read has confirmed the lock. Otherwise the journal is read again afterwards.
     fn after_lock_read(self, now: Timestamp, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
-        match (replies.next(), hold.step(now, replies.collect())) {
-            (Some(Reply::Journal(journal)), Next::End(Ok(_))) => self.store_fence(now, journal),
-            (Some(Reply::Failed(error)), Next::End(Ok(_))) => Next::failed(error),
-            (_, next) => self.follow_lock_check(next),
+        let journal_reply = replies.next();
+        let lock_check = hold.step(now, replies.collect());
+
+        let is_lock_confirmed = matches!(lock_check, Next::End(Ok(_)));
+        match journal_reply {
+            Some(Reply::Journal(journal)) if is_lock_confirmed => self.store_fence(now, journal),
+            Some(Reply::Failed(error)) if is_lock_confirmed => Next::failed(error),
+            _ => self.continue_lock_check(lock_check),
         }
     }
 
@@ -175,7 +196,8 @@ impl Enter {
 
     /// Writes this invocation's fence. If it has to wait for another invocation, the fence ends at once.
     fn store_fence(self, now: Timestamp, journal: Journal) -> Next<Self> {
-        let busy_until = journal.busy_until(&self.lease.invocation).filter(|until| *until + CLOCK_SKEW > now);
+        let other_fence_end = journal.busy_until(&self.lease.invocation);
+        let busy_until = other_fence_end.filter(|end| *end + CLOCK_SKEW > now);
         let until = if busy_until.is_some() { now } else { self.lease.fence_end(now) };
         let fence = self.lease.fence_entry(&journal, until);
         let write = Effect::WriteJournal { number: journal.next, entries: vec![fence] };
@@ -204,20 +226,30 @@ impl Enter {
         };
 
         let Some(other_fence_end) = busy_until else { return self.recheck_lock(now, entered) };
-        if other_fence_end + CLOCK_SKEW > self.lease.wait_until.max(now) {
+        let free_at = other_fence_end + CLOCK_SKEW;
+        let can_wait_until = self.lease.wait_until.max(now);
+        if free_at > can_wait_until {
             // This invocation ends its own fence, so that the next try does not wait for it as well.
             let error = self.lease.wait_too_long_error(other_fence_end);
             return self.end_fence_and_fail(error, next_number);
         }
-        self.enter_state(Entering::Waiting(entered), Effect::Wait { until: other_fence_end + CLOCK_SKEW })
+        self.enter_state(Entering::Waiting(entered), Effect::Wait { until: free_at })
     }
 
     /// Renews the fence after the wait. If others have written to the journal in the meantime, this fails, and the invocation
     /// begins anew.
-    fn renew(self, now: Timestamp, entered: Entered) -> Next<Self> {
+    fn renew_fence(self, now: Timestamp, entered: Entered) -> Next<Self> {
         let (renewal, until) = self.lease.renew(now);
         let write = Effect::WriteJournal { number: entered.next, entries: vec![renewal] };
-        self.enter_state(Entering::Renewing(entered, until), write)
+        self.enter_state(Entering::Renewing { entered, until }, write)
+    }
+
+    fn after_fence_renewed(self, now: Timestamp, mut entered: Entered, until: Timestamp) -> Next<Self> {
+        let (renewal, _) = self.lease.renew(now);
+        entered.now.apply(renewal);
+        entered.next += 1;
+        entered.until = until;
+        self.recheck_lock(now, entered)
     }
 
     /// Stores the end of this invocation, which has done nothing yet. If another writer takes that number
@@ -238,10 +270,11 @@ impl Enter {
                 self.state = Entering::ReadingLockAgain(entered, hold);
                 Next::Go(self, [vec![read], effects].concat())
             }
-            ended @ Next::End(_) => self.follow_lock_recheck(ended, entered),
+            ended @ Next::End(_) => self.continue_lock_recheck(ended, entered),
         }
     }
 
+    /// Splits the replies: the first is for the records, and the rest belongs to the check of the lock.
     fn after_second_lock_read(
         self,
         now: Timestamp,
@@ -251,10 +284,11 @@ impl Enter {
     ) -> Next<Self> {
         let mut replies = replies.into_iter();
         let has_records = replies.next() == Some(Reply::Done);
-        self.follow_lock_recheck(hold.step(now, replies.collect()), Entered { has_records, ..entered })
+        let lock_check = hold.step(now, replies.collect());
+        self.continue_lock_recheck(lock_check, Entered { has_records, ..entered })
     }
 
-    fn follow_lock_recheck(self, next: Next<Hold>, entered: Entered) -> Next<Self> {
+    fn continue_lock_recheck(self, next: Next<Hold>, entered: Entered) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
                 Next::Go(Self { state: Entering::RecheckingLock(entered, hold), ..self }, effects)
@@ -271,7 +305,7 @@ impl Enter {
         }
     }
 
-    fn follow_lock_check(mut self, next: Next<Hold>) -> Next<Self> {
+    fn continue_lock_check(mut self, next: Next<Hold>) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
                 Next::Go(Self { state: Entering::CheckingLock(hold), ..self }, effects)
@@ -314,7 +348,11 @@ impl Lease {
 
     /// Returns when to renew a fence that ends at `until`. A fence that lasts as long as the invocation is never renewed.
     pub fn renewal_due(&self, until: Timestamp) -> Timestamp {
-        if until >= self.deadline { Timestamp::MAX } else { until - FENCE_DURATION + RENEWED_AFTER }
+        if until >= self.deadline {
+            return Timestamp::MAX;
+        }
+        let stored_at = until - FENCE_DURATION;
+        stored_at + RENEWED_AFTER
     }
 
     /// Returns the error of an invocation whose fence has ended before it was renewed.
@@ -352,38 +390,37 @@ impl Machine for Enter {
         let state = self.state.clone();
         match state {
             Entering::Starting { checks_lock: true } => return self.read_lock(now),
-            Entering::ReadingLock(hold) => return self.after_lock_read(now, hold, replies),
             Entering::Starting { checks_lock: false } => return self.read_journal(),
-            Entering::CheckingLock(hold) => return self.follow_lock_check(hold.step(now, replies)),
+            Entering::ReadingLock(hold) => return self.after_lock_read(now, hold, replies),
+            Entering::CheckingLock(hold) => return self.continue_lock_check(hold.step(now, replies)),
             Entering::ReadingLockAgain(entered, hold) => {
                 return self.after_second_lock_read(now, entered, hold, replies);
             }
             Entering::RecheckingLock(entered, hold) => {
-                return self.follow_lock_recheck(hold.step(now, replies), entered);
+                return self.continue_lock_recheck(hold.step(now, replies), entered);
             }
             // It does not matter whether the last write succeeded.
             Entering::Leaving(error) => return Next::failed(error),
             _ => {}
         }
+
+        // Each of the other states has requested exactly one effect.
         match (state, only(replies)) {
             (Entering::ReadingJournal, Reply::Journal(journal)) => self.store_fence(now, journal),
             (Entering::StoringFence { found, until, busy_until }, Reply::Written(Some(_))) => {
                 self.after_fence_stored(now, found, until, busy_until)
             }
-            (Entering::Renewing(mut entered, until), Reply::Written(Some(_))) => {
-                let (renewal, _) = self.lease.renew(now);
-                entered.now.apply(renewal);
-                let next = entered.next + 1;
-                self.recheck_lock(now, Entered { next, until, ..entered })
+            (Entering::Renewing { entered, until }, Reply::Written(Some(_))) => {
+                self.after_fence_renewed(now, entered, until)
             }
             // Another invocation wrote this number first. This one reads the journal again and stores its
             // fence behind that entry. But first it checks the lock: if another run has the stack by now, the
             // fence would hold up that run.
-            (Entering::StoringFence { .. } | Entering::Renewing(..), Reply::Written(None)) => {
+            (Entering::StoringFence { .. } | Entering::Renewing { .. }, Reply::Written(None)) => {
                 let hold = self.lease.hold();
-                self.follow_lock_check(hold.step(now, Vec::new()))
+                self.continue_lock_check(hold.step(now, Vec::new()))
             }
-            (Entering::Waiting(entered), Reply::Done) => self.renew(now, entered),
+            (Entering::Waiting(entered), Reply::Done) => self.renew_fence(now, entered),
             (_, reply) => Next::unexpected(reply),
         }
     }
@@ -415,7 +452,7 @@ impl Append {
         Self { key: lease.key.clone(), hold: lease.hold(), number, entries, state: Appending::Starting }
     }
 
-    fn follow_lock_check(self, next: Next<Hold>) -> Next<Self> {
+    fn continue_lock_check(self, next: Next<Hold>) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
                 Next::Go(Self { state: Appending::ReadingLock(hold), ..self }, effects)
@@ -443,12 +480,12 @@ impl Machine for Append {
                 let write = Effect::WriteJournal { number: self.number, entries: self.entries.clone() };
                 Next::go(self, write)
             }
-            Appending::ReadingLock(hold) => self.follow_lock_check(hold.step(now, replies)),
+            Appending::ReadingLock(hold) => self.continue_lock_check(hold.step(now, replies)),
             Appending::Writing => match only(replies) {
                 Reply::Written(Some(_)) => Next::End(Ok(())),
                 Reply::Written(None) => {
                     let hold = self.hold.clone();
-                    self.follow_lock_check(hold.step(now, Vec::new()))
+                    self.continue_lock_check(hold.step(now, Vec::new()))
                 }
                 reply => Next::unexpected(reply),
             },
@@ -550,7 +587,8 @@ enum TakingOver {
     Entering(Box<Enter>),
     ReadingRecords(Entered),
     Rewriting(Entered),
-    Retreating(Error),
+    /// The invocation removes or ends its fence, and then fails with this error.
+    Leaving(Error),
 }
 
 impl TakeOver {
@@ -568,12 +606,12 @@ impl TakeOver {
         Next::go(Self { state, ..self }, effect)
     }
 
-    fn follow_entering(self, next: Next<Enter>) -> Next<Self> {
+    fn continue_entering(self, next: Next<Enter>) -> Next<Self> {
         match next {
             Next::Go(enter, effects) => {
                 Next::Go(Self { state: TakingOver::Entering(Box::new(enter)), ..self }, effects)
             }
-            Next::End(Ok(entered)) if entered.has_records => self.rewrite(entered),
+            Next::End(Ok(entered)) if entered.has_records => self.rewrite_if_needed(entered),
             Next::End(Ok(entered)) => self.read_records(entered),
             Next::End(Err(error)) => Next::failed(error),
         }
@@ -585,9 +623,8 @@ impl TakeOver {
     }
 
     /// Writes the records again if anybody may have worked on the stack before. Otherwise the machine is done.
-    fn rewrite(self, entered: Entered) -> Next<Self> {
-        // `found.next` is 0 if this invocation has found no journal.
-        if self.had_earlier_owner || entered.found.next > 0 {
+    fn rewrite_if_needed(self, entered: Entered) -> Next<Self> {
+        if self.had_earlier_owner || entered.has_found_journal() {
             self.enter_state(TakingOver::Rewriting(entered), Effect::Rewrite)
         } else {
             Next::End(Ok(entered))
@@ -596,14 +633,14 @@ impl TakeOver {
 
     /// Leaves the stack after nothing was done, so that nobody waits for this invocation. If it has created
     /// the journal, it removes the journal. Otherwise it stores its end there.
-    fn retreat(self, entered: &Entered, error: Error) -> Next<Self> {
-        let leave = if entered.found.next == 0 {
-            Effect::RemoveJournal
-        } else {
+    fn leave_and_fail(self, entered: &Entered, error: Error) -> Next<Self> {
+        let effect = if entered.has_found_journal() {
             let entries = vec![Entry::End { invocation: self.invocation.clone() }];
             Effect::WriteJournal { number: entered.next, entries }
+        } else {
+            Effect::RemoveJournal
         };
-        self.enter_state(TakingOver::Retreating(error), leave)
+        self.enter_state(TakingOver::Leaving(error), effect)
     }
 }
 
@@ -612,10 +649,10 @@ impl Machine for TakeOver {
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         match self.state.clone() {
-            TakingOver::Entering(enter) => self.follow_entering(enter.step(now, replies)),
+            TakingOver::Entering(enter) => self.continue_entering(enter.step(now, replies)),
             TakingOver::ReadingRecords(entered) => match only(replies) {
-                Reply::Done => self.rewrite(entered),
-                Reply::Failed(error) => self.retreat(&entered, error),
+                Reply::Done => self.rewrite_if_needed(entered),
+                Reply::Failed(error) => self.leave_and_fail(&entered, error),
                 _ => Next::failed(out_of_step()),
             },
             TakingOver::Rewriting(entered) => match only(replies) {
@@ -628,10 +665,10 @@ impl Machine for TakeOver {
                     self.rewrites += 1;
                     self.read_records(entered)
                 }
-                Reply::Failed(error) => self.retreat(&entered, error),
+                Reply::Failed(error) => self.leave_and_fail(&entered, error),
                 _ => Next::failed(out_of_step()),
             },
-            TakingOver::Retreating(error) => Next::failed(error),
+            TakingOver::Leaving(error) => Next::failed(error),
         }
     }
 }
@@ -678,7 +715,7 @@ impl Close {
 
     fn unlock(self, now: Timestamp) -> Next<Self> {
         let next = self.start_unlock(now);
-        self.follow_unlocking(next)
+        self.continue_unlocking(next)
     }
 
     /// Removes the journal, and reads the lock at the same time.
@@ -690,7 +727,7 @@ impl Close {
         Next::Go(self, [read_lock, vec![Effect::RemoveJournal]].concat())
     }
 
-    fn follow_unlocking(self, next: Next<Unlock>) -> Next<Self> {
+    fn continue_unlocking(self, next: Next<Unlock>) -> Next<Self> {
         match next {
             Next::Go(unlock, effects) => {
                 Next::Go(Self { state: Closing::Unlocking(unlock), ..self }, effects)
@@ -699,7 +736,7 @@ impl Close {
         }
     }
 
-    fn follow_appending(self, now: Timestamp, next: Next<Append>) -> Next<Self> {
+    fn continue_appending(self, now: Timestamp, next: Next<Append>) -> Next<Self> {
         match next {
             Next::Go(append, effects) => {
                 Next::Go(Self { state: Closing::Appending(append), ..self }, effects)
@@ -719,17 +756,17 @@ impl Machine for Close {
                 JournalRemainder::Nothing => self.remove_journal(now),
                 JournalRemainder::Open { number, entries } => {
                     let append = Append::new(&self.lease, number, entries);
-                    self.follow_appending(now, append.step(now, Vec::new()))
+                    self.continue_appending(now, append.step(now, Vec::new()))
                 }
             },
             // The last reply is that for the removal of the journal, and the rest belongs to the unlock.
             Closing::Removing(unlock) => match replies.pop() {
-                Some(Reply::Done) => self.follow_unlocking(unlock.step(now, replies)),
+                Some(Reply::Done) => self.continue_unlocking(unlock.step(now, replies)),
                 Some(Reply::Failed(error)) => Next::failed(error),
                 _ => Next::failed(out_of_step()),
             },
-            Closing::Appending(append) => self.follow_appending(now, append.step(now, replies)),
-            Closing::Unlocking(unlock) => self.follow_unlocking(unlock.step(now, replies)),
+            Closing::Appending(append) => self.continue_appending(now, append.step(now, replies)),
+            Closing::Unlocking(unlock) => self.continue_unlocking(unlock.step(now, replies)),
         }
     }
 }

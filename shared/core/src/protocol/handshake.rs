@@ -7,9 +7,8 @@
 //!
 //! [`Handshake`] is a [`Machine`]: it returns the next requests to make, and its caller passes back the replies.
 //!
-//! A *producer* is a stack that exports a value, and a *consumer* one that imports it. The function `step` at the end
-//! of the file shows the order of the stages. A `check_…` method sends the reads of a stage, and the `judge_…` method
-//! evaluates their replies.
+//! A *producer* is a stack that exports a value, and a *consumer* one that imports it. The function `step` shows the order of
+//! the stages. A `check_…` method sends the reads of a stage, and the `judge_…` method evaluates their replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +28,7 @@ use crate::timestamp::Timestamp;
 
 /// What a stack of the run is about to do that concerns other stacks.
 ///
-/// `takes` is about export names and their values, and `deleted` about the physical resources to which such values may refer.
+/// The field `takes` is about export names and their values. `deleted` is about the physical resources to which such values may refer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackIntent {
     pub key: RecordKey,
@@ -47,6 +46,53 @@ impl StackIntent {
     /// Whether destroying the stack can affect other stacks. If not, their records need not be read (requirement E38).
     pub fn takes_from_others(&self) -> bool {
         self.takes == ExportLoss::All || !self.deleted.is_empty()
+    }
+
+    fn is_destroy(&self) -> bool {
+        matches!(self.takes, ExportLoss::All | ExportLoss::Nothing)
+    }
+
+    /// Whether an export of a stack that stays is lost or gets another value.
+    fn changes_exports(&self) -> bool {
+        match &self.takes {
+            ExportLoss::All | ExportLoss::Nothing => false,
+            ExportLoss::Some { lost, changed } => !lost.is_empty() || !changed.is_empty(),
+        }
+    }
+
+    /// Returns the queries that find the affected stacks, each with the effect that answers it.
+    fn queries(&self) -> Vec<(Query, Effect)> {
+        let mut queries = Vec::new();
+        match &self.takes {
+            ExportLoss::All => {
+                queries.push((Query::All, Effect::Scan { producer: self.key.clone(), exports: None }));
+            }
+            ExportLoss::Nothing => {}
+            ExportLoss::Some { lost, changed } => {
+                if !lost.is_empty() {
+                    // An export that only refers to a deleted resource is left to `Query::Dependents`, because it affects
+                    // only the stacks that hold that resource.
+                    let affecting_all = lost.iter().filter(|withdrawal| withdrawal.affects_all_importers());
+                    let names = affecting_all.map(|withdrawal| withdrawal.name.clone()).collect();
+                    queries.push((Query::Lost, self.scan_for(names)));
+                }
+                if !changed.is_empty() {
+                    queries.push((Query::Changed, self.scan_for(changed.clone())));
+                }
+            }
+        }
+
+        // A stack may also use a resource without importing its export, for example through a chain of other stacks.
+        if self.changes_exports() || !self.deleted.is_empty() {
+            let find =
+                Effect::FindDependents { producer: self.key.clone(), deleted: self.deleted.clone().into() };
+            queries.push((Query::Dependents, find));
+        }
+        queries
+    }
+
+    fn scan_for(&self, exports: Vec<ExportName>) -> Effect {
+        Effect::Scan { producer: self.key.clone(), exports: Some(exports) }
     }
 }
 
@@ -100,301 +146,31 @@ enum State {
     CheckingLocks,
     CheckingRecords,
     CheckingOwners,
-    /// Each query has the position of its stack in `intents`.
-    Scanning(Vec<(usize, Query)>),
+    /// The queries are in the order of their effects, and so of the replies.
+    Scanning(Vec<StackQuery>),
     RollingBack(Error),
     RestoringIndex(Error),
 }
 
-/// Which exports a scan looks for.
+/// A query about one stack of the run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct StackQuery {
+    /// The position of the stack in `Handshake::intents`.
+    position: usize,
+    query: Query,
+}
+
+/// What a scan of the other stacks looks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Query {
+    /// The consumers of any export, because the stack is destroyed.
     All,
+    /// The consumers of the exports that are lost.
     Lost,
+    /// The consumers of the exports that get another value.
     Changed,
     /// The stacks that use a deleted resource or an old value, even without importing it directly.
     Dependents,
-}
-
-impl Handshake {
-    pub fn new(
-        intents: Vec<StackIntent>,
-        run_stacks: impl IntoIterator<Item = RecordKey>,
-        dropped: DroppedExports,
-    ) -> Self {
-        let run_stacks = run_stacks.into_iter().collect();
-        Self { intents, run_stacks, dropped, stacks_with_intent: Vec::new(), state: State::Starting }
-    }
-
-    /// Enters a state. If it has no effects to wait for, the machine goes on at once.
-    fn enter(mut self, state: State, effects: Vec<Effect>, now: Timestamp) -> Next<Self> {
-        self.state = state;
-        if effects.is_empty() {
-            return self.step(now, Vec::new());
-        }
-        Next::Go(self, effects)
-    }
-
-    /// Writes the intent of each stack into its record.
-    fn write_intents(self, now: Timestamp) -> Next<Self> {
-        let save = |intent: &StackIntent| Effect::Save { key: intent.key.clone(), draft: Draft::Intent };
-        let effects = self.intents.iter().map(save).collect();
-        self.enter(State::WritingIntents, effects, now)
-    }
-
-    /// Removes the exports that the run withdraws from the region's index of exports. This comes before the scan for consumers, so
-    /// that no new consumer can find their values there.
-    fn update_index(mut self, replies: &[Reply], now: Timestamp) -> Next<Self> {
-        let mut effects = Vec::new();
-        for (intent, reply) in self.intents.iter().zip(replies) {
-            match reply {
-                Reply::Saved { changed, withdrawing } => {
-                    self.stacks_with_intent.push(intent.key.clone());
-                    if *changed && *withdrawing {
-                        effects.push(Effect::Index(intent.key.clone()));
-                    }
-                }
-                Reply::Failed(_) => {}
-                _ => return Next::failed(out_of_step()),
-            }
-        }
-
-        if let Err(error) = first_failure(replies) {
-            return self.roll_back(error, now);
-        }
-        self.enter(State::UpdatingIndex, effects, now)
-    }
-
-    fn sources(&self) -> impl Iterator<Item = &ImportSource> {
-        self.intents.iter().flat_map(|intent| &intent.sources)
-    }
-
-    /// Reads the lock of each producer before its record. Other tools do not write their intent into the
-    /// record, so only the lock shows that one of them destroys the stack.
-    fn check_locks(self, now: Timestamp) -> Next<Self> {
-        let effects = self.sources().map(|source| Effect::ReadLock(root_stack_of(&source.key))).collect();
-        self.enter(State::CheckingLocks, effects, now)
-    }
-
-    /// Refuses the run if the lock of a producer shows that the producer is being destroyed.
-    fn judge_locks(&self, replies: Vec<Reply>) -> Result<()> {
-        for (source, reply) in self.sources().zip(all(replies)?) {
-            let Reply::Lock(stored_lock) = reply else { return Err(out_of_step()) };
-            let lock = stored_lock.map(|stored_lock| stored_lock.lock).transpose()?;
-            let names: Vec<&ExportName> = source.exports.iter().map(|(name, _)| name).collect();
-
-            // A source without exports is a stack that is only read with `Fn::GetStackOutput`.
-            if names.is_empty() {
-                check_source_lock(&source.key, lock.as_ref())?;
-            } else {
-                check_producer_lock(&source.key, &names, lock.as_ref())?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Reads the record of each producer again, unless it is still the one from which the plan has its values.
-    fn check_records(self, now: Timestamp) -> Next<Self> {
-        let read = |source: &ImportSource| Effect::ReadRecord {
-            key: source.key.clone(),
-            unless: source.etag.clone(),
-        };
-        let effects = self.sources().map(read).collect();
-        self.enter(State::CheckingRecords, effects, now)
-    }
-
-    /// Refuses the run if a producer has withdrawn or changed a value since the plan has read it.
-    fn judge_records(&self, replies: Vec<Reply>) -> Result<()> {
-        for (source, reply) in self.sources().zip(all(replies)?) {
-            let Reply::Record(seen) = reply else { return Err(out_of_step()) };
-            let producer = match &seen {
-                Seen::NotModified => Producer::NotModified,
-                Seen::Now(record) => Producer::Now(record),
-                Seen::Gone => Producer::Gone,
-            };
-
-            if source.exports.is_empty() {
-                recheck_source(&source.key, producer)?;
-            }
-            for (name, value) in &source.exports {
-                recheck_export(&source.key, name, value, producer)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks that no other stack exports, or is about to export, a name that a stack of the run claims.
-    fn check_owners(self, now: Timestamp) -> Next<Self> {
-        let claims =
-            self.intents.iter().flat_map(|intent| &intent.claims).filter(|(_, names)| !names.is_empty());
-        let check = |(own, names): &(RecordKey, Vec<ExportName>)| Effect::CheckOwners {
-            own: own.clone(),
-            names: names.clone(),
-            dropped: self.dropped.clone(),
-        };
-        let effects = claims.map(check).collect();
-        self.enter(State::CheckingOwners, effects, now)
-    }
-
-    /// Looks for the consumers of what the stacks take away or change.
-    fn scan(self, now: Timestamp) -> Next<Self> {
-        let mut queries = Vec::new();
-        let mut effects = Vec::new();
-
-        for (position, intent) in self.intents.iter().enumerate() {
-            let mut scan_for = |query: Query, exports: Option<Vec<ExportName>>| {
-                queries.push((position, query));
-                effects.push(Effect::Scan { producer: intent.key.clone(), exports });
-            };
-
-            let mut changes_values = false;
-            match &intent.takes {
-                // `None` asks for the consumers of any export.
-                ExportLoss::All => scan_for(Query::All, None),
-                ExportLoss::Nothing => {}
-                ExportLoss::Some { lost, changed } => {
-                    changes_values = !(lost.is_empty() && changed.is_empty());
-                    if !lost.is_empty() {
-                        // An export that only refers to a deleted resource is left to `Query::Dependents`, because it affects
-                        // only the stacks that hold that resource.
-                        let affecting_all =
-                            lost.iter().filter(|withdrawal| withdrawal.affects_all_importers());
-                        scan_for(
-                            Query::Lost,
-                            Some(affecting_all.map(|withdrawal| withdrawal.name.clone()).collect()),
-                        );
-                    }
-                    if !changed.is_empty() {
-                        scan_for(Query::Changed, Some(changed.clone()));
-                    }
-                }
-            }
-
-            // A stack may also use a resource without importing its export, for example through a chain of other stacks.
-            if changes_values || !intent.deleted.is_empty() {
-                queries.push((position, Query::Dependents));
-                effects.push(Effect::FindDependents {
-                    producer: intent.key.clone(),
-                    deleted: intent.deleted.clone().into(),
-                });
-            }
-        }
-
-        self.enter(State::Scanning(queries), effects, now)
-    }
-
-    /// Refuses the run if a stack outside of it would lose something. Otherwise returns the result for each stack.
-    fn judge_scans(&self, queries: &[(usize, Query)], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
-        let mut results = vec![HandshakeResult::default(); self.intents.len()];
-        let mut scans_of_destroyed: BTreeMap<RecordKey, Scan> = BTreeMap::new();
-        let mut dependents_by_stack: Vec<(&RecordKey, Dependents)> = Vec::new();
-
-        for ((position, query), reply) in queries.iter().zip(all(replies)?) {
-            let (Some(intent), Some(result)) = (self.intents.get(*position), results.get_mut(*position))
-            else {
-                return Err(out_of_step());
-            };
-
-            let consumer_scan = match reply {
-                Reply::Scanned(consumer_scan) => consumer_scan,
-                Reply::Dependents(mut dependents) => {
-                    // This removes the stacks of the run from `dependents`, because only the others can refuse it.
-                    let in_run = dependents.take(|dependent| self.is_in_run(&dependent.consumer));
-                    result.replaced = in_run.into_iter().map(|dependent| dependent.consumer.export).collect();
-                    result.untraced = Some(dependents.untraced.iter().cloned().collect());
-                    dependents_by_stack.push((&intent.key, dependents));
-                    continue;
-                }
-                _ => return Err(out_of_step()),
-            };
-
-            match (query, &intent.takes) {
-                (Query::Lost, ExportLoss::Some { lost, .. }) => {
-                    result.warnings.extend(consumer_scan.warning(&intent.key));
-                    self.refuse_lost_exports(&intent.key, lost, consumer_scan)?;
-                }
-                (Query::Changed, _) => {
-                    let consumer_scan = consumer_scan.without(|consumer| self.is_in_run(consumer));
-                    for Consumer { export, key, .. } in &consumer_scan.consumers {
-                        result.warnings.push(format!(
-                            "the value of export `{export}` changes. {key} imports it, and keeps the \
-                             old value until you deploy that stack again; deploy it afterwards to give \
-                             it the new value"
-                        ));
-                    }
-                }
-                // This is `Query::All`, the scan for a stack that is destroyed.
-                _ => {
-                    result.warnings.extend(consumer_scan.warning(&intent.key));
-                    scans_of_destroyed.insert(
-                        intent.key.clone(),
-                        consumer_scan.without(|consumer| self.is_in_run(consumer)),
-                    );
-                }
-            }
-        }
-
-        refuse_destroy(&scans_of_destroyed)?;
-        scan::together(
-            dependents_by_stack.iter().filter_map(|(key, dependents)| dependents.refuse(key).err()).collect(),
-        )?;
-        Ok(results)
-    }
-
-    /// Refuses the run if a consumer loses an export. A stack of the run may import an export that only gets a new value. If an export
-    /// is removed while a stack of the run imports it, it stays until the clean-up, and is not in `lost`.
-    fn refuse_lost_exports(&self, key: &RecordKey, lost: &[Withdrawal], consumer_scan: Scan) -> Result<()> {
-        let is_no_longer_exported = |name: &ExportName| {
-            lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
-        };
-        let is_allowed =
-            |consumer: &Consumer| self.is_in_run(consumer) && !is_no_longer_exported(&consumer.export);
-        scan::refuse(key, &consumer_scan.without(is_allowed), scan::Intent::Withdraw(lost))
-    }
-
-    /// Whether the consumer is one of the stacks of this run.
-    fn is_in_run(&self, consumer: &Consumer) -> bool {
-        self.run_stacks.contains(&root_stack_of(&consumer.key))
-    }
-
-    /// Puts every record that has the intent back as it was found. A destroy that failed with a retryable
-    /// error keeps its intent, because it is tried again as a whole.
-    fn roll_back(self, error: Error, now: Timestamp) -> Next<Self> {
-        let is_destroyed =
-            |intent: &StackIntent| matches!(intent.takes, ExportLoss::All | ExportLoss::Nothing);
-        if error.kind() == Kind::Retryable && self.intents.iter().all(is_destroyed) {
-            return Next::failed(error);
-        }
-
-        // `Draft::Found` is the record as it was before the intent was written.
-        let save = |key: &RecordKey| Effect::Save { key: key.clone(), draft: Draft::Found };
-        let effects = self.stacks_with_intent.iter().map(save).collect();
-        self.enter(State::RollingBack(error), effects, now)
-    }
-
-    /// Puts the exports into the index again, after the records are back as they were.
-    fn restore_index(self, error: Error, replies: &[Reply], now: Timestamp) -> Next<Self> {
-        if let Err(rollback_error) = first_failure(replies) {
-            return Next::failed(rollback_error);
-        }
-        let effects = self.stacks_with_intent.iter().cloned().map(Effect::Index).collect();
-        self.enter(State::RestoringIndex(error), effects, now)
-    }
-}
-
-/// Returns the first retryable failure, because the whole handshake is then tried again. If there is none,
-/// returns the first failure.
-fn first_failure(replies: &[Reply]) -> Result<()> {
-    let mut first = None;
-
-    for reply in replies {
-        let Reply::Failed(error) = reply else { continue };
-        if error.kind() == Kind::Retryable {
-            return Err(error.clone());
-        }
-        first.get_or_insert(error);
-    }
-    first.map_or(Ok(()), |error| Err(error.clone()))
 }
 
 impl Machine for Handshake {
@@ -426,5 +202,266 @@ impl Machine for Handshake {
         };
 
         self.roll_back(refusal, now)
+    }
+}
+
+impl Handshake {
+    pub fn new(
+        intents: Vec<StackIntent>,
+        run_stacks: impl IntoIterator<Item = RecordKey>,
+        dropped: DroppedExports,
+    ) -> Self {
+        let run_stacks = run_stacks.into_iter().collect();
+        Self { intents, run_stacks, dropped, stacks_with_intent: Vec::new(), state: State::Starting }
+    }
+
+    /// Enters a state. If it has no effects to wait for, the machine goes on at once.
+    fn enter_state(mut self, state: State, effects: Vec<Effect>, now: Timestamp) -> Next<Self> {
+        self.state = state;
+        if effects.is_empty() {
+            return self.step(now, Vec::new());
+        }
+        Next::Go(self, effects)
+    }
+
+    /// Writes the intent of each stack into its record.
+    fn write_intents(self, now: Timestamp) -> Next<Self> {
+        let save = |intent: &StackIntent| Effect::Save { key: intent.key.clone(), draft: Draft::Intent };
+        let effects = self.intents.iter().map(save).collect();
+        self.enter_state(State::WritingIntents, effects, now)
+    }
+
+    /// Removes the exports that the run withdraws from the region's index of exports. This comes before the scan for consumers, so
+    /// that no new consumer can find their values there.
+    fn update_index(mut self, replies: &[Reply], now: Timestamp) -> Next<Self> {
+        let mut effects = Vec::new();
+        for (intent, reply) in self.intents.iter().zip(replies) {
+            match reply {
+                Reply::Saved { changed, withdrawing } => {
+                    self.stacks_with_intent.push(intent.key.clone());
+                    if *changed && *withdrawing {
+                        effects.push(Effect::Index(intent.key.clone()));
+                    }
+                }
+                Reply::Failed(_) => {}
+                _ => return Next::failed(out_of_step()),
+            }
+        }
+
+        if let Err(error) = first_failure(replies) {
+            return self.roll_back(error, now);
+        }
+        self.enter_state(State::UpdatingIndex, effects, now)
+    }
+
+    fn sources(&self) -> impl Iterator<Item = &ImportSource> {
+        self.intents.iter().flat_map(|intent| &intent.sources)
+    }
+
+    /// Reads the lock of each producer before its record. Other tools do not write their intent into the
+    /// record, so only the lock shows that one of them destroys the stack.
+    fn check_locks(self, now: Timestamp) -> Next<Self> {
+        let effects = self.sources().map(|source| Effect::ReadLock(root_stack_of(&source.key))).collect();
+        self.enter_state(State::CheckingLocks, effects, now)
+    }
+
+    /// Refuses the run if the lock of a producer shows that the producer is being destroyed.
+    fn judge_locks(&self, replies: Vec<Reply>) -> Result<()> {
+        for (source, reply) in self.sources().zip(all(replies)?) {
+            let Reply::Lock(stored_lock) = reply else { return Err(out_of_step()) };
+            let lock = stored_lock.map(|stored_lock| stored_lock.lock).transpose()?;
+            let names: Vec<&ExportName> = source.exports.iter().map(|(name, _)| name).collect();
+
+            // A source without exports is a stack that is only read with `Fn::GetStackOutput`.
+            if names.is_empty() {
+                check_source_lock(&source.key, lock.as_ref())?;
+            } else {
+                check_producer_lock(&source.key, &names, lock.as_ref())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the record of each producer again, unless it is still the one from which the plan has its values.
+    fn check_records(self, now: Timestamp) -> Next<Self> {
+        let read = |source: &ImportSource| Effect::ReadRecord {
+            key: source.key.clone(),
+            unless: source.etag.clone(),
+        };
+        let effects = self.sources().map(read).collect();
+        self.enter_state(State::CheckingRecords, effects, now)
+    }
+
+    /// Refuses the run if a producer has withdrawn or changed a value since the plan has read it.
+    fn judge_records(&self, replies: Vec<Reply>) -> Result<()> {
+        for (source, reply) in self.sources().zip(all(replies)?) {
+            let Reply::Record(seen) = reply else { return Err(out_of_step()) };
+            let producer = match &seen {
+                Seen::NotModified => Producer::NotModified,
+                Seen::Now(record) => Producer::Now(record),
+                Seen::Gone => Producer::Gone,
+            };
+
+            if source.exports.is_empty() {
+                recheck_source(&source.key, producer)?;
+            }
+            for (name, value) in &source.exports {
+                recheck_export(&source.key, name, value, producer)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no other stack exports, or is about to export, a name that a stack of the run claims.
+    fn check_owners(self, now: Timestamp) -> Next<Self> {
+        let mut effects = Vec::new();
+        for (own, names) in self.intents.iter().flat_map(|intent| &intent.claims) {
+            if !names.is_empty() {
+                effects.push(Effect::CheckOwners {
+                    own: own.clone(),
+                    names: names.clone(),
+                    dropped: self.dropped.clone(),
+                });
+            }
+        }
+        self.enter_state(State::CheckingOwners, effects, now)
+    }
+
+    /// Looks for the consumers of what the stacks take away or change.
+    fn scan(self, now: Timestamp) -> Next<Self> {
+        let mut queries = Vec::new();
+        let mut effects = Vec::new();
+
+        for (position, intent) in self.intents.iter().enumerate() {
+            for (query, effect) in intent.queries() {
+                queries.push(StackQuery { position, query });
+                effects.push(effect);
+            }
+        }
+
+        self.enter_state(State::Scanning(queries), effects, now)
+    }
+
+    /// Refuses the run if a stack outside of it would lose something. Otherwise returns the result for each stack.
+    fn judge_scans(&self, queries: &[StackQuery], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
+        let mut results = vec![HandshakeResult::default(); self.intents.len()];
+        let mut scans_of_destroyed: BTreeMap<RecordKey, Scan> = BTreeMap::new();
+        let mut dependents_by_stack: Vec<(&RecordKey, Dependents)> = Vec::new();
+
+        for (StackQuery { position, query }, reply) in queries.iter().zip(all(replies)?) {
+            let (Some(intent), Some(result)) = (self.intents.get(*position), results.get_mut(*position))
+            else {
+                return Err(out_of_step());
+            };
+
+            let consumer_scan = match reply {
+                Reply::Scanned(consumer_scan) => consumer_scan,
+                Reply::Dependents(mut dependents) => {
+                    self.move_run_dependents_to_result(&mut dependents, result);
+                    dependents_by_stack.push((&intent.key, dependents));
+                    continue;
+                }
+                _ => return Err(out_of_step()),
+            };
+
+            match (query, &intent.takes) {
+                (Query::Lost, ExportLoss::Some { lost, .. }) => {
+                    result.warnings.extend(consumer_scan.warning(&intent.key));
+                    self.refuse_lost_exports(&intent.key, lost, consumer_scan)?;
+                }
+                (Query::Changed, _) => result.warnings.extend(self.changed_value_warnings(consumer_scan)),
+                // This is `Query::All`, the scan for a stack that is destroyed.
+                _ => {
+                    result.warnings.extend(consumer_scan.warning(&intent.key));
+                    let outside_run = consumer_scan.without(|consumer| self.is_in_run(consumer));
+                    scans_of_destroyed.insert(intent.key.clone(), outside_run);
+                }
+            }
+        }
+
+        refuse_destroy(&scans_of_destroyed)?;
+        let refusals =
+            dependents_by_stack.iter().filter_map(|(key, dependents)| dependents.refuse(key).err());
+        scan::together(refusals.collect())?;
+        Ok(results)
+    }
+
+    /// Takes the stacks of the run out of `dependents`, because only the others can refuse it. The result keeps the exports that
+    /// those stacks use, and the untraced values.
+    fn move_run_dependents_to_result(&self, dependents: &mut Dependents, result: &mut HandshakeResult) {
+        let in_run = dependents.take(|dependent| self.is_in_run(&dependent.consumer));
+        result.replaced = in_run.into_iter().map(|dependent| dependent.consumer.export).collect();
+        result.untraced = Some(dependents.untraced.iter().cloned().collect());
+    }
+
+    /// Returns a warning for each consumer outside of the run, which keeps the old value of a changed export.
+    fn changed_value_warnings(&self, consumer_scan: Scan) -> Vec<String> {
+        let outside_run = consumer_scan.without(|consumer| self.is_in_run(consumer));
+        let mut warnings = Vec::new();
+        for Consumer { export, key, .. } in &outside_run.consumers {
+            warnings.push(format!(
+                "the value of export `{export}` changes. {key} imports it, and keeps the \
+                 old value until you deploy that stack again; deploy it afterwards to give \
+                 it the new value"
+            ));
+        }
+        warnings
+    }
+
+    /// Refuses the run if a consumer loses an export. A stack of the run may import an export that only gets a new value. If an export
+    /// is removed while a stack of the run imports it, it stays until the clean-up, and is not in `lost`.
+    fn refuse_lost_exports(&self, key: &RecordKey, lost: &[Withdrawal], consumer_scan: Scan) -> Result<()> {
+        let blocking = consumer_scan
+            .without(|consumer| self.is_in_run(consumer) && !is_no_longer_exported(&consumer.export, lost));
+        scan::refuse(key, &blocking, scan::Intent::Withdraw(lost))
+    }
+
+    /// Whether the consumer is one of the stacks of this run.
+    fn is_in_run(&self, consumer: &Consumer) -> bool {
+        self.run_stacks.contains(&root_stack_of(&consumer.key))
+    }
+
+    /// Puts every record that has the intent back as it was found. A destroy that failed with a retryable
+    /// error keeps its intent, because it is tried again as a whole.
+    fn roll_back(self, error: Error, now: Timestamp) -> Next<Self> {
+        if error.kind() == Kind::Retryable && self.intents.iter().all(StackIntent::is_destroy) {
+            return Next::failed(error);
+        }
+
+        // `Draft::Found` is the record as it was before the intent was written.
+        let save = |key: &RecordKey| Effect::Save { key: key.clone(), draft: Draft::Found };
+        let effects = self.stacks_with_intent.iter().map(save).collect();
+        self.enter_state(State::RollingBack(error), effects, now)
+    }
+
+    /// Puts the exports into the index again, after the records are back as they were.
+    fn restore_index(self, error: Error, replies: &[Reply], now: Timestamp) -> Next<Self> {
+        if let Err(rollback_error) = first_failure(replies) {
+            return Next::failed(rollback_error);
+        }
+        let effects = self.stacks_with_intent.iter().cloned().map(Effect::Index).collect();
+        self.enter_state(State::RestoringIndex(error), effects, now)
+    }
+}
+
+fn is_no_longer_exported(name: &ExportName, lost: &[Withdrawal]) -> bool {
+    lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
+}
+
+/// Returns the first retryable failure, because the whole handshake is then tried again. If there is none,
+/// returns the first failure.
+fn first_failure(replies: &[Reply]) -> Result<()> {
+    let mut first = None;
+
+    for reply in replies {
+        let Reply::Failed(error) = reply else { continue };
+        if error.kind() == Kind::Retryable {
+            return Err(error.clone());
+        }
+        first.get_or_insert(error);
+    }
+    match first {
+        Some(error) => Err(error.clone()),
+        None => Ok(()),
     }
 }

@@ -46,15 +46,20 @@ pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<StackPath> 
     tree::paths(record).into_iter().chain(tree::paths(&after)).collect()
 }
 
-/// Returns the logical ids that the changes of a journal have removed and that the record no longer has. If
-/// one is a nested stack, its own record may still exist, because a run died after it wrote the parent and
-/// before it deleted that record.
+/// Returns the logical ids that the changes of a journal have removed and that the record no longer has.
+///
+/// If one of them is a nested stack, the record of that stack may still exist. A run may have died after it wrote the parent's
+/// record, and before it deleted the nested one.
 pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c ResourceAddress> {
-    let removed = changes.iter().filter_map(|change| match change {
-        Change::Remove { address } if record.resource(address).is_none() => Some(address),
-        _ => None,
-    });
-    removed.collect()
+    let mut removed = BTreeSet::new();
+    for change in changes {
+        if let Change::Remove { address } = change
+            && record.resource(address).is_none()
+        {
+            removed.insert(address);
+        }
+    }
+    removed
 }
 
 /// An entry of the journal. Its first field names its kind, as in `{"end": "…"}`, and that of a [`Change`] does too.
@@ -163,8 +168,8 @@ pub struct Journal {
 
 /// Whether an object of the journal has a checkpoint. If so, the objects before it need not be read.
 pub fn has_checkpoint(body: &[u8]) -> bool {
-    format::read::<Segment<'_>>(body)
-        .is_ok_and(|segment| segment.entries.iter().any(|entry| matches!(entry, Entry::Checkpoint(_))))
+    let Ok(segment) = format::read::<Segment<'_>>(body) else { return false };
+    segment.entries.iter().any(|entry| matches!(entry, Entry::Checkpoint(_)))
 }
 
 /// Returns the key of an object in the folder of a journal.
@@ -235,15 +240,15 @@ impl Journal {
                 if !stack_id.is_empty() {
                     self.stack_id.get_or_insert(stack_id);
                 }
-                self.fences.retain(|(other, _)| *other != invocation);
+                self.remove_fence(&invocation);
                 self.fences.push((invocation, deadline));
             }
             Entry::Renewal { invocation, deadline } => {
-                if let Some((_, until)) = self.fences.iter_mut().find(|(other, _)| *other == invocation) {
+                if let Some((_, until)) = self.fences.iter_mut().find(|(owner, _)| *owner == invocation) {
                     *until = deadline;
                 }
             }
-            Entry::End { invocation } => self.fences.retain(|(other, _)| *other != invocation),
+            Entry::End { invocation } => self.remove_fence(&invocation),
             Entry::Checkpoint(checkpoint) => {
                 *self = Self {
                     next: self.next,
@@ -261,7 +266,9 @@ impl Journal {
             Entry::Accepted { id, request_token, identifier } => {
                 if let Some(open) = self.open.iter_mut().find(|open| open.intent.id == id) {
                     open.request_token = Some(request_token);
-                    open.identifier = identifier.or(open.identifier.take());
+                    if identifier.is_some() {
+                        open.identifier = identifier;
+                    }
                 }
             }
             Entry::Outcome { id, .. } => self.open.retain(|open| open.intent.id != id),
@@ -270,6 +277,10 @@ impl Journal {
                 self.run_in_rollback = Some(RunInRollback { execution, cause });
             }
         }
+    }
+
+    fn remove_fence(&mut self, invocation: &str) {
+        self.fences.retain(|(owner, _)| owner != invocation);
     }
 
     /// Returns the latest deadline of invocations other than `own_invocation` that may still be running.
@@ -318,9 +329,11 @@ pub(crate) fn next_recovery_step(open: &Open, now: Timestamp) -> RecoveryStep {
 
 /// Whether a create goes straight to its service, which finds an earlier try by its name and needs no token for that.
 fn is_repeated_by_name(intent: &Intent) -> bool {
-    intent.operation == Operation::Create
-        && intent.provider.is_some_and(|provider| !provider.has_client_tokens())
-        && schema::lookup(&intent.type_name).is_some_and(|schema| schema.name.is_some())
+    if intent.operation != Operation::Create {
+        return false;
+    }
+    let takes_no_token = intent.provider.is_some_and(|provider| !provider.has_client_tokens());
+    takes_no_token && schema::lookup(&intent.type_name).is_some_and(|schema| schema.name.is_some())
 }
 
 /// Returns a client token: 64 characters of `[0-9a-f]`, made from the nonce of the run's lock, the stack, the

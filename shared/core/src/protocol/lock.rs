@@ -176,6 +176,24 @@ impl Hold {
         self.enter_state(Holding::ReadingLock, read_lock)
     }
 
+    /// Fails unless the lock that was `found` is that of this run, and renews it if that is due.
+    fn check_and_renew(self, now: Timestamp, found: Option<FoundLock>) -> Next<Self> {
+        let (lock, etag) = match found {
+            Some(FoundLock { lock: Ok(lock), etag }) => (lock, etag),
+            Some(FoundLock { lock: Err(error), .. }) => return Next::failed(error),
+            None => return self.fail_as_lost("the lock was removed"),
+        };
+        if !self.is_held(&lock) {
+            return self.fail_as_lost(&format!("`{}` has the lock now", owner_of(&lock)));
+        }
+
+        if !lock.wants_renewal(now) {
+            let was_renewed = false;
+            return Next::End(Ok(was_renewed));
+        }
+        self.enter_state(Holding::Renewing, Effect::ReplaceLock { lock: lock.renewed(now), etag })
+    }
+
     /// Whether the lock is still that of this run.
     fn is_held(&self, lock: &Lock) -> bool {
         match &self.nonce {
@@ -209,27 +227,16 @@ impl Machine for Hold {
             return self.read_lock();
         }
         match (self.state, only(replies)) {
-            (Holding::ReadingLock, Reply::Lock(None)) => self.fail_as_lost("the lock was removed"),
-            (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Err(error), .. }))) => {
-                Next::failed(error)
-            }
-            (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag }))) => {
-                if !self.is_held(&lock) {
-                    return self.fail_as_lost(&format!("`{}` has the lock now", owner_of(&lock)));
-                }
-                if !lock.wants_renewal(now) {
-                    let was_renewed = false;
-                    return Next::End(Ok(was_renewed));
-                }
-                self.enter_state(Holding::Renewing, Effect::ReplaceLock { lock: lock.renewed(now), etag })
-            }
+            (Holding::ReadingLock, Reply::Lock(found)) => self.check_and_renew(now, found),
             (Holding::Renewing, Reply::Written(Some(_))) => {
                 self.enter_state(Holding::RemovingOldVersions, Effect::ForgetLocks)
             }
             // Another step of the run may have renewed the lock just now.
             (Holding::Renewing, Reply::Written(None)) => self.read_lock(),
-            // `true` says that the lock was renewed.
-            (Holding::RemovingOldVersions, Reply::Done) => Next::End(Ok(true)),
+            (Holding::RemovingOldVersions, Reply::Done) => {
+                let was_renewed = true;
+                Next::End(Ok(was_renewed))
+            }
             (_, reply) => Next::unexpected(reply),
         }
     }
@@ -285,6 +292,7 @@ impl Machine for Unlock {
             }
             // Another step of the run may have renewed the lock since it was read.
             (Unlocking::Deleting, Reply::Written(None)) if self.reads < MAX_READS => self.read_lock(),
+            // The lock is unreadable, belongs to someone else, or keeps changing. So it stays.
             (Unlocking::ReadingLock, Reply::Lock(Some(_))) | (Unlocking::Deleting, Reply::Written(None)) => {
                 Next::End(Ok(()))
             }
@@ -343,22 +351,51 @@ impl ForceUnlock {
         Broken { owner: self.lock().map(|lock| owner_of(lock).to_owned()) }
     }
 
+    /// Asks whether the execution that holds the lock is still running. A lock that names no execution is broken without asking.
+    fn ask_about_owner(self, now: Timestamp) -> Next<Self> {
+        let Some(execution) = self.lock().and_then(Lock::execution) else { return self.fence_off(now) };
+        let ask = Effect::AskExecution(execution.to_owned());
+        self.enter_state(ForceUnlocking::AskingAboutExecution, ask)
+    }
+
+    fn fence_off_if_owner_is_dead(self, now: Timestamp, liveness: Liveness) -> Next<Self> {
+        let Some(lock) = self.lock() else { return Next::failed(out_of_step()) };
+        let is_owner_dead = liveness == Liveness::Ended || is_given_up(lock, liveness, now);
+        if is_owner_dead { self.fence_off(now) } else { Next::failed(lock.refusal(&self.key)) }
+    }
+
     /// Appends a fence to the stack's journal. An invocation that still believes it has the lock then fails at its next journal write.
     fn fence_off(self, now: Timestamp) -> Next<Self> {
         let is_lock_of_run = self.lock().is_some_and(|lock| lock.execution().is_some());
         let fence = FenceOff::new(self.key.clone(), self.invocation.clone(), self.deadline, is_lock_of_run);
-        self.follow_fence_off(fence.step(now, Vec::new()))
+        self.continue_fence_off(fence.step(now, Vec::new()))
     }
 
-    fn follow_fence_off(self, next: Next<FenceOff>) -> Next<Self> {
-        let etag = self.found.as_ref().map(|found| found.etag.clone()).unwrap_or_default();
+    /// Passes on the requests of the inner machine, and deletes the lock once the fence is stored.
+    fn continue_fence_off(self, next: Next<FenceOff>) -> Next<Self> {
         match next {
             Next::Go(fence, effects) => {
                 Next::Go(Self { state: ForceUnlocking::Fencing(fence), ..self }, effects)
             }
-            Next::End(Ok(())) => self.enter_state(ForceUnlocking::Deleting, Effect::DeleteLock { etag }),
+            Next::End(Ok(())) => {
+                let etag = self.found.as_ref().map(|found| found.etag.clone()).unwrap_or_default();
+                self.enter_state(ForceUnlocking::Deleting, Effect::DeleteLock { etag })
+            }
             Next::End(Err(error)) => Next::failed(error),
         }
+    }
+
+    fn lock_changed_error(&self) -> Error {
+        let message = format!(
+            "the lock of {} was not removed, because another command that works on the stack \
+             has just renewed or taken it",
+            self.key
+        );
+        let hint = format!(
+            "run {} to see whether a new deploy has locked the stack, before you try again",
+            NextCommand::status()
+        );
+        Error::new(Code::StateConflict, message).hint(hint)
     }
 
     fn enter_state(self, state: ForceUnlocking, effect: Effect) -> Next<Self> {
@@ -375,40 +412,21 @@ impl Machine for ForceUnlock {
             return self.enter_state(ForceUnlocking::ReadingLock, read_lock);
         }
         if let ForceUnlocking::Fencing(fence) = self.state.clone() {
-            return self.follow_fence_off(fence.step(now, replies));
+            return self.continue_fence_off(fence.step(now, replies));
         }
         match (self.state.clone(), only(replies)) {
             (ForceUnlocking::ReadingLock, Reply::Lock(None)) => Next::End(Ok(None)),
             (ForceUnlocking::ReadingLock, Reply::Lock(Some(found))) => {
                 self.found = Some(found);
-                match self.lock().and_then(Lock::execution).map(str::to_owned) {
-                    Some(execution) => self
-                        .enter_state(ForceUnlocking::AskingAboutExecution, Effect::AskExecution(execution)),
-                    None => self.fence_off(now),
-                }
+                self.ask_about_owner(now)
             }
-            (ForceUnlocking::AskingAboutExecution, Reply::Execution(liveness)) => match self.lock() {
-                Some(lock) if liveness == Liveness::Ended || is_given_up(lock, liveness, now) => {
-                    self.fence_off(now)
-                }
-                Some(lock) => Next::failed(lock.refusal(&self.key)),
-                None => Next::failed(out_of_step()),
-            },
+            (ForceUnlocking::AskingAboutExecution, Reply::Execution(liveness)) => {
+                self.fence_off_if_owner_is_dead(now, liveness)
+            }
             (ForceUnlocking::Deleting, Reply::Written(Some(_))) => {
                 self.enter_state(ForceUnlocking::RemovingOldVersions, Effect::ForgetLocks)
             }
-            (ForceUnlocking::Deleting, Reply::Written(None)) => {
-                let message = format!(
-                    "the lock of {} was not removed, because another command that works on the stack \
-                     has just renewed or taken it",
-                    self.key
-                );
-                let hint = format!(
-                    "run {} to see whether a new deploy has locked the stack, before you try again",
-                    NextCommand::status()
-                );
-                Next::failed(Error::new(Code::StateConflict, message).hint(hint))
-            }
+            (ForceUnlocking::Deleting, Reply::Written(None)) => Next::failed(self.lock_changed_error()),
             (ForceUnlocking::RemovingOldVersions, Reply::Done) => Next::End(Ok(Some(self.broken()))),
             (_, reply) => Next::unexpected(reply),
         }

@@ -9,7 +9,7 @@ use crate::direct_calls::{self, Operation, deletes};
 use crate::name::ResourceType;
 use crate::provider::single_resource_stack::{self, is_made_by_cloudformation, is_needed};
 use crate::provider::{
-    Open, ProviderCall, ProviderKind, Routing, Subject, WITH_OPTIONS, WITH_SNAPSHOT, choose,
+    Intent, Open, ProviderCall, ProviderKind, Routing, Subject, WITH_OPTIONS, WITH_SNAPSHOT, choose,
 };
 use crate::schema;
 use crate::state::{Change, ResourceState};
@@ -29,29 +29,24 @@ pub(crate) fn provider_of_open_call(
     let type_name = &intent.type_name;
     let identifier = intent.target();
     let is_stack = single_resource_stack::is_name(identifier);
-    let has_options = intent.body[WITH_OPTIONS].is_object();
-    let is_direct_delete = intent.body[WITH_SNAPSHOT] == true
-        || (!is_stack && (has_options || is_made_by_cloudformation(type_name)))
-        || deletes::is_rule(type_name, identifier);
 
     let provider = if schema::is_custom(type_name) {
         ProviderKind::Custom
-    } else if intent.operation == Operation::Delete && is_direct_delete {
+    } else if is_direct_delete(intent) {
         // In current journals, this field marks a delete that goes directly to the service.
-        if !has_options {
+        if !intent.body[WITH_OPTIONS].is_object() {
             intent.body[WITH_OPTIONS] = json!({});
         }
         ProviderKind::Service
     } else if is_stack || is_in_single_resource_stack(type_name, &intent.then) {
         ProviderKind::SingleResourceStack
-    } else if let (None, Ok(body)) = (&open.request_token, &Node::from_document(&intent.body))
+    } else if open.request_token.is_none()
+        && let Ok(body) = &Node::from_document(&intent.body)
         && !direct_calls::was_left_to_cloud_control(type_name)
     {
         // Without a request token, nothing shows that Cloud Control has got the call. So the usual choice is repeated.
-        choose(Subject::Call(
-            routing,
-            ProviderCall { operation: intent.operation, type_name, identifier, body, state },
-        ))
+        let call = ProviderCall { operation: intent.operation, type_name, identifier, body, state };
+        choose(Subject::Call(routing, call))
     } else {
         ProviderKind::CloudControl
     };
@@ -59,9 +54,29 @@ pub(crate) fn provider_of_open_call(
     *intent.provider.insert(provider)
 }
 
-/// Whether the resource that a call creates or changes has a CloudFormation stack of its own.
-fn is_in_single_resource_stack(type_name: &ResourceType, then: &[Change]) -> bool {
-    then.iter().any(|change| match change {
+/// Whether the call is a delete that earlier versions sent to the service's own API.
+fn is_direct_delete(intent: &Intent) -> bool {
+    if intent.operation != Operation::Delete {
+        return false;
+    }
+
+    let identifier = intent.target();
+    let takes_final_snapshot = intent.body[WITH_SNAPSHOT] == true;
+    if takes_final_snapshot || deletes::is_rule(&intent.type_name, identifier) {
+        return true;
+    }
+
+    // A resource with a stack of its own is deleted with that stack.
+    if single_resource_stack::is_name(identifier) {
+        return false;
+    }
+    intent.body[WITH_OPTIONS].is_object() || is_made_by_cloudformation(&intent.type_name)
+}
+
+/// Whether the resource that a call creates or changes has a CloudFormation stack of its own. `changes_on_success` are
+/// the changes that the record gets if the call succeeds.
+fn is_in_single_resource_stack(type_name: &ResourceType, changes_on_success: &[Change]) -> bool {
+    changes_on_success.iter().any(|change| match change {
         Change::Put { state, .. } => state.stack().is_some() || is_needed(type_name, state.properties()),
         _ => false,
     })

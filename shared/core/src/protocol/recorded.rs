@@ -26,14 +26,18 @@ impl RecordedResource {
 
     /// Whether both are the same entry of the record, perhaps in different versions.
     pub fn is(&self, other: &Self) -> bool {
-        (&self.address, self.is_pending) == (&other.address, other.is_pending)
+        self.address == other.address
+            && self.is_pending == other.is_pending
             && self.state.is_same_resource(&other.state)
     }
 
     /// Returns the changes that replace the entry with another version of its state.
     pub(crate) fn changes_to_store(&self, state: ResourceState) -> Vec<Change> {
         if self.is_pending {
-            [self.changes_to_remove(), vec![Change::Later(pending(&self.address, &state))]].concat()
+            // A pending delete is removed, and then added again with the new state.
+            let mut changes = self.changes_to_remove();
+            changes.push(Change::Later(pending(&self.address, &state)));
+            changes
         } else {
             vec![put(&self.address, state)]
         }
@@ -58,5 +62,6 @@ pub(crate) fn put(address: &ResourceAddress, state: ResourceState) -> Change {
 /// Returns the live resources of a record, followed by its pending deletes.
 pub(crate) fn all_recorded(record: &Record) -> Vec<RecordedResource> {
     let live = record.resource_states().map(|(id, state)| RecordedResource::live(id, state));
-    live.chain(record.pending_resources().map(|(id, state)| RecordedResource::pending(id, state))).collect()
+    let pending_deletes = record.pending_resources().map(|(id, state)| RecordedResource::pending(id, state));
+    live.chain(pending_deletes).collect()
 }

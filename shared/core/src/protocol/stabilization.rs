@@ -52,9 +52,10 @@ impl StabilizingStack {
             }
         }
 
-        let stack = key.stack.to_string();
-        let region = key.region.to_string();
-        (!resources.is_empty()).then_some(Self { stack, region, resources })
+        if resources.is_empty() {
+            return None;
+        }
+        Some(Self { stack: key.stack.to_string(), region: key.region.to_string(), resources })
     }
 
     pub fn key(&self, prefix: &str) -> String {

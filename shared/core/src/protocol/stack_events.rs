@@ -66,17 +66,32 @@ impl StackEvent {
     }
 
     fn is_failed_resource(&self) -> bool {
-        // The failure of one resource cancels the others.
+        if self.is_about_stack() {
+            return false;
+        }
+        // The failure of one resource cancels the others, which are not the cause.
         let is_cancelled = self.resource_status_reason.contains("cancelled");
-        self.resource_status.ends_with("_FAILED") && !self.is_about_stack() && !is_cancelled
+        self.resource_status.ends_with("_FAILED") && !is_cancelled
+    }
+
+    /// Whether the failure of a resource belongs to the operation itself, and not to its rollback or clean-up.
+    fn is_failure_of(&self, operation: StackOperation) -> bool {
+        let is_failed_delete = self.resource_status == "DELETE_FAILED";
+        match operation {
+            StackOperation::Change => !is_failed_delete,
+            StackOperation::Delete => is_failed_delete,
+        }
     }
 
     /// Whether the event gives the reason for the stack as a whole. If a macro fails, no resource has an event, so this is the only reason.
     fn is_failed_stack(&self) -> bool {
+        if !self.is_about_stack() || self.resource_status_reason.is_empty() {
+            return false;
+        }
         let status = self.resource_status.as_str();
         let has_failed = status.ends_with("_FAILED") && !has_failed_rollback(status);
         let is_rolling_back = status.ends_with("ROLLBACK_IN_PROGRESS") || status == "DELETE_IN_PROGRESS";
-        self.is_about_stack() && (has_failed || is_rolling_back) && !self.resource_status_reason.is_empty()
+        has_failed || is_rolling_back
     }
 }
 
@@ -96,10 +111,8 @@ pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackE
         }
 
         if event.is_failed_resource() {
-            // A failure belongs to the operation itself if both are deletes, or neither is. A failed delete during a create or an update
-            // belongs to its rollback or clean-up. The events are inserted at the front, because the newest comes first.
-            let is_delete = event.resource_status == "DELETE_FAILED";
-            if is_delete == (operation == StackOperation::Delete) {
+            // Each event is older than the ones before it, so it goes to the front.
+            if event.is_failure_of(operation) {
                 failed_resources.insert(0, event);
             } else {
                 failed_in_rollback_or_clean_up.insert(0, event);

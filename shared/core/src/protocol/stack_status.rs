@@ -35,10 +35,12 @@ impl StackMessage {
             ("_IN_PROGRESS state", Self::Busy),
             ("does not exist", Self::NoSuchStack),
         ];
-        phrases
-            .into_iter()
-            .find(|(words, _)| message.contains(words))
-            .map_or(Self::Other, |(_, meaning)| meaning)
+        for (phrase, meaning) in phrases {
+            if message.contains(phrase) {
+                return meaning;
+            }
+        }
+        Self::Other
     }
 }
 
@@ -86,14 +88,14 @@ pub fn failure_of(message: String) -> Status {
         return Status::Failed { code: code.to_owned(), message };
     }
 
-    // CloudFormation quotes the resource handler, as in `… HandlerErrorCode: AccessDenied)`.
-    let code = match message.split_once("HandlerErrorCode: ") {
-        Some((_, rest)) => {
-            rest.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default()
-        }
-        None => "GeneralServiceException",
-    };
-    Status::Failed { code: code.to_owned(), message: message.clone() }
+    let code = handler_error_code(&message).unwrap_or("GeneralServiceException").to_owned();
+    Status::Failed { code, message }
+}
+
+/// Returns the error code of the resource handler, which CloudFormation quotes as in `… HandlerErrorCode: AccessDenied)`.
+fn handler_error_code(message: &str) -> Option<&str> {
+    let (_, rest) = message.split_once("HandlerErrorCode: ")?;
+    rest.split(|letter: char| !letter.is_ascii_alphanumeric()).next()
 }
 
 #[cfg(test)]

@@ -8,8 +8,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::stack_status::failure_of;
-use super::stack_status::{StackMessage, is_busy};
+use super::stack_status::{StackMessage, failure_of, is_busy};
 use crate::provider::Status;
 use crate::provider::temporary_stack::{CANNOT_IMPORT, NOT_ROLLED_BACK};
 
@@ -55,8 +54,10 @@ impl Stage {
 
     /// Chooses the next action from the status of the stack. Pass `DELETE_COMPLETE` for a stack that does not exist.
     pub fn next(&self, status: &str) -> Action {
+        if is_busy(status) {
+            return Action::Wait;
+        }
         match (self, status) {
-            _ if is_busy(status) => Action::Wait,
             (Self::Changing | Self::Importing, "DELETE_COMPLETE") => Action::CreateChangeSet,
             (Self::Changing | Self::Importing, "REVIEW_IN_PROGRESS") => Action::ExecuteChangeSet,
             (Self::Changing, "IMPORT_COMPLETE") => Action::Update,
@@ -74,16 +75,19 @@ impl Stage {
             StackMessage::parse(&message),
             StackMessage::DeniedByPolicy | StackMessage::NeedsRollback
         );
-        let code = match (status, failure_of(message.clone())) {
+        // In these statuses the import has worked, and CloudFormation has refused or undone the change itself.
+        let is_change_refused =
+            matches!(status, "IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE" | "DELETE_FAILED");
+
+        let code = if needs_replacement {
             // cdkd makes replacements itself, and only if the plan has announced them.
-            _ if needs_replacement => "NotUpdatable".to_owned(),
-            // The import has worked, and CloudFormation has refused or undone the change itself.
-            (
-                "IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE" | "DELETE_FAILED",
-                Status::Failed { code, .. },
-            ) => code,
-            _ if status.starts_with("UPDATE_") => NOT_ROLLED_BACK.to_owned(),
-            _ => CANNOT_IMPORT.to_owned(),
+            "NotUpdatable".to_owned()
+        } else if is_change_refused && let Status::Failed { code, .. } = failure_of(message.clone()) {
+            code
+        } else if status.starts_with("UPDATE_") {
+            NOT_ROLLED_BACK.to_owned()
+        } else {
+            CANNOT_IMPORT.to_owned()
         };
         Self::Failed { code, message }
     }

@@ -183,7 +183,8 @@ pub enum Seen {
 
 /// Returns the one response to the one effect of the last step. Any other number of responses is a failure.
 pub(crate) fn only(replies: Vec<Reply>) -> Reply {
-    <[Reply; 1]>::try_from(replies).map_or_else(|_| Reply::Failed(out_of_step()), |[reply]| reply)
+    let Ok([reply]) = <[Reply; 1]>::try_from(replies) else { return Reply::Failed(out_of_step()) };
+    reply
 }
 
 /// Returns all responses.
