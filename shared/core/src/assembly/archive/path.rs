@@ -18,11 +18,13 @@ pub fn canonical(raw: &[u8]) -> Result<String> {
     if inside_asset.contains('\0') {
         return Err(unsafe_path(text, "has a control character"));
     }
-    // `join` fails only for a segment `..`, which is refused next.
-    let path = join(&resolve("", up_to_asset)?, inside_asset).unwrap_or_default();
+    let resolved_up_to_asset = resolve("", up_to_asset)?;
     if text.split(['/', '\\']).any(|segment| segment == "..") {
         return Err(unsafe_path(text, "has a segment `..`"));
     }
+
+    // Without a segment `..`, `join` cannot fail.
+    let path = join(&resolved_up_to_asset, inside_asset).unwrap_or_default();
     if path.is_empty() {
         return Err(unsafe_path(text, "names no file"));
     }

@@ -16,7 +16,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
-use rawzip::{CompressionMethod, MAX_CENTRAL_DIRECTORY_RECORD_SIZE, ReaderAt, ZipArchive, ZipLocator};
+use rawzip::{
+    CompressionMethod, MAX_CENTRAL_DIRECTORY_RECORD_SIZE, ReaderAt, ZipArchive, ZipFileHeaderRecord,
+    ZipLocator,
+};
 
 use super::path::{canonical, unsafe_path};
 use crate::assembly::limits::{MAX_DIRECTORY_BYTES, MAX_DOCUMENT_BYTES, MAX_ENTRIES};
@@ -132,6 +135,24 @@ impl ZipIndex {
         let longest_entry = longest_header.saturating_add(entry.compressed_size);
         (entry.offset, longest_entry.min(self.directory_offset.saturating_sub(entry.offset)))
     }
+
+    /// Adds the file, link or folder that a record of the central directory describes.
+    fn add(&mut self, record: &ZipFileHeaderRecord<'_>) -> Result<()> {
+        let entry = read_entry(record)?;
+        let path = entry.path.clone();
+        if record.is_dir() {
+            self.folders.push(ZipEntry { path: format!("{path}/"), ..entry });
+            return Ok(());
+        }
+
+        if entry.offset.saturating_add(entry.compressed_size) > self.directory_offset {
+            return Err(invalid_zip("an entry overlaps its central directory").detail("path", path));
+        }
+        if self.entries.insert(path.clone(), entry).is_some() {
+            return Err(unsafe_path(&path, "occurs twice"));
+        }
+        Ok(())
+    }
 }
 
 /// Finds the central directory.
@@ -172,39 +193,8 @@ pub fn read_directory(tail: &[u8], object_size: u64) -> Result<ZipIndex> {
         if entry_count > MAX_ENTRIES {
             return Err(too_many_entries(entry_count));
         }
-        let raw_path = record.file_path();
-        let mode = record.mode();
-        // The Finder of macOS packs resource forks beside the files.
-        if raw_path.as_bytes().starts_with(b"__MACOSX/") || matches!(raw_path.as_bytes(), b"./" | b".") {
-            continue;
-        }
-        let canonical_path = canonical(raw_path.as_bytes())?;
-        let method = match record.compression_method() {
-            _ if record.flags().is_encrypted() => Method::Other(record.compression_method().as_u16()),
-            CompressionMethod::STORE => Method::Stored,
-            CompressionMethod::DEFLATE => Method::Deflated,
-            other => Method::Other(other.as_u16()),
-        };
-        let entry = ZipEntry {
-            path: canonical_path.clone(),
-            method,
-            compressed_size: record.compressed_size_hint(),
-            size: record.uncompressed_size_hint(),
-            crc: record.crc32(),
-            offset: record.local_header_offset(),
-            mode: mode.value(),
-            link: mode.is_symlink(),
-            path_length: raw_path.as_bytes().len() as u64,
-        };
-        if record.is_dir() {
-            index.folders.push(ZipEntry { path: format!("{canonical_path}/"), ..entry });
-            continue;
-        }
-        if entry.offset.saturating_add(entry.compressed_size) > index.directory_offset {
-            return Err(invalid_zip("an entry overlaps its central directory").detail("path", canonical_path));
-        }
-        if index.entries.insert(canonical_path.clone(), entry).is_some() {
-            return Err(unsafe_path(&canonical_path, "occurs twice"));
+        if !is_ignored(record.file_path().as_bytes()) {
+            index.add(&record)?;
         }
     }
     if entry_count != archive.entries_hint() {
@@ -217,6 +207,34 @@ pub fn read_directory(tail: &[u8], object_size: u64) -> Result<ZipIndex> {
     Ok(without_top_folder(index))
 }
 
+/// Whether an entry is no part of the assembly: the root folder itself, or a resource fork that the Finder of macOS has packed.
+fn is_ignored(raw_path: &[u8]) -> bool {
+    matches!(raw_path, b"./" | b".") || raw_path.starts_with(b"__MACOSX/")
+}
+
+/// Converts a record of the central directory. Fails if its path is unsafe.
+fn read_entry(record: &ZipFileHeaderRecord<'_>) -> Result<ZipEntry> {
+    let raw_path = record.file_path();
+    let mode = record.mode();
+    let is_encrypted = record.flags().is_encrypted();
+    let method = match record.compression_method() {
+        CompressionMethod::STORE if !is_encrypted => Method::Stored,
+        CompressionMethod::DEFLATE if !is_encrypted => Method::Deflated,
+        unreadable => Method::Other(unreadable.as_u16()),
+    };
+    Ok(ZipEntry {
+        path: canonical(raw_path.as_bytes())?,
+        method,
+        compressed_size: record.compressed_size_hint(),
+        size: record.uncompressed_size_hint(),
+        crc: record.crc32(),
+        offset: record.local_header_offset(),
+        mode: mode.value(),
+        link: mode.is_symlink(),
+        path_length: raw_path.as_bytes().len() as u64,
+    })
+}
+
 /// Decompresses an entry and returns its content.
 ///
 /// `bytes` is the range that [`ZipIndex::entry_range`] returned. The function reads no more than the size in
@@ -227,7 +245,7 @@ pub fn inflate(entry: &ZipEntry, bytes: &[u8]) -> Result<Vec<u8>> {
     // One more byte is read, to notice an entry that is larger than the directory says.
     let limit = entry.size.saturating_add(1);
     let mut content = Vec::new();
-    match entry.method {
+    let outcome = match entry.method {
         Method::Stored => compressed.take(limit).read_to_end(&mut content),
         Method::Deflated => {
             flate2::bufread::DeflateDecoder::new(compressed).take(limit).read_to_end(&mut content)
@@ -235,8 +253,15 @@ pub fn inflate(entry: &ZipEntry, bytes: &[u8]) -> Result<Vec<u8>> {
 
         // `raw` has refused this already, and `check_method` returns the same error.
         Method::Other(_) => return check_method(entry).map(|()| content),
-    }
-    .map_err(|_| damaged(entry, "cannot be decompressed"))?;
+    };
+    outcome.map_err(|_| damaged(entry, "cannot be decompressed"))?;
+
+    check_size_and_checksum(entry, &content)?;
+    Ok(content)
+}
+
+/// Compares the decompressed content of an entry with what the central directory says about it.
+fn check_size_and_checksum(entry: &ZipEntry, content: &[u8]) -> Result<()> {
     let size = content.len() as u64;
     if size > entry.size {
         return Err(too_large(format!(
@@ -249,11 +274,11 @@ pub fn inflate(entry: &ZipEntry, bytes: &[u8]) -> Result<Vec<u8>> {
     }
     // Unlike that of `rawzip`, this checksum uses the instructions that processors have for it.
     let mut checksum = flate2::Crc::new();
-    checksum.update(&content);
+    checksum.update(content);
     if checksum.sum() != entry.crc {
         return Err(damaged(entry, "does not match its checksum"));
     }
-    Ok(content)
+    Ok(())
 }
 
 /// Returns the content of an entry as it is in the archive, without decompressing it.
@@ -303,12 +328,14 @@ fn compressed<'a>(entry: &ZipEntry, bytes: &'a [u8]) -> Option<&'a [u8]> {
 /// Returns the length of the local header with which `bytes` begins.
 fn local_header_length(bytes: &[u8]) -> Option<usize> {
     let header = bytes.get(..usize::try_from(LOCAL_HEADER_LENGTH).ok()?)?;
-    let u16_at = |at: usize| Some(usize::from(u16::from_le_bytes(header.get(at..at + 2)?.try_into().ok()?)));
     if !header.starts_with(b"PK\x03\x04") {
         return None;
     }
-    // At these offsets, the header has the lengths of the file name and of the extra field, which follow it.
-    Some(header.len() + u16_at(26)? + u16_at(28)?)
+
+    // The file name and the extra field follow the fixed part, which ends with their lengths.
+    let name_length = u16::from_le_bytes(header.get(26..28)?.try_into().ok()?);
+    let extra_field_length = u16::from_le_bytes(header.get(28..30)?.try_into().ok()?);
+    Some(header.len() + usize::from(name_length) + usize::from(extra_field_length))
 }
 
 /// Refuses paths below a file or link, because whoever extracts the archive would write through the link.

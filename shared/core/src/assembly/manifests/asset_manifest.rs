@@ -162,7 +162,11 @@ fn read_map<T>(
     key: &str,
     read: impl Fn(&Fields<'_>) -> Result<T>,
 ) -> Result<IndexMap<String, T>> {
-    fields.objects(key)?.iter().map(|(id, item)| Ok(((*id).to_owned(), read(item)?))).collect()
+    let mut items_by_id = IndexMap::new();
+    for (id, item) in fields.objects(key)? {
+        items_by_id.insert(id.to_owned(), read(&item)?);
+    }
+    Ok(items_by_id)
 }
 
 fn read_source<'a>(asset: &Fields<'a>) -> Result<Fields<'a>> {
@@ -193,29 +197,7 @@ fn read_file_asset(asset: &Fields<'_>, folder: &str) -> Result<FileAsset> {
 }
 
 fn read_image_asset(asset: &Fields<'_>, folder: &str) -> Result<ImageAsset> {
-    let source = read_source(asset)?;
-    let source = match read_command(&source)? {
-        // An archive outside of the assembly is on the machine that synthesized the app, so its command stays an `Executable`.
-        Some(command) => match docker_load_input(&command).and_then(|path| resolve(folder, path).ok()) {
-            Some(archive) => ImageSource::Archive(archive),
-            None => ImageSource::Executable(command),
-        },
-        None => ImageSource::Build(Box::new(ImageBuild {
-            folder: resolve_asset_path(folder, source.required_text("directory")?)?,
-            file: source.owned_text("dockerFile")?,
-            target: source.owned_text("dockerBuildTarget")?,
-            args: source.text_map("dockerBuildArgs")?,
-            contexts: source.text_map("dockerBuildContexts")?,
-            ssh: source.owned_text("dockerBuildSsh")?,
-            secrets: source.text_map("dockerBuildSecrets")?,
-            network: source.owned_text("networkMode")?,
-            platform: source.owned_text("platform")?,
-            outputs: source.texts("dockerOutputs")?,
-            cache_from: source.object_list("cacheFrom")?.iter().map(read_cache).collect::<Result<_>>()?,
-            cache_to: source.object("cacheTo")?.as_ref().map(read_cache).transpose()?,
-            cache_disabled: source.flag("cacheDisabled")?.unwrap_or(false),
-        })),
-    };
+    let source = read_image_source(&read_source(asset)?, folder)?;
     let destinations = read_map(asset, "destinations", |destination| {
         Ok(ImageDestination {
             repository: destination.required_text("repositoryName")?.to_owned(),
@@ -226,9 +208,42 @@ fn read_image_asset(asset: &Fields<'_>, folder: &str) -> Result<ImageAsset> {
     Ok(ImageAsset { display_name: asset.owned_text("displayName")?, source, destinations })
 }
 
+fn read_image_source(source: &Fields<'_>, folder: &str) -> Result<ImageSource> {
+    let Some(command) = read_command(source)? else {
+        return Ok(ImageSource::Build(Box::new(read_image_build(source, folder)?)));
+    };
+
+    // An archive outside of the assembly is on the machine that synthesized the app, so its command stays an `Executable`.
+    if let Some(path) = docker_load_input(&command)
+        && let Ok(archive) = resolve(folder, path)
+    {
+        return Ok(ImageSource::Archive(archive));
+    }
+    Ok(ImageSource::Executable(command))
+}
+
+fn read_image_build(source: &Fields<'_>, folder: &str) -> Result<ImageBuild> {
+    Ok(ImageBuild {
+        folder: resolve_asset_path(folder, source.required_text("directory")?)?,
+        file: source.owned_text("dockerFile")?,
+        target: source.owned_text("dockerBuildTarget")?,
+        args: source.text_map("dockerBuildArgs")?,
+        contexts: source.text_map("dockerBuildContexts")?,
+        ssh: source.owned_text("dockerBuildSsh")?,
+        secrets: source.text_map("dockerBuildSecrets")?,
+        network: source.owned_text("networkMode")?,
+        platform: source.owned_text("platform")?,
+        outputs: source.texts("dockerOutputs")?,
+        cache_from: source.object_list("cacheFrom")?.iter().map(read_cache).collect::<Result<_>>()?,
+        cache_to: source.object("cacheTo")?.as_ref().map(read_cache).transpose()?,
+        cache_disabled: source.flag("cacheDisabled")?.unwrap_or(false),
+    })
+}
+
 /// Returns the command that creates an asset, or `None` if it has none.
 fn read_command(source: &Fields<'_>) -> Result<Option<Vec<String>>> {
-    Ok(Some(source.texts("executable")?).filter(|command| !command.is_empty()))
+    let command = source.texts("executable")?;
+    Ok(if command.is_empty() { None } else { Some(command) })
 }
 
 /// Returns the path of the archive if a command runs `docker load`, directly or in a shell. The shell's script may get the path

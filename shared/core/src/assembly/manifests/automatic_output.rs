@@ -28,33 +28,50 @@ pub fn in_words(name: &str, paths: &BTreeMap<ResourceAddress, String>) -> Option
     let expression = expression(name)?;
     let call = without_hash(expression).unwrap_or(expression);
 
-    // `target` is the logical id, followed by the attribute if there is one.
-    let Some(target) =
-        call.strip_prefix("Ref").or_else(|| call.split_once("FnGetAtt").map(|(_, target)| target))
-    else {
-        return Some("a value".to_owned());
+    let description = if let Some(logical_id) = call.strip_prefix("Ref") {
+        describe_ref(logical_id, paths)
+    } else if let Some((_, id_and_attribute)) = call.split_once("FnGetAtt") {
+        describe_get_att(id_and_attribute, paths)
+    } else {
+        "a value".to_owned()
     };
-    let is_reference = call.starts_with("Ref");
+    Some(description)
+}
 
-    // Nothing separates the logical id from the attribute. The longest known id that fits is taken, and otherwise the id is guessed.
-    let candidates =
-        paths.iter().filter(|(id, _)| target.starts_with(id.as_str()) && (!is_reference || target == *id));
-    let (resource, attribute) = match candidates.max_by_key(|(id, _)| id.len()) {
-        Some((id, path)) => (path.as_str(), target.get(id.len()..)?),
-        None if is_reference => (without_hash(target).unwrap_or(target), ""),
-        None => {
-            split_at_hash(target).unwrap_or_else(|| (target.strip_suffix("Arn").unwrap_or(target), "Arn"))
-        }
+fn describe_ref(logical_id: &str, paths: &BTreeMap<ResourceAddress, String>) -> String {
+    let resource = match paths.iter().find(|(id, _)| id.as_str() == logical_id) {
+        Some((_, path)) => path.as_str(),
+        None => without_hash(logical_id).unwrap_or(logical_id),
     };
+    format!("the name or id of {resource}")
+}
 
-    Some(match attribute {
-        // The guess `Arn` was wrong.
-        _ if !is_reference && !target.ends_with(attribute) => format!("an attribute of {resource}"),
+/// Describes the arguments of `Fn::GetAtt`, such as `Orders4A7E3555Arn`. Nothing separates the logical id from the attribute.
+fn describe_get_att(id_and_attribute: &str, paths: &BTreeMap<ResourceAddress, String>) -> String {
+    let fitting_ids = paths.iter().filter(|(id, _)| id_and_attribute.starts_with(id.as_str()));
+    if let Some((longest_id, path)) = fitting_ids.max_by_key(|(id, _)| id.len())
+        && let Some(attribute) = id_and_attribute.strip_prefix(longest_id.as_str())
+    {
+        return describe_attribute(path, attribute);
+    }
+
+    // No known id fits, so the end of the id has to be guessed.
+    if let Some((resource, attribute)) = split_at_hash(id_and_attribute) {
+        return describe_attribute(resource, attribute);
+    }
+    if let Some(resource) = id_and_attribute.strip_suffix("Arn") {
+        return describe_attribute(resource, "Arn");
+    }
+    format!("an attribute of {id_and_attribute}")
+}
+
+fn describe_attribute(resource: &str, attribute: &str) -> String {
+    match attribute {
         "" => format!("the name or id of {resource}"),
         "Arn" | "ARN" => format!("the ARN of {resource}"),
-        nested if nested.starts_with("Outputs") => format!("an output of {resource}"),
-        other => format!("the {other} of {resource}"),
-    })
+        _ if attribute.starts_with("Outputs") => format!("an output of {resource}"),
+        _ => format!("the {attribute} of {resource}"),
+    }
 }
 
 /// Returns an id without the hash at its end, or `None` if it has no hash.
@@ -64,15 +81,23 @@ fn without_hash(id: &str) -> Option<&str> {
     if is_hash && !name.is_empty() { Some(name) } else { None }
 }
 
-/// Splits `Orders4A7E3555Arn` into `Orders` and `Arn`. An attribute begins with a capital and a small letter, or with `ARN` or `DNS`.
-fn split_at_hash(target: &str) -> Option<(&str, &str)> {
-    (HASH_LENGTH..target.len()).find_map(|end| {
-        let (id, attribute) = target.split_at_checked(end)?;
-        let mut letters = attribute.chars();
-        let begins_word = letters.next()?.is_ascii_uppercase() && letters.next()?.is_ascii_lowercase();
-        (begins_word || attribute.starts_with("ARN") || attribute.starts_with("DNS"))
-            .then_some((without_hash(id)?, attribute))
-    })
+/// Splits `Orders4A7E3555Arn` into `Orders` and `Arn`.
+fn split_at_hash(id_and_attribute: &str) -> Option<(&str, &str)> {
+    for id_length in HASH_LENGTH..id_and_attribute.len() {
+        if let Some((id, attribute)) = id_and_attribute.split_at_checked(id_length)
+            && looks_like_attribute(attribute)
+            && let Some(resource) = without_hash(id)
+        {
+            return Some((resource, attribute));
+        }
+    }
+    None
+}
+
+/// Whether a text begins with a capital and a small letter, or with `ARN` or `DNS`.
+fn looks_like_attribute(text: &str) -> bool {
+    let is_capitalized = matches!(text.as_bytes(), [b'A'..=b'Z', b'a'..=b'z', ..]);
+    is_capitalized || text.starts_with("ARN") || text.starts_with("DNS")
 }
 
 #[cfg(test)]

@@ -57,20 +57,23 @@ pub(crate) fn in_stack<'t>(
     for (nested, template) in templates {
         let template: Value = serde_json::from_slice(template).unwrap_or_default();
         for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
-            // Nested stacks may have the same logical ids, and the metadata does not tell them apart. So only a unique path is used.
-            let listed = match metadata.paths.get(logical_id) {
-                Some(paths) if paths.len() == 1 => paths.first(),
-                _ => None,
-            };
-            let Some(path) = path_in(&resource["Metadata"]).or(listed.map(String::as_str)) else { continue };
+            let path = path_in(&resource["Metadata"]).or_else(|| unique_path(metadata, logical_id));
+            let Some(path) = path else { continue };
+            let short_path = shortened(path);
 
             // The position may be recorded for the resource itself, or for the construct around it.
-            let source = [path, shortened(path)].iter().find_map(|path| metadata.sources.get(*path)).cloned();
-            constructs
-                .insert(nested.join(logical_id), Construct { path: shortened(path).to_owned(), source });
+            let source = metadata.sources.get(path).or_else(|| metadata.sources.get(short_path)).cloned();
+            constructs.insert(nested.join(logical_id), Construct { path: short_path.to_owned(), source });
         }
     }
     constructs
+}
+
+/// Returns the construct path that the stack's metadata lists for a logical id, unless it lists several. Nested stacks may have the same
+/// logical ids, and the metadata does not tell them apart.
+fn unique_path<'m>(metadata: &'m Metadata, logical_id: &str) -> Option<&'m str> {
+    let paths = metadata.paths.get(logical_id)?;
+    if paths.len() == 1 { paths.first().map(String::as_str) } else { None }
 }
 
 /// Returns the ids of the resources in constructs that the metadata excludes from moves.

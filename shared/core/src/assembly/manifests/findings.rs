@@ -51,18 +51,23 @@ impl Findings {
     }
 
     fn add_report(&mut self, report: &Value, stacks: &[&AssemblyStack]) {
-        let concerns_stacks =
-            |path: &&str| stacks.iter().any(|stack| is_within(path, &stack.artifact.display_name));
-
         for plugin in items(&report["pluginReports"]) {
-            self.has_errors |= plugin["conclusion"] != "success";
-
-            for violation in
-                items(&plugin["violations"]).iter().filter(|violation| violation["severity"] == "warning")
-            {
-                for path in violating_paths(violation).filter(concerns_stacks) {
-                    self.warnings.push(format!("/{path}: {}", text(&violation["description"])));
+            if plugin["conclusion"] != "success" {
+                self.has_errors = true;
+            }
+            for violation in items(&plugin["violations"]) {
+                if violation["severity"] == "warning" {
+                    self.add_warnings(violation, stacks);
                 }
+            }
+        }
+    }
+
+    /// Adds a warning for each construct of a violation that is in one of the stacks.
+    fn add_warnings(&mut self, violation: &Value, stacks: &[&AssemblyStack]) {
+        for path in violating_paths(violation) {
+            if stacks.iter().any(|stack| is_within(path, &stack.artifact.display_name)) {
+                self.warnings.push(format!("/{path}: {}", text(&violation["description"])));
             }
         }
     }

@@ -38,7 +38,7 @@ const DUMMY_VALUES: [(&str, &str); 5] = [
 pub(crate) struct Traces<'d> {
     /// Its templates and asset manifests.
     pub documents: Vec<&'d [u8]>,
-    /// Whether a construct of the stack has reported an error, as one does whose lookup the CDK CLI has tried in vain.
+    /// Whether a construct of the stack has reported an error, which it does if the CDK CLI has tried its lookup and failed.
     pub has_errors: bool,
 }
 
@@ -50,11 +50,10 @@ impl Traces<'_> {
 
 /// Whether a text contains `word` with no letter or digit directly before or after it.
 fn has_word(text: &[u8], word: &str) -> bool {
-    let is_alphanumeric_at = |position: Option<usize>| {
-        position.and_then(|position| text.get(position)).is_some_and(u8::is_ascii_alphanumeric)
-    };
     memmem::find_iter(text, word).any(|start| {
-        !is_alphanumeric_at(start.checked_sub(1)) && !is_alphanumeric_at(Some(start + word.len()))
+        let before = text.get(..start).unwrap_or_default().last();
+        let after = text.get(start + word.len());
+        !before.is_some_and(u8::is_ascii_alphanumeric) && !after.is_some_and(u8::is_ascii_alphanumeric)
     })
 }
 
@@ -81,7 +80,8 @@ pub(super) fn dummy_values(provider: &str, props: &Value) -> BTreeSet<String> {
 /// Whether a text has one of the marks by which CDK's dummy values differ from real ones.
 fn looks_made_up(text: &str) -> bool {
     let has_mark = ["dummy", "DUMMY", "-1234", "1234abcd", "xxxx"].iter().any(|mark| text.contains(mark));
-    has_mark || text.starts_with("TEST") && text != "TEST"
+    let has_test_prefix = text.starts_with("TEST") && text != "TEST";
+    has_mark || has_test_prefix
 }
 
 /// Returns the stacks that may have made a lookup: those in its account and region, or all if the app has none there.
@@ -123,26 +123,39 @@ pub(crate) fn check<'d>(
     let mut missing_keys = BTreeSet::new();
     for stack in selected.iter().filter(|stack| !stack.missing.is_empty()) {
         let traces = traces_of(stack);
-
         for lookup in &stack.missing {
             let owners = possible_owners(assembly, lookup);
-            let may_be_owner = owners.iter().any(|owner| is_same_stack(owner, stack));
-            // A dummy value in another stack proves nothing, because this one may have branched on the same lookup.
-            let is_owned_by_other_stack =
-                || !traces.has_errors && owners.iter().any(|owner| traces_of(owner).has_errors);
-
-            if traces.has_dummy_value(lookup) || may_be_owner && !is_owned_by_other_stack() {
+            if traces.has_dummy_value(lookup) || may_have_made_lookup(stack, &traces, &owners, &traces_of) {
                 missing_keys.insert(lookup.key.as_str());
             }
         }
     }
-    if missing_keys.is_empty() {
-        return Ok(());
+    if missing_keys.is_empty() { Ok(()) } else { Err(missing_context_error(&missing_keys)) }
+}
+
+/// Whether a stack is among the possible `owners` of a lookup, and nothing shows that another one has made it.
+fn may_have_made_lookup<'d>(
+    stack: &AssemblyStack,
+    traces: &Traces<'_>,
+    owners: &[&AssemblyStack],
+    traces_of: &impl Fn(&AssemblyStack) -> Traces<'d>,
+) -> bool {
+    if !owners.iter().any(|owner| is_same_stack(owner, stack)) {
+        return false;
+    }
+    if traces.has_errors {
+        return true;
     }
 
+    // Only an error points to another stack. A dummy value there proves nothing, because this stack may have branched on the same lookup.
+    let other_owner_has_errors = owners.iter().any(|owner| traces_of(owner).has_errors);
+    !other_owner_has_errors
+}
+
+fn missing_context_error(missing_keys: &BTreeSet<&str>) -> Error {
     let shown_keys: Vec<&str> = missing_keys.iter().copied().take(MAX_LISTED).collect();
     let quoted_keys = shown_keys.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ");
-    Err(Error::new(
+    Error::new(
         Code::MissingContext,
         format!(
             "the app's lookups have not run, so it was synthesized without {}: {quoted_keys}",
@@ -153,7 +166,7 @@ pub(crate) fn check<'d>(
         "run `cdk synth` once with credentials of the account, commit `cdk.context.json`, and deploy \
          again",
     )
-    .detail("keys", shown_keys))
+    .detail("keys", shown_keys)
 }
 
 #[cfg(test)]

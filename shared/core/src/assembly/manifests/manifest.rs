@@ -163,11 +163,12 @@ impl Manifest {
 /// Checks the field `version` of a manifest or an asset manifest, and returns it as it is written.
 pub(super) fn check_version(fields: &Fields<'_>, document: &str) -> Result<String> {
     let version = fields.required_text("version")?;
-    let major = version
-        .split('.')
-        .next()
-        .filter(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
-        .ok_or_else(|| fields.wrong_field("version", "a version such as `55.0.0`"))?;
+    let major = version.split('.').next().unwrap_or_default();
+    let is_number = !major.is_empty() && major.bytes().all(|byte| byte.is_ascii_digit());
+    if !is_number {
+        return Err(fields.wrong_field("version", "a version such as `55.0.0`"));
+    }
+
     // A version with too many digits for a number is a newer one as well.
     if major.parse::<u64>().unwrap_or(u64::MAX) > MAX_SCHEMA {
         return Err(Error::new(
@@ -188,7 +189,7 @@ pub(super) fn check_version(fields: &Fields<'_>, document: &str) -> Result<Strin
 
 fn read_missing_context(fields: &Fields<'_>) -> Result<MissingContext> {
     let provider = fields.owned_text("provider")?.unwrap_or_default();
-    let props = fields.iter().find(|(name, _)| *name == "props").map_or(&Value::Null, |(_, props)| props);
+    let props = fields.get("props").unwrap_or(&Value::Null);
     let text_of_prop = |name: &str| props[name].as_str().map(str::to_owned);
 
     Ok(MissingContext {
@@ -260,22 +261,31 @@ impl TemplateFacts {
         let document = format!("the template `{path}`");
         let value = parse_json(bytes, Code::InvalidTemplate, &document)?;
         let fields = Fields::root(&value, Code::InvalidTemplate, &document)?;
-        let section = |key: &str| fields.get(key).and_then(Value::as_object);
-        // A section of the wrong form does not count as empty: the parser of templates reports what is
-        // wrong with it.
-        let is_filled_or_malformed =
-            |resources: &Value| resources.as_object().is_none_or(|resources| !resources.is_empty());
         Ok(Self {
-            has_resources: fields.get("Resources").is_some_and(is_filled_or_malformed)
-                || section("Metadata").is_some_and(|metadata| metadata.contains_key(FORGOTTEN)),
-            legacy_asset_parameters: section("Parameters")
-                .into_iter()
-                .flat_map(serde_json::Map::keys)
-                .filter(|name| name.starts_with("AssetParameters"))
-                .cloned()
-                .collect(),
+            has_resources: declares_resources(&fields) || forgets_resources(&fields),
+            legacy_asset_parameters: legacy_asset_parameters(&fields),
         })
     }
+}
+
+fn declares_resources(template: &Fields<'_>) -> bool {
+    match template.get("Resources") {
+        Some(Value::Object(resources)) => !resources.is_empty(),
+        // A section of the wrong form does not count as empty, so that the parser of templates reports what is wrong with it.
+        Some(_) => true,
+        None => false,
+    }
+}
+
+/// Whether a template names resources that are to leave the record without being deleted.
+fn forgets_resources(template: &Fields<'_>) -> bool {
+    let Some(Value::Object(metadata)) = template.get("Metadata") else { return false };
+    metadata.contains_key(FORGOTTEN)
+}
+
+fn legacy_asset_parameters(template: &Fields<'_>) -> Vec<String> {
+    let Some(Value::Object(parameters)) = template.get("Parameters") else { return Vec::new() };
+    parameters.keys().filter(|name| name.starts_with("AssetParameters")).cloned().collect()
 }
 
 #[cfg(test)]

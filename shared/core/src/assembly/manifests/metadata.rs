@@ -60,32 +60,33 @@ impl Metadata {
         let mut metadata = Self::default();
         for (construct, entries) in fields.iter() {
             for entry in entries.as_array().into_iter().flatten() {
-                let kind = entry.get("type").and_then(Value::as_str);
-                let data = entry.get("data");
-                match kind.unwrap_or_default() {
-                    "aws:cdk:error" => metadata.add_annotation(Level::Error, construct, data),
-                    "aws:cdk:warning" => metadata.add_annotation(Level::Warning, construct, data),
-                    "aws:cdk:stack-tags" => {
-                        metadata.stack_tags.extend(
-                            data.and_then(Value::as_array).into_iter().flatten().filter_map(read_tag),
-                        );
-                    }
-                    "aws:cdk:creationStack" => metadata.add_source_position(construct, data),
-                    "aws:cdk:logicalId" => {
-                        let logical_id = data.and_then(Value::as_str).unwrap_or_default();
-                        let paths = metadata.paths.entry(logical_id.to_owned()).or_default();
-                        paths.insert(construct.trim_start_matches('/').to_owned());
-                        metadata.add_source_position(construct, entry.get("trace"));
-                    }
-                    "aws:cdk:asset" => metadata.legacy_assets.push(construct.to_owned()),
-                    DO_NOT_REFACTOR if data.is_some_and(|data| *data == true) => {
-                        metadata.do_not_refactor.push(construct.trim_start_matches('/').to_owned());
-                    }
-                    _ => {}
-                }
+                metadata.add_entry(construct, entry);
             }
         }
         metadata
+    }
+
+    fn add_entry(&mut self, construct: &str, entry: &Value) {
+        let path = construct.trim_start_matches('/');
+        let data = entry.get("data");
+        match entry["type"].as_str().unwrap_or_default() {
+            "aws:cdk:error" => self.add_annotation(Level::Error, construct, data),
+            "aws:cdk:warning" => self.add_annotation(Level::Warning, construct, data),
+            "aws:cdk:stack-tags" => {
+                if let Some(Value::Array(tags)) = data {
+                    self.stack_tags.extend(tags.iter().filter_map(read_tag));
+                }
+            }
+            "aws:cdk:creationStack" => self.add_source_position(path, data),
+            "aws:cdk:logicalId" => {
+                let logical_id = data.and_then(Value::as_str).unwrap_or_default();
+                self.paths.entry(logical_id.to_owned()).or_default().insert(path.to_owned());
+                self.add_source_position(path, entry.get("trace"));
+            }
+            "aws:cdk:asset" => self.legacy_assets.push(construct.to_owned()),
+            DO_NOT_REFACTOR if data == Some(&Value::Bool(true)) => self.do_not_refactor.push(path.to_owned()),
+            _ => {}
+        }
     }
 
     /// Adds the metadata from another document about the same stack. An annotation that is in both is added
@@ -105,9 +106,9 @@ impl Metadata {
         self.do_not_refactor.extend(other.do_not_refactor);
     }
 
-    fn add_source_position(&mut self, construct: &str, trace: Option<&Value>) {
+    fn add_source_position(&mut self, path: &str, trace: Option<&Value>) {
         if let Some(source) = trace.and_then(source_in) {
-            self.sources.insert(construct.trim_start_matches('/').to_owned(), source);
+            self.sources.insert(path.to_owned(), source);
         }
     }
 
@@ -123,10 +124,9 @@ impl Metadata {
 
 /// Reads a tag. CDK writes `key` or `Key`, depending on its version.
 fn read_tag(item: &Value) -> Option<(String, String)> {
-    let text_of_either = |lowercase_key: &str, capitalized_key: &str| {
-        item.get(lowercase_key).or_else(|| item.get(capitalized_key)).and_then(Value::as_str)
-    };
-    Some((text_of_either("key", "Key")?.to_owned(), text_of_either("value", "Value")?.to_owned()))
+    let key = item.get("key").or_else(|| item.get("Key"))?.as_str()?;
+    let value = item.get("value").or_else(|| item.get("Value"))?.as_str()?;
+    Some((key.to_owned(), value.to_owned()))
 }
 
 #[cfg(test)]

@@ -2,13 +2,14 @@
 //!
 //! `cdkdctl local` uses it to find the function or the task that it is asked to run.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::asset_manifest::AssetManifest;
-use super::constructs::{in_stack, shortened};
+use super::constructs::{Construct, in_stack, shortened};
 use super::metadata::Metadata;
 use super::tree::{Assembly, AssemblyStack};
 use crate::address::{ResourceAddress, StackPath};
@@ -22,6 +23,9 @@ use crate::template::{ParameterSources, partial};
 
 /// How deeply stacks may be nested. The limit ends the search if templates nest each other.
 const MAX_NESTING_DEPTH: usize = 32;
+
+/// How many resources the hint of an error names at most.
+const MAX_CANDIDATES: usize = 20;
 
 /// The account and the region that are assumed where nothing names them.
 pub(crate) const SOME_ACCOUNT: &str = "000000000000";
@@ -86,59 +90,83 @@ pub fn find(
     types: &[&str],
     wanted: &str,
 ) -> Result<DeclaredResource> {
-    let mut all_with_types = Vec::new();
     let mut templates = Vec::new();
+    let mut resources = Vec::new();
     for stack in &assembly.stacks {
-        all_with_types.extend(resources_with_types(stack, read_file, types, &mut templates)?);
+        resources.extend(resources_with_types(stack, read_file, types, &mut templates)?);
     }
 
-    let wanted_path = shortened(wanted.trim_matches('/'));
-    let has_wanted_name = |resource: &&DeclaredResource| {
-        let stack_and_address = format!("{}/{}", templates[resource.position].stack, resource.id);
-        [resource.name.as_str(), &resource.id, &resource.id.logical_id(), &stack_and_address]
-            .contains(&wanted_path)
-    };
-    let mut matching: Vec<&DeclaredResource> = all_with_types.iter().filter(has_wanted_name).collect();
-    if matching.is_empty() {
-        for resource in &all_with_types {
-            if resource.name.strip_prefix(wanted_path).is_some_and(|rest| rest.starts_with('/')) {
-                matching.push(resource);
-            }
+    let matching = matching_resources(&resources, &templates, shortened(wanted.trim_matches('/')));
+    match matching.as_slice() {
+        [only_match] => Ok(DeclaredResource {
+            id: only_match.id.clone(),
+            name: only_match.name.clone(),
+            templates: templates.into(),
+            position: only_match.template_index,
+        }),
+        [] => {
+            let message = format!("the app has no {} `{wanted}`", types.join(" or "));
+            Err(error_with_candidates(message, resources.iter()))
+        }
+        several => {
+            let message = format!("`{wanted}` matches several resources");
+            Err(error_with_candidates(message, several.iter().copied()))
         }
     }
-
-    let (message, candidates) = match matching.as_slice() {
-        [only_match] => return Ok(DeclaredResource { templates: templates.into(), ..(*only_match).clone() }),
-        [] => (format!("the app has no {} `{wanted}`", types.join(" or ")), all_with_types.iter().collect()),
-        _ => (format!("`{wanted}` matches several resources"), matching),
-    };
-    // The hint names at most 20 of the candidates.
-    let names: Vec<&str> = candidates.iter().map(|resource| resource.name.as_str()).take(20).collect();
-    let error = Error::new(Code::InvalidInput, message);
-    Err(if names.is_empty() { error } else { error.hint(format!("name one of {}", names.join(", "))) })
 }
 
-/// Returns the resources of these types in a stack, and adds its templates to `templates`. The caller has to give the complete
-/// list of templates to the resource that it chooses.
+/// A resource that has one of the wanted types. Its `id` and `name` are as in [`DeclaredResource`].
+struct Candidate {
+    id: ResourceAddress,
+    name: String,
+    /// The index of its template among those of the whole app.
+    template_index: usize,
+}
+
+/// Returns the resources that are called `wanted`. If there are none, it returns those below the construct with that path.
+fn matching_resources<'r>(
+    resources: &'r [Candidate],
+    templates: &[DeclaredTemplate],
+    wanted: &str,
+) -> Vec<&'r Candidate> {
+    let mut exact_matches = Vec::new();
+    let mut below_construct = Vec::new();
+    for resource in resources {
+        let logical_id = resource.id.logical_id();
+        let stack_and_address = format!("{}/{}", templates[resource.template_index].stack, resource.id);
+        let names =
+            [resource.name.as_str(), resource.id.as_str(), logical_id.as_str(), stack_and_address.as_str()];
+
+        if names.contains(&wanted) {
+            exact_matches.push(resource);
+        } else if resource.name.strip_prefix(wanted).is_some_and(|rest| rest.starts_with('/')) {
+            below_construct.push(resource);
+        }
+    }
+    if exact_matches.is_empty() { below_construct } else { exact_matches }
+}
+
+fn error_with_candidates<'r>(message: String, candidates: impl Iterator<Item = &'r Candidate>) -> Error {
+    let names: Vec<&str> = candidates.map(|resource| resource.name.as_str()).take(MAX_CANDIDATES).collect();
+    let error = Error::new(Code::InvalidInput, message);
+    if names.is_empty() { error } else { error.hint(format!("name one of {}", names.join(", "))) }
+}
+
+/// Returns the resources of these types in a stack and its nested stacks, and adds the templates of all these stacks to `templates`.
 fn resources_with_types(
     stack: &AssemblyStack,
     read_file: ReadFile<'_>,
     types: &[&str],
     templates: &mut Vec<DeclaredTemplate>,
-) -> Result<Vec<DeclaredResource>> {
-    let read_required = |path: &str| {
-        let missing_file_error =
-            || Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`"));
-        read_file(path).map(to_utf8).ok_or_else(missing_file_error)
-    };
-
+) -> Result<Vec<Candidate>> {
     let artifact = &stack.artifact;
-    let manifests =
-        stack.asset_manifests.iter().map(|path| AssetManifest::parse(&read_required(path)?, path));
-    let manifests = manifests.collect::<Result<Vec<_>>>()?;
+    let mut manifests = Vec::new();
+    for path in &stack.asset_manifests {
+        manifests.push(AssetManifest::parse(&read_required(read_file, path)?, path)?);
+    }
     let mut metadata = artifact.metadata.clone();
     if let Some(path) = &artifact.metadata_file {
-        metadata.merge(Metadata::parse(&read_required(path)?, path)?);
+        metadata.merge(Metadata::parse(&read_required(read_file, path)?, path)?);
     }
 
     let mut resources = Vec::new();
@@ -146,35 +174,25 @@ fn resources_with_types(
     // The templates that are still to be read, each with the path of its nested stack and the path of its file.
     let mut unread_templates = vec![(StackPath::ROOT, artifact.template.clone())];
     while let Some((stack_path, template_file)) = unread_templates.pop() {
-        let bytes = read_required(&template_file)?;
+        let bytes = read_required(read_file, &template_file)?;
         if stack_path.depth() < MAX_NESTING_DEPTH {
-            let nested_files = nested_template_paths(&bytes, folder(&artifact.template), &manifests)?;
-            unread_templates.extend(
-                nested_files.into_iter().map(|(logical_id, file)| (stack_path.child(&logical_id), file)),
-            );
+            for (logical_id, file) in nested_template_paths(&bytes, folder(&artifact.template), &manifests)? {
+                unread_templates.push((stack_path.child(&logical_id), file));
+            }
         }
 
         let constructs = in_stack([(&stack_path, bytes.as_slice())].into_iter(), &metadata);
         let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         let document = without_loops(&document, stack).unwrap_or(document);
+
+        // This template is pushed after its resources.
+        let template_index = templates.len();
         for (logical_id, resource) in document["Resources"].as_object().into_iter().flatten() {
             if types.iter().any(|type_name| resource["Type"] == *type_name) {
                 let id = stack_path.join(logical_id);
-                // A nested stack may use the same logical id. The shortest of the paths is then that of the root stack's resource.
-                let construct_paths =
-                    if stack_path.is_empty() { metadata.paths.get(logical_id) } else { None };
-                let shortest_path = construct_paths.into_iter().flatten().min_by_key(|path| path.len());
-                let construct_path = match constructs.get(&id) {
-                    Some(construct) => Some(construct.path.clone()),
-                    None => shortest_path.map(|path| shortened(path).to_owned()),
-                };
-                resources.push(DeclaredResource {
-                    name: construct_path.unwrap_or_else(|| format!("{}/{id}", artifact.name)),
-                    id,
-                    // `find` fills this in. The current template is pushed below, at the index `position`.
-                    templates: Arc::default(),
-                    position: templates.len(),
-                });
+                let name = construct_path(&stack_path, logical_id, &constructs, &metadata)
+                    .unwrap_or_else(|| format!("{}/{id}", artifact.name));
+                resources.push(Candidate { id, name, template_index });
             }
         }
 
@@ -189,6 +207,32 @@ fn resources_with_types(
         });
     }
     Ok(resources)
+}
+
+fn read_required(read_file: ReadFile<'_>, path: &str) -> Result<Vec<u8>> {
+    let Some(bytes) = read_file(path) else {
+        return Err(Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`")));
+    };
+    Ok(to_utf8(bytes))
+}
+
+/// Returns the construct path of a resource, if the assembly tells it.
+fn construct_path(
+    stack_path: &StackPath,
+    logical_id: &str,
+    constructs: &BTreeMap<ResourceAddress, Construct>,
+    metadata: &Metadata,
+) -> Option<String> {
+    if let Some(construct) = constructs.get(&stack_path.join(logical_id)) {
+        return Some(construct.path.clone());
+    }
+    if !stack_path.is_root() {
+        return None;
+    }
+
+    // If nested stacks use the same logical id, the metadata lists several paths. The shortest is that of the root stack's resource.
+    let shortest_path = metadata.paths.get(logical_id)?.iter().min_by_key(|path| path.len())?;
+    Some(shortened(shortest_path).to_owned())
 }
 
 /// Expands the loops of a template with the defaults of its parameters, so that the resources in them have logical ids.

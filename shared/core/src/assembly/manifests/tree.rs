@@ -51,19 +51,10 @@ impl Assembly {
     pub fn from_manifests(manifests: &IndexMap<String, Manifest>) -> Result<Self> {
         let mut walk = ManifestWalk { manifests, stacks: Vec::new(), folders: IndexMap::new() };
         walk.collect_stacks()?;
+
         let mut stacks = Vec::new();
         for collected_stack in &walk.stacks {
-            let mut dependencies =
-                walk.stacks_of_artifacts(&collected_stack.stack.folder, &collected_stack.dependency_ids)?;
-            // The dependencies of a stage apply to all stacks in it.
-            let mut folder = collected_stack.stack.folder.as_str();
-            while let Some(stage) = walk.folders.get(folder).and_then(|content| content.stage.as_ref()) {
-                dependencies.extend(walk.stacks_of_artifacts(&stage.outer_folder, stage.dependency_ids)?);
-                folder = &stage.outer_folder;
-            }
-
-            // This removes duplicates and keeps the order.
-            let dependencies = dependencies.into_iter().collect::<IndexSet<usize>>().into_iter().collect();
+            let dependencies = walk.dependencies_of(collected_stack)?;
             stacks.push(AssemblyStack { dependencies, ..collected_stack.stack.clone() });
         }
         Ok(Self { stacks })
@@ -99,7 +90,7 @@ struct StageArtifact<'a> {
     dependency_ids: &'a [String],
 }
 
-impl ManifestWalk<'_> {
+impl<'a> ManifestWalk<'a> {
     /// Collects the stacks of all manifests. It does not recurse, because the user decides how deep
     /// assemblies are nested.
     fn collect_stacks(&mut self) -> Result<()> {
@@ -130,33 +121,61 @@ impl ManifestWalk<'_> {
                     self.stacks.push(CollectedStack { stack, dependency_ids: artifact.dependencies.clone() });
                 }
                 ArtifactKind::Assembly { folder: nested_folder, .. } => {
-                    let (nested_folder, nested_manifest) =
-                        self.manifests.get_key_value(nested_folder).ok_or_else(|| {
-                            Error::new(
-                                Code::InvalidAssembly,
-                                format!("the nested assembly `{nested_folder}` has no `manifest.json`"),
-                            )
-                        })?;
                     let stage = StageArtifact {
                         outer_folder: folder.to_owned(),
                         dependency_ids: &artifact.dependencies,
                     };
-                    let content = FolderContent { stage: Some(stage), ..FolderContent::default() };
-                    if self.folders.insert(nested_folder, content).is_some() {
-                        return Err(Error::new(
-                            Code::InvalidAssembly,
-                            format!(
-                                "the cloud assembly lists the nested assembly `{nested_folder}` twice, the \
-                                 second time as artifact `{id}`"
-                            ),
-                        ));
-                    }
-                    open_manifests.push((nested_folder, nested_manifest, nested_manifest.artifacts.iter()));
+                    let nested_manifest = self.add_stage(id, nested_folder, stage)?;
+                    open_manifests.push((
+                        nested_folder.as_str(),
+                        nested_manifest,
+                        nested_manifest.artifacts.iter(),
+                    ));
                 }
                 ArtifactKind::AssetManifest { .. } | ArtifactKind::Other(_) => {}
             }
         }
         Ok(())
+    }
+
+    /// Notes that the artifact `id` stands for the nested assembly in `nested_folder`, and returns the manifest of that assembly.
+    fn add_stage(
+        &mut self,
+        id: &str,
+        nested_folder: &'a str,
+        stage: StageArtifact<'a>,
+    ) -> Result<&'a Manifest> {
+        let Some(manifest) = self.manifests.get(nested_folder) else {
+            return Err(Error::new(
+                Code::InvalidAssembly,
+                format!("the nested assembly `{nested_folder}` has no `manifest.json`"),
+            ));
+        };
+
+        let content = FolderContent { stage: Some(stage), ..FolderContent::default() };
+        if self.folders.insert(nested_folder, content).is_some() {
+            return Err(Error::new(
+                Code::InvalidAssembly,
+                format!(
+                    "the cloud assembly lists the nested assembly `{nested_folder}` twice, the \
+                     second time as artifact `{id}`"
+                ),
+            ));
+        }
+        Ok(manifest)
+    }
+
+    /// Returns the dependencies of a stack, followed by those of the stages around it. Each occurs only once.
+    fn dependencies_of(&self, collected_stack: &CollectedStack) -> Result<Vec<usize>> {
+        let mut folder = collected_stack.stack.folder.as_str();
+        let mut dependencies: IndexSet<usize> = IndexSet::new();
+        dependencies.extend(self.stacks_of_artifacts(folder, &collected_stack.dependency_ids)?);
+
+        while let Some(stage) = self.folders.get(folder).and_then(|content| content.stage.as_ref()) {
+            dependencies.extend(self.stacks_of_artifacts(&stage.outer_folder, stage.dependency_ids)?);
+            folder = &stage.outer_folder;
+        }
+        Ok(dependencies.into_iter().collect())
     }
 
     /// Returns the stacks that are meant by the artifact ids `artifact_ids` in the manifest of `folder`. A

@@ -12,36 +12,9 @@ pub(crate) const REPORT: &str = "validation-report.json";
 /// Refuses the selected stacks if a plugin has failed with a violation in one of them. Other violations become warnings.
 pub(crate) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
     let report = parse_json(report, Code::InvalidAssembly, &format!("the report `{REPORT}`"))?;
-    let is_selected = |path: &str| selection.stacks.iter().any(|stack| is_within(path, &stack.display_name));
-    let mut failures = Vec::new();
-    let mut minor_failures = Vec::new();
-    let mut warnings = Vec::new();
-    for plugin in items(&report["pluginReports"]) {
-        for violation in items(&plugin["violations"]) {
-            for path in violating_paths(violation).filter(|path| is_selected(path)) {
-                let rule = text(&violation["ruleName"]);
-                let description = text(&violation["description"]);
-                let place = if path.is_empty() { "the app" } else { path };
-                let line = format!("{place}: {rule} ({}): {description}", text(&plugin["pluginName"]));
-                let is_annotated = |warning: &String| warning.contains(path) && warning.contains(description);
-
-                if plugin["conclusion"] != "failure" {
-                    // The app may have reported the same violation as an annotation.
-                    if !selection.warnings.iter().any(is_annotated) {
-                        warnings.push(line);
-                    }
-                } else if ["warning", "info"].contains(&text(&violation["severity"])) {
-                    minor_failures.push(line);
-                } else {
-                    failures.push(line);
-                }
-            }
-        }
-    }
+    let Violations { failures, warnings } = violations_in_selection(&report, selection);
     selection.warnings.extend(warnings);
 
-    // The report of a failed plugin also has its warnings. They are not why it has failed, so the message begins with the others.
-    failures.extend(minor_failures);
     let Some(first) = failures.first() else { return Ok(()) };
     let more = if failures.len() > 1 { format!(" (and {} more)", failures.len() - 1) } else { String::new() };
     Err(Error::new(Code::PolicyValidationFailed, format!("the policy validation has failed: {first}{more}"))
@@ -52,21 +25,79 @@ pub(crate) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
         .detail("violations", failures.iter().take(MAX_LISTED).cloned().collect::<Vec<_>>()))
 }
 
+/// The violations in the selected stacks, with one line for each construct.
+struct Violations {
+    /// Those of the plugins that have failed.
+    failures: Vec<String>,
+    /// Those of the other plugins, unless the app has also reported them as annotations.
+    warnings: Vec<String>,
+}
+
+fn violations_in_selection(report: &Value, selection: &Selection) -> Violations {
+    let mut failures = Vec::new();
+    let mut minor_failures = Vec::new();
+    let mut warnings = Vec::new();
+    for plugin in items(&report["pluginReports"]) {
+        let has_failed = plugin["conclusion"] == "failure";
+
+        for violation in items(&plugin["violations"]) {
+            let is_minor = matches!(text(&violation["severity"]), "warning" | "info");
+
+            for path in violating_paths(violation).filter(|path| is_selected(path, selection)) {
+                let line = describe(plugin, violation, path);
+                if has_failed && is_minor {
+                    minor_failures.push(line);
+                } else if has_failed {
+                    failures.push(line);
+                } else if !is_annotated(violation, path, selection) {
+                    warnings.push(line);
+                }
+            }
+        }
+    }
+
+    // The report of a failed plugin also has its warnings. They are not why it has failed, so they come last.
+    failures.extend(minor_failures);
+    Violations { failures, warnings }
+}
+
+fn is_selected(path: &str, selection: &Selection) -> bool {
+    selection.stacks.iter().any(|stack| is_within(path, &stack.display_name))
+}
+
+/// Whether the selection already has a warning about this violation, from an annotation of the construct at `path`.
+fn is_annotated(violation: &Value, path: &str, selection: &Selection) -> bool {
+    let description = text(&violation["description"]);
+    selection.warnings.iter().any(|warning| warning.contains(path) && warning.contains(description))
+}
+
+fn describe(plugin: &Value, violation: &Value, path: &str) -> String {
+    let place = if path.is_empty() { "the app" } else { path };
+    let rule = text(&violation["ruleName"]);
+    let description = text(&violation["description"]);
+    format!("{place}: {rule} ({}): {description}", text(&plugin["pluginName"]))
+}
+
 /// Whether a report has an error at a construct of a stack. Newer apps report their annotations there.
 pub(crate) fn has_error_in(report: &[u8], stack: &str) -> bool {
     let report: Value = serde_json::from_slice(report).unwrap_or_default();
-    let violations = items(&report["pluginReports"]).iter().flat_map(|plugin| items(&plugin["violations"]));
-    let mut paths = violations.filter(|violation| violation["severity"] == "error").flat_map(violating_paths);
-    paths.any(|path| !path.is_empty() && is_within(path, stack))
+    for plugin in items(&report["pluginReports"]) {
+        for violation in items(&plugin["violations"]) {
+            if violation["severity"] == "error"
+                && violating_paths(violation).any(|path| !path.is_empty() && is_within(path, stack))
+            {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Returns the paths of the constructs of a violation. An empty path stands for the whole app.
 pub(super) fn violating_paths(violation: &Value) -> impl Iterator<Item = &str> {
     let constructs = items(&violation["violatingConstructs"]);
-    constructs
-        .iter()
-        .map(|construct| text(&construct["constructPath"]))
-        .chain(constructs.is_empty().then_some(""))
+    let whole_app = constructs.is_empty().then_some("");
+    constructs.iter().map(|construct| text(&construct["constructPath"])).chain(whole_app)
 }
 
 /// Whether a violation at a construct path concerns a stack.

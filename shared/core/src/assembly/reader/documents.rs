@@ -19,64 +19,66 @@ use crate::assembly::manifests::validation;
 use crate::assembly::templates::nested::{NestedTemplate, nested_template_paths};
 use crate::error::{Code, Error, Result};
 
+/// The templates of the stacks that are nested in one stack, as far as the documents show them.
+#[derive(Default)]
+pub(super) struct NestedTemplates {
+    /// The templates that have been read, by the paths of their stacks (see [`crate::state::tree`]).
+    pub by_path: IndexMap<StackPath, NestedTemplate>,
+    /// The files of the templates that have not been read. They may nest further stacks.
+    pub unread_files: BTreeSet<String>,
+}
+
 impl AssemblyReader {
-    /// Returns the asset manifests of a stack once all are there. One that cannot be parsed is reported at the end.
+    /// Returns the asset manifests of a stack once all are there. One that cannot be parsed is left out here, and reported by `finish`.
     pub(super) fn asset_manifests(&self, stack: &AssemblyStack) -> Option<Vec<AssetManifest>> {
-        let documents = stack.asset_manifests.iter().map(|path| Some((path, self.documents.get(path)?)));
-        let documents: Vec<(&String, &Vec<u8>)> = documents.collect::<Option<_>>()?;
-        Some(
-            documents
-                .into_iter()
-                .filter_map(|(path, manifest)| AssetManifest::parse(manifest, path).ok())
-                .collect(),
-        )
+        if !stack.asset_manifests.iter().all(|path| self.documents.contains_key(path)) {
+            return None;
+        }
+
+        let mut manifests = Vec::new();
+        for path in &stack.asset_manifests {
+            if let Ok(manifest) = AssetManifest::parse(self.documents.get(path)?, path) {
+                manifests.push(manifest);
+            }
+        }
+        Some(manifests)
     }
 
-    /// Returns the templates of all stacks that are nested in `stack`, by their paths (see
-    /// [`crate::state::tree`]), and the files of templates that have to be read before more can be found.
-    pub(super) fn nested_templates(
-        &self,
-        stack: &AssemblyStack,
-    ) -> Result<(IndexMap<StackPath, NestedTemplate>, BTreeSet<String>)> {
-        let mut templates_by_path = IndexMap::new();
-        let mut files_to_fetch = BTreeSet::new();
-        let root_template_file = &stack.artifact.template;
-        let (Some(manifests), Some(template)) =
-            (self.asset_manifests(stack), self.documents.get(root_template_file))
-        else {
-            return Ok((templates_by_path, files_to_fetch));
-        };
-        let mut templates_to_search = vec![(StackPath::ROOT, template.as_slice())];
-        while let Some((parent_path, template)) = templates_to_search.pop() {
-            for (logical_id, file) in nested_template_paths(template, folder(root_template_file), &manifests)?
-            {
-                if templates_by_path.len() >= MAX_NESTED_STACKS {
+    /// Finds the templates that are nested in `stack`, at any depth. It finds none before the stack's own template and its asset manifests
+    /// have been read.
+    pub(super) fn nested_templates(&self, stack: &AssemblyStack) -> Result<NestedTemplates> {
+        let mut nested = NestedTemplates::default();
+        let root_file = &stack.artifact.template;
+        let Some(manifests) = self.asset_manifests(stack) else { return Ok(nested) };
+        let Some(root_template) = self.documents.get(root_file) else { return Ok(nested) };
+
+        let mut templates_to_search = vec![(StackPath::ROOT, root_template.as_slice())];
+        while let Some((parent_path, parent_template)) = templates_to_search.pop() {
+            for (logical_id, file) in nested_template_paths(parent_template, folder(root_file), &manifests)? {
+                if nested.by_path.len() >= MAX_NESTED_STACKS {
                     return Err(Error::new(
                         Code::AssemblyTooLarge,
                         format!("stack {} has more than {MAX_NESTED_STACKS} nested stacks", stack.label()),
                     )
                     .hint("check whether a template nests itself, directly or through other templates"));
                 }
+                let Some(template) = self.documents.get(&file) else {
+                    nested.unread_files.insert(file);
+                    continue;
+                };
+
                 let path = parent_path.child(&logical_id);
-                match self.documents.get(&file) {
-                    Some(template) => {
-                        templates_by_path
-                            .insert(path.clone(), NestedTemplate { file, template: template.clone() });
-                        templates_to_search.push((path, template));
-                    }
-                    None => {
-                        files_to_fetch.insert(file);
-                    }
-                }
+                nested.by_path.insert(path.clone(), NestedTemplate { file, template: template.clone() });
+                templates_to_search.push((path, template.as_slice()));
             }
         }
-        Ok((templates_by_path, files_to_fetch))
+        Ok(nested)
     }
 
     /// Collects what shows whether a stack has made a context lookup that has no result: its documents, which may have a dummy value, and
     /// whether it has reported errors.
     pub(super) fn traces_of_lookups(&self, stack: &AssemblyStack) -> Traces<'_> {
-        let (nested, _) = self.nested_templates(stack).unwrap_or_default();
+        let nested = self.nested_templates(stack).unwrap_or_default().by_path;
         let template_files = nested.values().map(|nested| &nested.file).chain([&stack.artifact.template]);
         let document_files = template_files.chain(&stack.asset_manifests);
         let documents =

@@ -9,7 +9,7 @@ use crate::assembly::manifests::manifest::TemplateFacts;
 use crate::assembly::manifests::metadata::{Level, Metadata};
 use crate::assembly::manifests::tree::AssemblyStack;
 use crate::assembly::manifests::{constructs, lookups, validation};
-use crate::assembly::stacks::select::{StackToDeploy, unnamed_stage};
+use crate::assembly::stacks::select::{StackSelector, StackToDeploy, unnamed_stage};
 use crate::assembly::stacks::selection::{MAX_LISTED, SelectedStack, Selection};
 use crate::error::{Code, Error, Result, TemplateLocation};
 
@@ -20,12 +20,7 @@ impl AssemblyReader {
     /// a JSON object, and with `InvalidAssembly` or `UnsupportedAssemblyVersion` because of an asset manifest
     /// or metadata.
     pub fn finish(self) -> Result<Selection> {
-        let (Some(selector), true) = (&self.selector, self.needed.is_empty()) else {
-            return Err(Error::new(
-                Code::InternalError,
-                "cdkd used the cloud assembly before it had read all of it",
-            ));
-        };
+        let selector = self.finished_selector()?;
         let selected: Vec<&AssemblyStack> =
             selector.selected().filter_map(|index| selector.assembly.stacks.get(index)).collect();
 
@@ -38,15 +33,34 @@ impl AssemblyReader {
             ..Selection::default()
         };
 
-        // All stacks that the app has in this account, selected or not.
-        for (index, stack) in selector.assembly.stacks.iter().enumerate() {
-            if let Some(key) = selector.key_in_own_account(index) {
-                selection.stack_paths.insert(key.clone(), stack.artifact.display_name.clone());
-                selection.app.insert(key);
-            }
-        }
+        let annotated_errors = self.add_selected_stacks(selector, &mut selection)?;
+        add_stacks_of_app(selector, &mut selection);
 
-        // The selected stacks in the order of the deploy, with the errors and warnings that their constructs have reported.
+        check_annotations(&annotated_errors)?;
+        if let Some(report) = self.documents.get(validation::REPORT) {
+            validation::check(report, &mut selection)?;
+        }
+        Ok(selection)
+    }
+
+    /// Returns the selector, or fails if the reader still needs documents.
+    fn finished_selector(&self) -> Result<&StackSelector> {
+        match &self.selector {
+            Some(selector) if self.needed.is_empty() => Ok(selector),
+            _ => Err(Error::new(
+                Code::InternalError,
+                "cdkd used the cloud assembly before it had read all of it",
+            )),
+        }
+    }
+
+    /// Adds the selected stacks in the order of the deploy, and the warnings that their constructs have reported. Returns the errors that
+    /// the constructs have reported.
+    fn add_selected_stacks(
+        &self,
+        selector: &StackSelector,
+        selection: &mut Selection,
+    ) -> Result<Vec<String>> {
         let mut errors = Vec::new();
         for to_deploy in selector.finish()? {
             let Some(stack) = selector.assembly.stacks.get(to_deploy.index) else { continue };
@@ -58,25 +72,13 @@ impl AssemblyReader {
                     Level::Error => errors.push(text),
                 }
             }
+
             let location = TemplateLocation::stack(to_deploy.key.stack.as_str());
             let stack =
                 self.selected_stack(stack, to_deploy, metadata).map_err(|error| error.location(&location))?;
             selection.stacks.push(stack);
         }
-
-        // `unselected` first gets all stacks of this account, each with the folder of its stage. Then the selected ones are removed.
-        let indexed_stacks = selector.assembly.stacks.iter().enumerate();
-        let stage_folders = indexed_stacks
-            .filter_map(|(index, stack)| Some((selector.key_in_own_account(index)?, stack.folder.clone())));
-        selection.unselected = stage_folders.collect();
-        for stack in &selection.stacks {
-            selection.unselected.remove(&stack.key());
-        }
-        check_annotations(&errors)?;
-        if let Some(report) = self.documents.get(validation::REPORT) {
-            validation::check(report, &mut selection)?;
-        }
-        Ok(selection)
+        Ok(errors)
     }
 
     /// Puts a stack together from its artifact, its documents, and its place in the order of the deploy.
@@ -87,7 +89,7 @@ impl AssemblyReader {
         metadata: Metadata,
     ) -> Result<SelectedStack> {
         let artifact = stack.artifact.clone();
-        let (nested, _) = self.nested_templates(stack)?;
+        let nested = self.nested_templates(stack)?.by_path;
         let template = self.document(&artifact.template)?.to_vec();
         let facts = TemplateFacts::read(&template, &artifact.template)?;
         let asset_manifests = stack
@@ -141,6 +143,19 @@ impl AssemblyReader {
                 .as_ref()
                 .and_then(|selector| unnamed_stage(&selector.assembly, &self.request.stacks, stack)),
         })
+    }
+}
+
+/// Lists all stacks that the app has in this account, and which of them are not selected. `selection` already has the selected stacks.
+fn add_stacks_of_app(selector: &StackSelector, selection: &mut Selection) {
+    for (index, stack) in selector.assembly.stacks.iter().enumerate() {
+        let Some(key) = selector.key_in_own_account(index) else { continue };
+        selection.stack_paths.insert(key.clone(), stack.artifact.display_name.clone());
+        selection.unselected.insert(key.clone(), stack.folder.clone());
+        selection.app.insert(key);
+    }
+    for stack in &selection.stacks {
+        selection.unselected.remove(&stack.key());
     }
 }
 

@@ -23,7 +23,8 @@ impl AssemblyReader {
     /// no valid template. For a selected stack this is reported later, and for other stacks it does not
     /// matter.
     fn links(&self, selector: &StackSelector, index: usize) -> Option<Links> {
-        let artifact = &selector.assembly.stacks.get(index)?.artifact;
+        let stack = selector.assembly.stacks.get(index)?;
+        let artifact = &stack.artifact;
         let key = selector.key(index)?;
 
         // Files for `AWS::Include` that have not been read count as empty.
@@ -35,8 +36,7 @@ impl AssemblyReader {
         let mut stack_links = links(&template, &sources, &pseudo);
 
         // The links of nested stacks count as those of the root. The values that their parents pass are not known here.
-        let (nested, _) = self.nested_templates(selector.assembly.stacks.get(index)?).unwrap_or_default();
-        for (path, nested) in nested {
+        for (path, nested) in self.nested_templates(stack).unwrap_or_default().by_path {
             let key = path.record_key(&key);
             let Ok(template) = Template::parse(&without_includes(&nested.template), key.stack.as_str())
             else {

@@ -106,9 +106,9 @@ impl AssemblyReader {
         request: Request,
         read_document: impl Fn(&str) -> Option<Vec<u8>>,
     ) -> Result<Vec<StackToDeploy>> {
-        Self::with_all_documents(Some(home), request, read_document)?
-            .selector
-            .map_or(Ok(Vec::new()), |selector| selector.finish())
+        let reader = Self::with_all_documents(Some(home), request, read_document)?;
+        let Some(selector) = reader.selector else { return Ok(Vec::new()) };
+        selector.finish()
     }
 
     /// Creates a reader, and supplies it with every document that it needs.
@@ -153,26 +153,23 @@ impl AssemblyReader {
                 format!("cdkd read `{path}` from the cloud assembly, but did not expect that file"),
             ));
         };
-        let bytes = match (document, &purpose) {
-            (Some(bytes), Purpose::Template { name, .. }) => {
-                yaml::to_json(to_utf8(bytes)).map_err(|error| {
-                    error.detail("path", path).location(&TemplateLocation::stack(name.as_str()))
-                })?
-            }
-            // If the stack is selected later, its template is read again and refused then.
-            (Some(bytes), Purpose::Candidate) => match yaml::to_json(to_utf8(bytes)) {
-                Ok(template) => template,
-                Err(_) => return self.go_on_without(path),
-            },
-            (Some(bytes), _) => to_utf8(bytes),
-            (None, Purpose::Candidate | Purpose::Report) => return self.go_on_without(path),
-            (None, Purpose::Manifest(folder)) => {
-                return Err(missing_manifest_error(folder).detail("path", path));
-            }
-            (None, Purpose::Document(stack) | Purpose::Template { label: stack, .. }) => {
-                return Err(missing_document_error(path, stack));
-            }
+        let Some(bytes) = decode(path, document, &purpose)? else {
+            // Without this note, the optional document would be requested again.
+            self.missing.insert(path.to_owned());
+            return self.request_next_documents();
         };
+        self.count_against_limit(&bytes)?;
+
+        if let Purpose::Manifest(folder) = purpose {
+            self.add_manifest(folder, &bytes)?;
+        } else {
+            self.documents.insert(path.to_owned(), bytes);
+        }
+        self.request_next_documents()
+    }
+
+    /// Adds the size of a document to `bytes_read`, and fails if that exceeds the limit.
+    fn count_against_limit(&mut self, bytes: &[u8]) -> Result<()> {
         self.bytes_read = self.bytes_read.saturating_add(bytes.len() as u64);
         if self.bytes_read > MAX_TOTAL_DOCUMENT_BYTES {
             return Err(Error::new(
@@ -184,19 +181,34 @@ impl AssemblyReader {
             )
             .hint("deploy fewer stacks at a time"));
         }
-        match purpose {
-            Purpose::Manifest(folder) => self.add_manifest(folder, &bytes)?,
-            _ => {
-                self.documents.insert(path.to_owned(), bytes);
-            }
-        }
-        self.request_next_documents()
+        Ok(())
     }
+}
 
-    /// Notes that an optional document is missing, so that it is not requested again.
-    fn go_on_without(&mut self, path: &str) -> Result<()> {
-        self.missing.insert(path.to_owned());
-        self.request_next_documents()
+/// Converts a document to UTF-8, and a template in YAML to JSON. Returns `None` if an optional document is missing or unreadable, and
+/// fails if a required one is.
+fn decode(path: &str, document: Option<Vec<u8>>, purpose: &Purpose) -> Result<Option<Vec<u8>>> {
+    let Some(bytes) = document else {
+        return match purpose {
+            Purpose::Candidate | Purpose::Report => Ok(None),
+            Purpose::Manifest(folder) => Err(missing_manifest_error(folder).detail("path", path)),
+            Purpose::Document(label) | Purpose::Template { label, .. } => {
+                Err(missing_document_error(path, label))
+            }
+        };
+    };
+
+    let bytes = to_utf8(bytes);
+    match purpose {
+        Purpose::Template { name, .. } => {
+            let template = yaml::to_json(bytes).map_err(|error| {
+                error.detail("path", path).location(&TemplateLocation::stack(name.as_str()))
+            })?;
+            Ok(Some(template))
+        }
+        // If the stack is selected later, its template is read again and refused then.
+        Purpose::Candidate => Ok(yaml::to_json(bytes).ok()),
+        Purpose::Manifest(_) | Purpose::Document(_) | Purpose::Report => Ok(Some(bytes)),
     }
 }
 

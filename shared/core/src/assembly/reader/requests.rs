@@ -23,10 +23,9 @@ impl AssemblyReader {
         for (id, artifact) in &manifest.artifacts {
             let ArtifactKind::Assembly { folder: nested_folder, .. } = &artifact.kind else { continue };
             let manifest_path = resolve(nested_folder, "manifest.json")?;
-            if self.manifests.contains_key(nested_folder)
-                || *nested_folder == folder
-                || self.needed.contains_key(&manifest_path)
-            {
+            let is_read = *nested_folder == folder || self.manifests.contains_key(nested_folder);
+            let is_requested = self.needed.contains_key(&manifest_path);
+            if is_read || is_requested {
                 return Err(Error::new(
                     Code::InvalidAssembly,
                     format!(
@@ -58,19 +57,9 @@ impl AssemblyReader {
         }
 
         // The first time that nothing is needed, all manifests are there, and the selection can start.
-        let mut selector = if let Some(selector) = self.selector.take() {
-            selector
-        } else {
-            self.needed.extend(
-                (!self.request.publish_only).then(|| (validation::REPORT.to_owned(), Purpose::Report)),
-            );
-            let mut assembly = Assembly::from_manifests(&self.manifests)?;
-            if let Some(home) = &self.home {
-                for stack in &mut assembly.stacks {
-                    stack.artifact.environment.account.get_or_insert_with(|| home.to_string());
-                }
-            }
-            StackSelector::start(assembly, self.request.clone())?
+        let mut selector = match self.selector.take() {
+            Some(selector) => selector,
+            None => self.start_selection()?,
         };
 
         // Each round may add stacks whose exports the selected ones import. The loop pauses whenever documents have to be fetched, and
@@ -80,6 +69,7 @@ impl AssemblyReader {
             if !self.needed.is_empty() {
                 break;
             }
+
             let selected: Vec<usize> = selector.selected().collect();
             self.set_links(&mut selector, &selected);
             let candidates = selector.possible_exporters();
@@ -88,13 +78,30 @@ impl AssemblyReader {
             if !self.needed.is_empty() {
                 break;
             }
+
             self.set_links(&mut selector, &candidates);
-            if !selector.include_exporters()? {
+            let has_added_stacks = selector.include_exporters()?;
+            if !has_added_stacks {
                 break;
             }
         }
         self.selector = Some(selector);
         Ok(())
+    }
+
+    /// Requests the report of the policy validation, and selects the first stacks from the manifests.
+    fn start_selection(&mut self) -> Result<StackSelector> {
+        if !self.request.publish_only {
+            self.needed.insert(validation::REPORT.to_owned(), Purpose::Report);
+        }
+
+        let mut assembly = Assembly::from_manifests(&self.manifests)?;
+        if let Some(home) = &self.home {
+            for stack in &mut assembly.stacks {
+                stack.artifact.environment.account.get_or_insert_with(|| home.to_string());
+            }
+        }
+        StackSelector::start(assembly, self.request.clone())
     }
 
     /// Requests the documents of the selected stacks that have not been read.
@@ -112,14 +119,17 @@ impl AssemblyReader {
             for path in paths.filter(|path| !self.documents.contains_key(*path)) {
                 self.needed.insert(path.clone(), Purpose::Document(stack.label()));
             }
+
+            // Included files and nested templates are found only through documents that have been read already.
             let location = TemplateLocation::stack(name.as_str());
             let unread_includes = self.include_files(stack).map_err(|error| error.location(&location))?;
-
-            // Nested templates and included files are found only through documents that have been read already.
-            let (_, unread_nested) = self.nested_templates(stack)?;
-            self.needed.extend(unread_nested.into_iter().map(|path| (path, template_purpose.clone())));
-            self.needed
-                .extend(unread_includes.into_iter().map(|path| (path, Purpose::Document(stack.label()))));
+            let unread_templates = self.nested_templates(stack)?.unread_files;
+            for path in unread_templates {
+                self.needed.insert(path, template_purpose.clone());
+            }
+            for path in unread_includes {
+                self.needed.insert(path, Purpose::Document(stack.label()));
+            }
         }
         Ok(())
     }
@@ -133,7 +143,7 @@ impl AssemblyReader {
         }
         let Some(manifests) = self.asset_manifests(stack) else { return Ok(unread_includes) };
         let nested_files =
-            self.nested_templates(stack)?.0.into_values().map(|nested_template| nested_template.file);
+            self.nested_templates(stack)?.by_path.into_values().map(|nested_template| nested_template.file);
         let template_files: BTreeSet<String> =
             nested_files.chain([stack.artifact.template.clone()]).collect();
         for path in template_files {
@@ -186,7 +196,7 @@ impl AssemblyReader {
         if self.documents.get(root_template_file).is_some_and(mentions_nested_stack) {
             paths.extend(stack.asset_manifests.iter().cloned());
             // What is wrong with a nested stack is reported only if its parent is selected.
-            paths.extend(self.nested_templates(stack).map(|(_, unread)| unread).unwrap_or_default());
+            paths.extend(self.nested_templates(stack).unwrap_or_default().unread_files);
         }
         paths
     }

@@ -144,6 +144,7 @@ impl Splitter<'_> {
         Request { stacks, account: account.clone(), ..self.request.clone() }
     }
 
+    /// Returns `None` if a name matches no stack, or if only the home account has stacks to deploy.
     fn split(&self, read_document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Option<Accounts> {
         let home = &self.request.account;
         let NamedStacks { indices: named, has_name_of_other_account } = self.named_stacks()?;
@@ -163,7 +164,9 @@ impl Splitter<'_> {
                 && let Ok(selection) = &selection
             {
                 for producer in producers_in_other_accounts(selection) {
-                    are_required |= account == home && named.contains(&producer);
+                    if account == home && named.contains(&producer) {
+                        are_required = true;
+                    }
                     if let Some(producer_account) = self.account_by_stack.get(producer)
                         && wanted.insert(producer)
                     {
@@ -195,25 +198,34 @@ impl Splitter<'_> {
         for (account, selection) in selections {
             let selection = selection?;
 
-            let mut needs = BTreeSet::new();
-            for producer in producers_in_other_accounts(&selection) {
-                if wanted.contains(&producer)
-                    && let Some(producer_account) = self.account_by_stack.get(producer)
-                    && producer_account != account
-                {
-                    needs.insert(producer_account.clone());
-                }
-            }
-
             let may_add_exporters = all_have_accounts || *account == self.request.account;
             runs.push(AccountRun {
                 adds_exporters: may_add_exporters && !selection.expected_exports.is_empty(),
                 account: account.clone(),
                 stacks: selection.stacks.iter().filter_map(|stack| self.describe(stack, named)).collect(),
-                needs,
+                needs: self.accounts_needed_by(account, &selection, wanted),
             });
         }
         sort_producers_first(&runs)
+    }
+
+    /// Returns the other accounts that deploy a producer of the stacks in `selection`. A producer is deployed only if it is `wanted`.
+    fn accounts_needed_by(
+        &self,
+        account: &Account,
+        selection: &Selection,
+        wanted: &BTreeSet<usize>,
+    ) -> BTreeSet<Account> {
+        let mut needs = BTreeSet::new();
+        for producer in producers_in_other_accounts(selection) {
+            if wanted.contains(&producer)
+                && let Some(producer_account) = self.account_by_stack.get(producer)
+                && producer_account != account
+            {
+                needs.insert(producer_account.clone());
+            }
+        }
+        needs
     }
 
     /// Describes a selected stack for the run of its account.
@@ -239,36 +251,43 @@ fn producers_in_other_accounts(selection: &Selection) -> impl Iterator<Item = us
 
 /// Sorts the runs so that producers come first, and adds the indirect needs of each run to its `needs`.
 fn sort_producers_first(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
-    let index_of_run = |account: &Account| runs.iter().position(|run| run.account == *account);
-    // For the index of each run, the indices of the runs that it needs.
-    let needs: Dependencies =
-        runs.iter().map(|run| run.needs.iter().filter_map(index_of_run).collect()).enumerate().collect();
-    let order = sort_into_levels(&needs, &(0..runs.len()).collect()).map_err(|cycle| {
-        let accounts_in_cycle: Vec<&str> =
-            cycle.iter().filter_map(|index| runs.get(*index)).map(|run| run.account.as_str()).collect();
-        Error::new(
-            Code::CircularDependency,
-            format!(
-                "these accounts have stacks that depend on each other in a cycle, so one command cannot \
-                 deploy them: {}",
-                accounts_in_cycle.join(" → ")
-            ),
-        )
-        .hint(
-            "deploy the stacks one at a time with `--exclusively`, each after the stacks that it depends \
-             on",
-        )
-    })?;
+    let mut dependencies = Dependencies::new();
+    for (index, run) in runs.iter().enumerate() {
+        let needed_runs = (0..runs.len()).filter(|other| run.needs.contains(&runs[*other].account));
+        dependencies.insert(index, needed_runs.collect());
+    }
+    let all_runs = (0..runs.len()).collect();
+    let order = sort_into_levels(&dependencies, &all_runs).map_err(|cycle| cycle_error(runs, &cycle))?;
 
     let mut sorted: Vec<AccountRun> = Vec::new();
     for run in order.levels.iter().flatten().filter_map(|index| runs.get(*index)) {
-        let indirect_needs = sorted
-            .iter()
-            .filter(|earlier_run| run.needs.contains(&earlier_run.account))
-            .flat_map(|earlier_run| &earlier_run.needs);
-        sorted.push(AccountRun { needs: indirect_needs.chain(&run.needs).cloned().collect(), ..run.clone() });
+        let mut run_with_all_needs = run.clone();
+        for earlier_run in &sorted {
+            if run.needs.contains(&earlier_run.account) {
+                run_with_all_needs.needs.extend(earlier_run.needs.iter().cloned());
+            }
+        }
+        sorted.push(run_with_all_needs);
     }
     Ok(sorted)
+}
+
+/// Creates the error for runs that need each other. `cycle` has their indices in `runs`.
+fn cycle_error(runs: &[AccountRun], cycle: &[usize]) -> Error {
+    let accounts_in_cycle: Vec<&str> =
+        cycle.iter().filter_map(|index| runs.get(*index)).map(|run| run.account.as_str()).collect();
+    Error::new(
+        Code::CircularDependency,
+        format!(
+            "these accounts have stacks that depend on each other in a cycle, so one command cannot \
+             deploy them: {}",
+            accounts_in_cycle.join(" → ")
+        ),
+    )
+    .hint(
+        "deploy the stacks one at a time with `--exclusively`, each after the stacks that it depends \
+         on",
+    )
 }
 
 /// The saved plan of one account, as a part of a plan for several accounts.
@@ -305,22 +324,35 @@ impl AccountPlan {
         }
         let mut plans: Vec<Self> = Vec::new();
         for part in joined_id.trim().split(',') {
-            let mut fields = part.split(':');
-            let account = fields.next().and_then(|field| field.parse().ok());
-            let id = fields.next();
-
-            // An account occurs only once, and after all that it needs.
-            let is_earlier = |account: &Account| plans.iter().any(|plan| plan.account == *account);
-            let needs: Option<_> = fields.map(|need| need.parse().ok().filter(is_earlier)).collect();
-            let (Some(account), Some(id), Some(needs)) =
-                (account.filter(|account| !is_earlier(account)), id.filter(|id| is_plan_id(id)), needs)
-            else {
+            let Some(plan) = Self::parse_part(part, &plans) else {
                 return Err(Error::new(Code::InvalidInput, format!("the plan id is not valid at `{part}`"))
                     .hint(format!("give the whole id that {} printed", NextCommand::plan())));
             };
-            plans.push(Self { account, id: id.to_owned(), needs });
+            plans.push(plan);
         }
         Ok(Some(plans))
+    }
+
+    /// Reads the plan of one account, such as `B:ID2:A`. An account may occur only once, and only after all that it needs.
+    fn parse_part(part: &str, earlier_plans: &[Self]) -> Option<Self> {
+        let has_earlier_plan = |account: &Account| earlier_plans.iter().any(|plan| plan.account == *account);
+
+        let mut fields = part.split(':');
+        let account: Account = fields.next()?.parse().ok()?;
+        let id = fields.next()?;
+        if has_earlier_plan(&account) || !is_plan_id(id) {
+            return None;
+        }
+
+        let mut needs = BTreeSet::new();
+        for field in fields {
+            let needed_account: Account = field.parse().ok()?;
+            if !has_earlier_plan(&needed_account) {
+                return None;
+            }
+            needs.insert(needed_account);
+        }
+        Some(Self { account, id: id.to_owned(), needs })
     }
 }
 

@@ -39,44 +39,79 @@ pub fn with_dependencies(assembly: &Assembly, stacks: BTreeSet<usize>) -> BTreeS
 
 /// Returns the stacks that a request deploys, in all accounts. Errors in the request or the assembly are ignored; the run reports them.
 pub fn chosen(assembly: &Assembly, request: &Request, read_document: Documents<'_>) -> BTreeSet<usize> {
-    let account_of = |index: &usize| -> Account {
-        let account =
-            assembly.stacks.get(*index).and_then(|stack| stack.artifact.environment.account.as_ref());
-        account.and_then(|account| account.parse().ok()).unwrap_or_else(|| request.account.clone())
-    };
+    let mut chosen = named_stacks(assembly, request);
+    if request.exclusively {
+        return chosen;
+    }
 
-    let mut chosen = BTreeSet::new();
+    // Each round adds the producers of the stacks so far, until it finds no more.
+    let mut previous_count = 0;
+    while chosen.len() > previous_count && chosen.len() < assembly.stacks.len() {
+        chosen = with_dependencies(assembly, chosen);
+        previous_count = chosen.len();
+        add_producers(assembly, request, &mut chosen, read_document);
+    }
+    chosen
+}
+
+/// Returns the stacks that a request names. An empty list, `*` and `**` each mean all stacks of the request's account.
+fn named_stacks(assembly: &Assembly, request: &Request) -> BTreeSet<usize> {
+    let mut stacks = BTreeSet::new();
     let mut wants_all = request.stacks.is_empty();
     for pattern in &request.stacks {
         if ["*", "**"].contains(&pattern.as_str()) {
             wants_all = true;
         } else {
-            chosen.extend(find_stacks(assembly, pattern));
+            stacks.extend(find_stacks(assembly, pattern));
         }
     }
-    if wants_all {
-        chosen.extend((0..assembly.stacks.len()).filter(|index| account_of(index) == request.account));
-    }
 
-    // Each round adds the producers of the stacks so far, until it finds no more.
-    let mut previous_count = 0;
-    while !request.exclusively && chosen.len() > previous_count && chosen.len() < assembly.stacks.len() {
-        chosen = with_dependencies(assembly, chosen);
-        previous_count = chosen.len();
-        for account in chosen.iter().map(account_of).collect::<BTreeSet<_>>() {
-            let in_account = chosen.iter().filter(|index| account_of(index) == account);
-            let stacks = in_account
-                .filter_map(|index| assembly.stacks.get(*index))
-                .map(|stack| unambiguous_name(assembly, stack));
-            let account_request = Request { stacks: stacks.collect(), account, ..request.clone() };
-            for stack in AssemblyReader::select_from(&request.account, account_request, read_document)
-                .unwrap_or_default()
-            {
-                chosen.extend(stack.producers_in_other_accounts.into_iter().chain([stack.index]));
+    if wants_all {
+        for (index, stack) in assembly.stacks.iter().enumerate() {
+            if account_of(stack, request) == request.account {
+                stacks.insert(index);
             }
         }
     }
-    chosen
+    stacks
+}
+
+/// Selects the `chosen` stacks of each account as its run would. Adds the stacks that this selects, and their producers in other accounts.
+fn add_producers(
+    assembly: &Assembly,
+    request: &Request,
+    chosen: &mut BTreeSet<usize>,
+    read_document: Documents<'_>,
+) {
+    let accounts: BTreeSet<Account> =
+        stacks_at(assembly, chosen).into_iter().map(|stack| account_of(stack, request)).collect();
+
+    for account in accounts {
+        let mut names = Vec::new();
+        for stack in stacks_at(assembly, chosen) {
+            if account_of(stack, request) == account {
+                names.push(unambiguous_name(assembly, stack));
+            }
+        }
+
+        let account_request = Request { stacks: names, account, ..request.clone() };
+        let selected = AssemblyReader::select_from(&request.account, account_request, read_document);
+        for stack in selected.unwrap_or_default() {
+            chosen.insert(stack.index);
+            chosen.extend(stack.producers_in_other_accounts);
+        }
+    }
+}
+
+fn stacks_at<'a>(assembly: &'a Assembly, indices: &BTreeSet<usize>) -> Vec<&'a AssemblyStack> {
+    indices.iter().filter_map(|index| assembly.stacks.get(*index)).collect()
+}
+
+/// The account of a stack. It is that of the request if the stack names none, or an invalid one.
+fn account_of(stack: &AssemblyStack, request: &Request) -> Account {
+    let declared_account =
+        stack.artifact.environment.account.as_ref().and_then(|account| account.parse().ok());
+    declared_account.unwrap_or_else(|| request.account.clone())
 }
 
 /// Returns the stacks whose bundling was skipped although the `chosen` stacks need it. A skipped stack is needed in three cases:
@@ -89,52 +124,72 @@ pub fn wrongly_skipped(
     chosen: &BTreeSet<usize>,
     read_document: Documents<'_>,
 ) -> BTreeSet<usize> {
-    let read_text =
-        |path: &str| String::from_utf8_lossy(&to_utf8(read_document(path).unwrap_or_default())).into_owned();
     let assets_by_stack: Vec<Vec<ListedFileAsset>> =
         assembly.stacks.iter().map(|stack| file_assets(stack, read_document)).collect();
     if !assets_by_stack.iter().flatten().any(ListedFileAsset::is_skipped) {
         return BTreeSet::new();
     }
 
-    let chosen_stacks: Vec<&AssemblyStack> =
-        chosen.iter().filter_map(|index| assembly.stacks.get(*index)).collect();
+    let chosen_stacks = stacks_at(assembly, chosen);
     let chosen_assets: Vec<&ListedFileAsset> =
         chosen.iter().filter_map(|index| assets_by_stack.get(*index)).flatten().collect();
+    let chosen_templates = joined_templates(&chosen_stacks, &chosen_assets, read_document);
 
-    // All templates of the chosen stacks become one text, which is searched for hashes and logical ids.
-    let mut chosen_templates = String::new();
-    for stack in &chosen_stacks {
-        chosen_templates.push_str(&read_text(&stack.artifact.template));
-    }
-    for asset in &chosen_assets {
-        if let Some(path) = &asset.path
-            && path.ends_with(".nested.template.json")
-        {
-            chosen_templates.push_str(&read_text(path));
-        }
-    }
-
-    let is_used_by_hash = |asset: &ListedFileAsset| {
-        asset.is_skipped()
-            && chosen_templates.contains(&asset.id)
-            && chosen_assets.iter().all(|chosen_asset| chosen_asset.id != asset.id)
-    };
     let mut needed_stacks = BTreeSet::new();
     for (index, (stack, assets)) in assembly.stacks.iter().zip(&assets_by_stack).enumerate() {
         if !assets.iter().any(ListedFileAsset::is_skipped) {
             continue;
         }
+        if chosen.contains(&index) || has_skipped_asset_used_in(assets, &chosen_templates, &chosen_assets) {
+            needed_stacks.insert(index);
+            continue;
+        }
+
         let is_dependency =
             chosen_stacks.iter().any(|chosen_stack| chosen_stack.dependencies.contains(&index));
-        if chosen.contains(&index)
-            || assets.iter().any(is_used_by_hash)
-            || is_dependency && has_version_used_in(&read_text(&stack.artifact.template), &chosen_templates)
+        if is_dependency
+            && has_version_used_in(&read_text(&stack.artifact.template, read_document), &chosen_templates)
         {
             needed_stacks.insert(index);
         }
     }
     needed_stacks
+}
+
+/// Joins the templates of stacks, and the nested templates among their assets, into one text that can be searched for hashes and ids.
+fn joined_templates(
+    stacks: &[&AssemblyStack],
+    assets: &[&ListedFileAsset],
+    read_document: Documents<'_>,
+) -> String {
+    let mut templates = String::new();
+    for stack in stacks {
+        templates.push_str(&read_text(&stack.artifact.template, read_document));
+    }
+    for asset in assets {
+        if let Some(path) = &asset.path
+            && path.ends_with(".nested.template.json")
+        {
+            templates.push_str(&read_text(path, read_document));
+        }
+    }
+    templates
+}
+
+/// Returns a file of the assembly, or an empty text if it is missing.
+fn read_text(path: &str, read_document: Documents<'_>) -> String {
+    String::from_utf8_lossy(&to_utf8(read_document(path).unwrap_or_default())).into_owned()
+}
+
+/// Whether the chosen templates have the hash of a skipped one of `assets`. An asset that the chosen stacks list themselves does not count.
+fn has_skipped_asset_used_in(
+    assets: &[ListedFileAsset],
+    chosen_templates: &str,
+    chosen_assets: &[&ListedFileAsset],
+) -> bool {
+    let mut skipped_hashes = assets.iter().filter(|asset| asset.is_skipped()).map(|asset| asset.id.as_str());
+    skipped_hashes
+        .any(|hash| chosen_templates.contains(hash) && chosen_assets.iter().all(|asset| asset.id != hash))
 }
 
 /// Whether `template` has the version of a function whose logical id occurs in `other_templates`.
@@ -164,8 +219,6 @@ pub fn partial_bundling(
     if !request.exclusively {
         requested = with_dependencies(assembly, requested);
     }
-    let is_staged =
-        |asset: &ListedFileAsset| asset.path.as_ref().is_some_and(|path| path.starts_with("asset."));
 
     let mut bundled = Vec::new();
     let mut skipped = Vec::new();
@@ -173,7 +226,7 @@ pub fn partial_bundling(
         let assets = file_assets(stack, read_document);
         let has_all_assets = assets.iter().all(|asset| asset.path.is_some());
 
-        if has_all_assets && assets.iter().any(is_staged) {
+        if has_all_assets && assets.iter().any(ListedFileAsset::is_staged) {
             bundled.push(stack.artifact.display_name.clone());
         } else if !has_all_assets && requested.contains(&index) {
             skipped.push(stack.artifact.display_name.clone());
@@ -184,6 +237,7 @@ pub fn partial_bundling(
 
 /// A file asset, as an asset manifest lists it.
 struct ListedFileAsset {
+    /// CDK uses the hash of the asset as its id.
     id: String,
     /// Its canonical path, unless it is outside of the assembly.
     path: Option<String>,
@@ -192,6 +246,11 @@ struct ListedFileAsset {
 impl ListedFileAsset {
     fn is_skipped(&self) -> bool {
         self.path.is_none()
+    }
+
+    /// Whether CDK has copied or bundled the asset into the assembly. Templates are file assets too, but are not staged.
+    fn is_staged(&self) -> bool {
+        self.path.as_ref().is_some_and(|path| path.starts_with("asset."))
     }
 }
 

@@ -3,30 +3,66 @@
 /// Whether a pattern matches a text. `?` stands for one character other than `/`, `*` for any number of them,
 /// and `**` for any number of characters including `/`. Every other character stands for itself.
 pub fn glob_matches(pattern: &str, text: &str) -> bool {
-    let pattern: Vec<char> = pattern.chars().collect();
     let text: Vec<char> = text.chars().collect();
 
-    // This is dynamic programming: `reached[length]` says whether the part of the pattern that was read so far matches the first
-    // `length` characters of the text. Each round reads one character of the pattern, or one run of stars, and computes the `next` row.
-    let mut reached = vec![false; text.len() + 1];
-    reached[0] = true;
-    let mut position = 0;
-    while let Some(&wanted) = pattern.get(position) {
-        let stars = pattern.iter().skip(position).take_while(|c| **c == '*').count();
-        let mut next = vec![stars > 0 && reached[0]];
-        for (index, &character) in text.iter().enumerate() {
-            let matches = if stars > 0 {
-                // The stars match nothing, or they match one more character than in the previous column.
-                reached[index + 1] || next[index] && (stars > 1 || character != '/')
-            } else {
-                reached[index] && (character == wanted || wanted == '?' && character != '/')
-            };
-            next.push(matches);
-        }
-        reached = next;
-        position += stars.max(1);
+    // This is dynamic programming: `matched[length]` says whether the part of the pattern that was read so far matches the first
+    // `length` characters of the text. Each round reads one token of the pattern, and computes the next row.
+    let mut matched = vec![false; text.len() + 1];
+    matched[0] = true;
+    for token in tokens(pattern) {
+        matched = next_row(&matched, token, &text);
     }
-    reached[text.len()]
+    matched[text.len()]
+}
+
+#[derive(Clone, Copy)]
+enum Token {
+    Literal(char),
+    QuestionMark,
+    Star,
+    /// Two or more stars in a row.
+    DoubleStar,
+}
+
+impl Token {
+    fn accepts(self, character: char) -> bool {
+        match self {
+            Self::Literal(literal) => character == literal,
+            Self::QuestionMark | Self::Star => character != '/',
+            Self::DoubleStar => true,
+        }
+    }
+}
+
+fn tokens(pattern: &str) -> Vec<Token> {
+    let mut tokens: Vec<Token> = Vec::new();
+    for character in pattern.chars() {
+        match (character, tokens.last_mut()) {
+            ('*', Some(last @ (Token::Star | Token::DoubleStar))) => *last = Token::DoubleStar,
+            ('*', _) => tokens.push(Token::Star),
+            ('?', _) => tokens.push(Token::QuestionMark),
+            _ => tokens.push(Token::Literal(character)),
+        }
+    }
+    tokens
+}
+
+/// Returns which prefixes of the text match after `token`, by their lengths. `previous` says which ones matched before it.
+fn next_row(previous: &[bool], token: Token, text: &[char]) -> Vec<bool> {
+    let repeats = matches!(token, Token::Star | Token::DoubleStar);
+
+    let mut row = vec![repeats && previous[0]];
+    for (index, &character) in text.iter().enumerate() {
+        let is_match = if repeats {
+            let takes_nothing = previous[index + 1];
+            let takes_one_more = row[index] && token.accepts(character);
+            takes_nothing || takes_one_more
+        } else {
+            previous[index] && token.accepts(character)
+        };
+        row.push(is_match);
+    }
+    row
 }
 
 #[cfg(test)]

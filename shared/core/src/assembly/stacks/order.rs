@@ -47,9 +47,17 @@ pub(super) fn sort_into_levels(
 ) -> Result<DeployOrder, Vec<usize>> {
     let dependencies = dependencies_among(dependencies, kept);
     let sorted = topological_order(&dependencies)?;
+    Ok(DeployOrder {
+        levels: group_into_levels(&dependencies, &sorted),
+        dependencies: without_implied(&dependencies, &sorted),
+    })
+}
+
+/// Puts each node one level above the highest of its dependencies. `sorted` contains all nodes after their dependencies.
+fn group_into_levels(dependencies: &Dependencies, sorted: &[usize]) -> Vec<Vec<usize>> {
     let mut level_by_node: BTreeMap<usize, usize> = BTreeMap::new();
     let mut levels: Vec<Vec<usize>> = Vec::new();
-    for &node in &sorted {
+    for &node in sorted {
         let direct_dependencies = dependencies.get(&node).into_iter().flatten();
         let level_index = direct_dependencies
             .filter_map(|dependency| level_by_node.get(dependency))
@@ -64,35 +72,36 @@ pub(super) fn sort_into_levels(
     for level in &mut levels {
         level.sort_unstable();
     }
-    Ok(DeployOrder { levels, dependencies: without_implied(&dependencies, &sorted) })
+    levels
 }
 
 /// Returns the dependencies of the nodes `kept` on each other. A path through other nodes becomes a direct
 /// dependency.
 fn dependencies_among(dependencies: &Dependencies, kept: &BTreeSet<usize>) -> Dependencies {
+    kept.iter().map(|&node| (node, kept_dependencies_of(node, dependencies, kept))).collect()
+}
+
+/// Returns the kept nodes on which `node` depends, directly or through nodes that are left out.
+fn kept_dependencies_of(node: usize, dependencies: &Dependencies, kept: &BTreeSet<usize>) -> BTreeSet<usize> {
     let dependencies_of = |node: &usize| dependencies.get(node).into_iter().flatten().copied();
+    let (mut kept_dependencies, mut left_out_to_visit): (BTreeSet<usize>, BTreeSet<usize>) =
+        dependencies_of(&node).partition(|dependency| kept.contains(dependency));
 
-    let mut among_kept = Dependencies::new();
-    for &node in kept {
-        let (mut kept_dependencies, mut left_out_to_visit): (BTreeSet<usize>, BTreeSet<usize>) =
-            dependencies_of(&node).partition(|dependency| kept.contains(dependency));
-
-        // The nodes that are left out are searched for the kept nodes behind them.
-        let mut left_out_seen = left_out_to_visit.clone();
-        while let Some(left_out) = left_out_to_visit.pop_first() {
-            for dependency in dependencies_of(&left_out) {
-                if !kept.contains(&dependency) {
-                    if left_out_seen.insert(dependency) {
-                        left_out_to_visit.insert(dependency);
-                    }
-                } else if dependency != node {
-                    kept_dependencies.insert(dependency);
-                }
+    let mut left_out_seen = left_out_to_visit.clone();
+    while let Some(left_out) = left_out_to_visit.pop_first() {
+        for dependency in dependencies_of(&left_out) {
+            // A path that returns to `node` through nodes that are left out does not count as a cycle.
+            if dependency == node {
+                continue;
+            }
+            if kept.contains(&dependency) {
+                kept_dependencies.insert(dependency);
+            } else if left_out_seen.insert(dependency) {
+                left_out_to_visit.insert(dependency);
             }
         }
-        among_kept.insert(node, kept_dependencies);
     }
-    among_kept
+    kept_dependencies
 }
 
 /// Sorts the nodes so that each comes after its dependencies. The error is a cycle, as in

@@ -16,6 +16,7 @@ use super::order::{Dependencies, add_without_cycles, sort_into_levels};
 use super::selection::MAX_LISTED;
 use crate::address::StackPath;
 use crate::assembly::input::StackValues;
+use crate::assembly::manifests::manifest::StackArtifact;
 use crate::assembly::manifests::tree::{Assembly, AssemblyStack};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, ExportName, RecordKey, Region, StackName};
@@ -93,6 +94,14 @@ struct UnresolvedImport<'a> {
     consumer: usize,
     region: Region,
     export: &'a str,
+}
+
+/// What to do about the unresolved imports. An exporter is either added to the selection, or its export has to exist already.
+#[derive(Default)]
+struct ExporterChoice {
+    stacks_to_add: BTreeSet<usize>,
+    expected_exports: BTreeSet<AppExport>,
+    notices: Vec<String>,
 }
 
 /// Selects the stacks of a run in two steps. First it follows the dependencies that the manifests declare.
@@ -192,67 +201,77 @@ impl StackSelector {
             return Ok(false);
         }
 
-        // The stacks that are not selected, by the region and the name of each of their exports.
-        let mut unselected_exporters: BTreeMap<(Region, &str), Vec<usize>> = BTreeMap::new();
-        for (&index, links) in self.links.iter().filter(|(index, _)| !self.selected.contains(index)) {
-            let Some(key) = self.key_in_own_account(index) else { continue };
-            for export in &links.exports {
-                unselected_exporters.entry((key.region.clone(), export)).or_default().push(index);
-            }
-        }
-
-        // An exporter is either added to the selection, or its export is expected to exist already.
-        let mut added_exporters = BTreeSet::new();
-        let mut expected = BTreeSet::new();
-        let mut notices = Vec::new();
-        for UnresolvedImport { consumer, region, export } in self.unresolved_imports() {
-            let exporters_of_name = unselected_exporters.get(&(region, export)).cloned().unwrap_or_default();
-            // Several stages may have a stack that exports the name. Then the one in the stage of the
-            // consumer is meant.
-            let in_same_stage: Vec<usize> = exporters_of_name
-                .iter()
-                .copied()
-                .filter(|index| self.folder(*index) == self.folder(consumer))
-                .collect();
-            let consumer_label = self.label(consumer);
-            let candidates = if in_same_stage.is_empty() { &exporters_of_name } else { &in_same_stage };
-            match candidates.as_slice() {
-                [] => {}
-                [exporter] => {
-                    let Some(producer) = self.key(*exporter) else { continue };
-                    let app_export = AppExport { producer, name: export.into() };
-                    if !self.request.exporters.include(&app_export) {
-                        expected.insert(app_export);
-                        continue;
-                    }
-
-                    added_exporters.insert(*exporter);
-                    notices.push(format!(
-                        "stack {} is included: {consumer_label} imports `{export}` from it",
-                        self.label(*exporter)
-                    ));
-                }
-                several => {
-                    let labels: Vec<String> = several.iter().map(|index| self.label(*index)).collect();
-                    notices.push(format!(
-                        "{consumer_label} imports `{export}`, which several stacks export: {}. cdkd \
-                         cannot tell which one is meant, and adds none to this deploy. If that stack is \
-                         already deployed, no action is needed; otherwise name it in the command too",
-                        labels.join(" and ")
-                    ));
-                }
-            }
-        }
-
-        let has_added_any = !added_exporters.is_empty();
-        self.selected.extend(added_exporters);
-        self.expected_exports = expected;
-        for notice in notices {
+        let choice = self.choose_exporters();
+        let has_added_any = !choice.stacks_to_add.is_empty();
+        self.selected.extend(choice.stacks_to_add);
+        self.expected_exports = choice.expected_exports;
+        for notice in choice.notices {
             add_notice(&mut self.notices, notice);
         }
+
         self.include_manifest_dependencies();
         self.check_record_keys()?;
         Ok(has_added_any)
+    }
+
+    /// Looks for the exporter of each unresolved import among the stacks that are not selected.
+    fn choose_exporters(&self) -> ExporterChoice {
+        let unselected_exporters = self.unselected_exporters();
+
+        let mut choice = ExporterChoice::default();
+        for UnresolvedImport { consumer, region, export } in self.unresolved_imports() {
+            let Some(exporters) = unselected_exporters.get(&(region, export)) else { continue };
+            let exporters = self.prefer_stage_of(consumer, exporters);
+            let &[exporter] = exporters.as_slice() else {
+                choice.notices.push(self.ambiguous_import_notice(consumer, export, &exporters));
+                continue;
+            };
+
+            let Some(producer) = self.key(exporter) else { continue };
+            let app_export = AppExport { producer, name: export.into() };
+            if self.request.exporters.include(&app_export) {
+                choice.stacks_to_add.insert(exporter);
+                choice.notices.push(format!(
+                    "stack {} is included: {} imports `{export}` from it",
+                    self.label(exporter),
+                    self.label(consumer)
+                ));
+            } else {
+                choice.expected_exports.insert(app_export);
+            }
+        }
+        choice
+    }
+
+    /// Returns the stacks of this account that are not selected, by the region and the name of each of their exports.
+    fn unselected_exporters(&self) -> BTreeMap<(Region, &str), Vec<usize>> {
+        let mut exporters: BTreeMap<(Region, &str), Vec<usize>> = BTreeMap::new();
+        for (&index, links) in self.links.iter().filter(|(index, _)| !self.selected.contains(index)) {
+            let Some(key) = self.key_in_own_account(index) else { continue };
+            for export in &links.exports {
+                exporters.entry((key.region.clone(), export.as_str())).or_default().push(index);
+            }
+        }
+        exporters
+    }
+
+    /// Returns the exporters in the stage of the consumer, or all if it has none. Several stages may export the same name.
+    fn prefer_stage_of(&self, consumer: usize, exporters: &[usize]) -> Vec<usize> {
+        let stage = self.folder(consumer);
+        let in_same_stage: Vec<usize> =
+            exporters.iter().copied().filter(|index| self.folder(*index) == stage).collect();
+        if in_same_stage.is_empty() { exporters.to_vec() } else { in_same_stage }
+    }
+
+    fn ambiguous_import_notice(&self, consumer: usize, export: &str, exporters: &[usize]) -> String {
+        let consumer_label = self.label(consumer);
+        let labels: Vec<String> = exporters.iter().map(|index| self.label(*index)).collect();
+        format!(
+            "{consumer_label} imports `{export}`, which several stacks export: {}. cdkd \
+             cannot tell which one is meant, and adds none to this deploy. If that stack is \
+             already deployed, no action is needed; otherwise name it in the command too",
+            labels.join(" and ")
+        )
     }
 
     /// Sorts the selected stacks. Each one comes after the stacks on which it depends according to the
@@ -297,16 +316,22 @@ impl StackSelector {
 
     /// Returns the stacks of other accounts on which a stack depends, or whose outputs it reads.
     fn producers_in_other_accounts(&self, index: usize, stack: &AssemblyStack) -> Vec<usize> {
-        let is_foreign_producer = |other: &usize| {
-            let Some(account) = foreign_account(&self.assembly, &self.request, *other) else { return false };
-            let mut foreign_reads =
-                self.links.get(&index).into_iter().flat_map(|links| &links.outputs_of_other_accounts);
-            stack.dependencies.contains(other)
-                || foreign_reads.any(|(read_account, key)| {
-                    read_account.as_str() == account && self.key(*other).as_ref() == Some(key)
-                })
-        };
-        (0..self.assembly.stacks.len()).filter(is_foreign_producer).collect()
+        let mut producers = Vec::new();
+        for producer in 0..self.assembly.stacks.len() {
+            let Some(account) = foreign_account(&self.assembly, &self.request, producer) else { continue };
+            if stack.dependencies.contains(&producer) || self.reads_outputs_of(index, producer, account) {
+                producers.push(producer);
+            }
+        }
+        producers
+    }
+
+    /// Whether the stack `reader` reads an output of `producer`, a stack of another account.
+    fn reads_outputs_of(&self, reader: usize, producer: usize, producer_account: &str) -> bool {
+        let Some(links) = self.links.get(&reader) else { return false };
+        links.outputs_of_other_accounts.iter().any(|(account, key)| {
+            account.as_str() == producer_account && self.key(producer).as_ref() == Some(key)
+        })
     }
 
     /// Returns the dependencies of every stack, from the manifests and from the templates.
@@ -347,12 +372,13 @@ impl StackSelector {
 
     /// Returns pairs of selected stacks in which the first reads an SSM parameter that the second creates.
     fn parameter_reads(&self, keys: &BTreeMap<usize, RecordKey>) -> Vec<(usize, usize)> {
-        let creators = self.index_by_name(keys, |links| &links.parameters);
+        let creators_by_name = self.index_by_name(keys, |links| &links.parameters);
         let mut reads = Vec::new();
         for (index, key) in keys {
-            for name in self.links.get(index).into_iter().flat_map(|links| &links.read_parameters) {
-                let creators = creators.get(&(&key.region, name.as_str()));
-                reads.extend(creators.into_iter().flatten().map(|creator| (*index, *creator)));
+            let Some(links) = self.links.get(index) else { continue };
+            for name in &links.read_parameters {
+                let Some(creators) = creators_by_name.get(&(&key.region, name.as_str())) else { continue };
+                reads.extend(creators.iter().map(|creator| (*index, *creator)));
             }
         }
         reads
@@ -379,9 +405,11 @@ impl StackSelector {
         let exporters = self.index_by_name(&keys, |links| &links.exports);
         let mut unresolved = Vec::new();
         for (index, key) in &keys {
-            for import in self.links.get(index).into_iter().flat_map(|links| &links.imports) {
+            let Some(links) = self.links.get(index) else { continue };
+            for import in &links.imports {
                 let producers = exporters.get(&(&key.region, import.as_str()));
-                if !producers.is_some_and(|producers| producers.iter().any(|producer| producer != index)) {
+                let has_other_producer = producers.into_iter().flatten().any(|producer| producer != index);
+                if !has_other_producer {
                     unresolved.push(UnresolvedImport {
                         consumer: *index,
                         region: key.region.clone(),
@@ -478,32 +506,38 @@ pub(crate) fn unnamed_stage(
 /// glob is compared with stack names and artifact ids too, so that `*` matches every stack at any depth. A leading `/`
 /// makes a name a display name.
 pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
-    let stacks_where = |matches: &dyn Fn(&AssemblyStack) -> bool| -> Vec<usize> {
-        assembly
-            .stacks
-            .iter()
-            .enumerate()
-            .filter(|(_, stack)| matches(stack))
-            .map(|(index, _)| index)
-            .collect()
-    };
-    let exact_matches = [
-        stacks_where(&|stack| stack.artifact.name == pattern),
-        stacks_where(&|stack| stack.artifact.display_name == pattern.strip_prefix('/').unwrap_or(pattern)),
-        stacks_where(&|stack| stack.artifact.id == pattern),
-    ];
-    if let Some(found) = exact_matches.into_iter().find(|found| !found.is_empty()) {
-        return found;
+    let by_name = stacks_where(assembly, |stack| stack.name == pattern);
+    if !by_name.is_empty() {
+        return by_name;
     }
-    if !pattern.contains(['*', '?']) {
-        return Vec::new();
+
+    let display_name = pattern.strip_prefix('/').unwrap_or(pattern);
+    let by_display_name = stacks_where(assembly, |stack| stack.display_name == display_name);
+    if !by_display_name.is_empty() {
+        return by_display_name;
     }
-    let is_construct_path = pattern.contains('/');
-    stacks_where(&|AssemblyStack { artifact, .. }| {
-        glob_matches(pattern, &artifact.display_name)
-            || !is_construct_path
-                && (glob_matches(pattern, &artifact.name) || glob_matches(pattern, &artifact.id))
-    })
+
+    let by_id = stacks_where(assembly, |stack| stack.id == pattern);
+    if !by_id.is_empty() {
+        return by_id;
+    }
+
+    let is_glob = pattern.contains(['*', '?']);
+    if is_glob { stacks_where(assembly, |stack| glob_matches_stack(pattern, stack)) } else { Vec::new() }
+}
+
+fn stacks_where(assembly: &Assembly, is_match: impl Fn(&StackArtifact) -> bool) -> Vec<usize> {
+    let indexed_stacks = assembly.stacks.iter().enumerate();
+    indexed_stacks.filter(|(_, stack)| is_match(&stack.artifact)).map(|(index, _)| index).collect()
+}
+
+fn glob_matches_stack(glob: &str, stack: &StackArtifact) -> bool {
+    let is_construct_path = glob.contains('/');
+    if is_construct_path {
+        glob_matches(glob, &stack.display_name)
+    } else {
+        stack.names().iter().any(|name| glob_matches(glob, name))
+    }
 }
 
 /// Returns the name for which [`find_stacks`] finds only this stack. That is its construct path, with a leading `/` if the path is also

@@ -137,7 +137,9 @@ impl Selection {
         first_added: usize,
         producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
     ) -> Result<()> {
-        let (positions, mut dependencies) = self.dependencies();
+        let positions = self.positions();
+        let mut dependencies = self.dependencies(&positions);
+
         let mut additions = Vec::new();
         // Of the dependencies in a cycle, the one that is added last is dropped. An added stack is in the run to get new values from its
         // producers, so its dependencies are added first.
@@ -154,11 +156,13 @@ impl Selection {
         self.sort(&dependencies, &(0..self.stacks.len()).collect())
     }
 
-    /// Returns the position of each stack, and the dependencies between these positions.
-    fn dependencies(&self) -> (BTreeMap<RecordKey, usize>, Dependencies) {
-        let positions: BTreeMap<RecordKey, usize> =
-            self.stacks.iter().enumerate().map(|(position, stack)| (stack.key(), position)).collect();
+    /// Returns the position of each stack in `stacks`.
+    fn positions(&self) -> BTreeMap<RecordKey, usize> {
+        self.stacks.iter().enumerate().map(|(position, stack)| (stack.key(), position)).collect()
+    }
 
+    /// Returns the dependencies between the stacks, with their positions instead of their keys.
+    fn dependencies(&self, positions: &BTreeMap<RecordKey, usize>) -> Dependencies {
         let mut dependencies = Dependencies::new();
         for (position, stack) in self.stacks.iter().enumerate() {
             dependencies.insert(
@@ -166,7 +170,7 @@ impl Selection {
                 stack.dependencies.iter().filter_map(|key| positions.get(key)).copied().collect(),
             );
         }
-        (positions, dependencies)
+        dependencies
     }
 
     /// Removes the stacks for which `is_left_out` returns true. A stack that depends on one of them now depends on
@@ -181,7 +185,7 @@ impl Selection {
             .filter(|(_, stack)| !is_left_out(stack))
             .map(|(position, _)| position)
             .collect();
-        let (_, dependencies) = self.dependencies();
+        let dependencies = self.dependencies(&self.positions());
         self.sort(&dependencies, &kept)
     }
 
@@ -276,10 +280,14 @@ impl SelectedStack {
     /// Whether the templates have a resource. The id of one in a nested stack begins with the path of that stack.
     pub fn has_resource(&self, address: &ResourceAddress) -> bool {
         let (path, logical_id) = address.parts();
-        let nested = self.nested.get(&path).map(|nested| &nested.template);
-        let template = if path.is_root() { Some(&self.template) } else { nested };
-        let template = template.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(bytes).ok());
-        template.is_some_and(|template| template["Resources"].get(logical_id.as_str()).is_some())
+        let bytes = if path.is_root() {
+            &self.template
+        } else {
+            let Some(nested) = self.nested.get(&path) else { return false };
+            &nested.template
+        };
+        let Ok(template) = serde_json::from_slice::<Value>(bytes) else { return false };
+        template["Resources"].get(logical_id.as_str()).is_some()
     }
 
     /// The key of the record under which the stack is deployed.
