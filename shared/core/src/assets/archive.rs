@@ -26,6 +26,17 @@ const DEFAULT_MODE: u32 = 0o644;
 /// not executable fails, whereas an executable text does no harm.
 pub const UNKNOWN_MODE: u32 = 0o755;
 
+/// The time of day that all files have.
+const MIDNIGHT: u16 = 0;
+/// The upper byte of the field "version made by" names the system, and 3 stands for Unix. Without it, readers ignore the mode.
+const MADE_ON_UNIX: u16 = 3 << 8;
+/// The bits of a Unix mode which say that this is a regular file.
+const REGULAR_FILE: u32 = 0o100_000;
+/// The version of the format that a reader needs for DEFLATE: 2.0.
+const DEFLATE_VERSION: u16 = 20;
+/// The version of the format that a reader needs for zip64: 4.5.
+const ZIP64_VERSION: u16 = 45;
+
 // Each record begins with the letters `PK`, followed by a number for its kind.
 const PK: u16 = 0x4b50;
 const LOCAL_HEADER: u16 = 0x0403;
@@ -50,7 +61,7 @@ pub struct Item<S> {
 /// How the bytes of a file get into the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// They are copied from another zip as they are there.
+    /// They are copied unchanged from another zip. `compressed` is their size in that zip, and `size` that of the unpacked file.
     Raw { deflated: bool, crc32: u32, compressed: u64, size: u64 },
     /// They are compressed while the archive is written.
     Deflate { size: u64 },
@@ -67,7 +78,7 @@ impl Content {
     /// The largest size that the file can have in the archive, in bytes. DEFLATE stores data that it cannot
     /// compress, and adds 5 bytes to each block of up to 64 KB. The formula allows for the shorter blocks
     /// that encoders create.
-    pub fn most(self) -> u64 {
+    pub fn max_stored_size(self) -> u64 {
         match self {
             Self::Raw { compressed, .. } => compressed,
             Self::Deflate { size } => size.saturating_add(size / 1024).saturating_add(64),
@@ -76,7 +87,7 @@ impl Content {
 
     /// Whether the sizes do not fit into 32 bits.
     fn needs_zip64(self) -> bool {
-        self.size() >= IN_ZIP64_32 || self.most() >= IN_ZIP64_32
+        self.size() >= IN_ZIP64_32 || self.max_stored_size() >= IN_ZIP64_32
     }
 }
 
@@ -117,10 +128,17 @@ impl Writer {
         let FileFields { flags, method, crc32, compressed, size } = header_fields(name.as_bytes(), content);
         // A file that is compressed on the fly has its sizes in the data descriptor, and zeros here.
         let size = if matches!(content, Content::Raw { .. }) { size } else { 0 };
-        // The 0 before the date is the time of day.
         put_u16s(
             &mut record,
-            &[PK, LOCAL_HEADER, needed_version(content.needs_zip64()), flags, method, 0, EARLIEST_DATE],
+            &[
+                PK,
+                LOCAL_HEADER,
+                needed_version(content.needs_zip64()),
+                flags,
+                method,
+                MIDNIGHT,
+                EARLIEST_DATE,
+            ],
         );
         put_u32(&mut record, crc32);
         let sizes = if content.needs_zip64() { [IN_ZIP64_32, IN_ZIP64_32] } else { [compressed, size] };
@@ -156,7 +174,7 @@ impl Writer {
             put_u32(&mut record, crc32);
             for number in [compressed, size] {
                 if entry.content.needs_zip64() {
-                    record.extend_from_slice(&number.to_le_bytes());
+                    put_u64(&mut record, number);
                 } else {
                     put_u32(&mut record, as_u32_field(number));
                 }
@@ -175,24 +193,23 @@ impl Writer {
         let zip64_numbers: Vec<u64> = numbers.into_iter().filter(|number| *number >= IN_ZIP64_32).collect();
         let directory = &mut self.directory;
         let version_needed = needed_version(entry.content.needs_zip64() || !zip64_numbers.is_empty());
-        // The number 3 stands for Unix. Without it, readers ignore the mode.
-        let version_made_by = 3 << 8 | version_needed;
+        let version_made_by = MADE_ON_UNIX | version_needed;
         put_u16s(
             directory,
-            &[PK, DIRECTORY_RECORD, version_made_by, version_needed, flags, method, 0, EARLIEST_DATE],
+            &[PK, DIRECTORY_RECORD, version_made_by, version_needed, flags, method, MIDNIGHT, EARLIEST_DATE],
         );
         put_u32(directory, crc32);
         put_u32(directory, as_u32_field(compressed));
         put_u32(directory, as_u32_field(size));
-        let extra_len = if zip64_numbers.is_empty() { 0 } else { 4 + 8 * zip64_numbers.len() };
 
+        let extra_len = if zip64_numbers.is_empty() { 0 } else { 4 + 8 * zip64_numbers.len() };
         // `header` has checked that the length of the name fits into 16 bits. The zeros are the length of the comment, the number of the
         // disk, and the internal attributes.
         put_u16s(directory, &[as_u16_field(entry.name.len()), as_u16_field(extra_len), 0, 0, 0]);
-        let permissions = entry.mode & 0o7777;
 
-        // The high bits say that this is a regular file. The mode goes into the upper half of the external attributes.
-        let mode = 0o100_000 | if permissions == 0 { DEFAULT_MODE } else { permissions };
+        // The mode goes into the upper half of the external attributes.
+        let permissions = entry.mode & 0o7777;
+        let mode = REGULAR_FILE | if permissions == 0 { DEFAULT_MODE } else { permissions };
         put_u32(directory, mode << 16);
         put_u32(directory, as_u32_field(entry.offset));
         directory.extend_from_slice(&entry.name);
@@ -208,23 +225,11 @@ impl Writer {
         let directory_offset = self.offset;
         let directory_length = archive_end.len() as u64;
         let entry_count = self.entries;
-        if directory_offset >= IN_ZIP64_32 || directory_length >= IN_ZIP64_32 || entry_count >= IN_ZIP64_16 {
-            // The zip64 end record: its remaining length (44), two versions, two disk numbers, the entries on this disk and in all, and the
-            // length and the offset of the directory.
-            put_u16s(&mut archive_end, &[PK, ZIP64_END_RECORD]);
-            archive_end.extend_from_slice(&44_u64.to_le_bytes());
-            put_u16s(&mut archive_end, &[3 << 8 | needed_version(true), needed_version(true)]);
-            put_u32(&mut archive_end, 0);
-            put_u32(&mut archive_end, 0);
-            for number in [entry_count as u64, entry_count as u64, directory_length, directory_offset] {
-                archive_end.extend_from_slice(&number.to_le_bytes());
-            }
-
-            // Its locator: the number of the disk, the offset of that record, and the number of disks.
-            put_u16s(&mut archive_end, &[PK, ZIP64_END_LOCATOR]);
-            put_u32(&mut archive_end, 0);
-            archive_end.extend_from_slice(&(directory_offset + directory_length).to_le_bytes());
-            put_u32(&mut archive_end, 1);
+        let needs_zip64 =
+            directory_offset >= IN_ZIP64_32 || directory_length >= IN_ZIP64_32 || entry_count >= IN_ZIP64_16;
+        if needs_zip64 {
+            put_zip64_end_record(&mut archive_end, entry_count as u64, directory_length, directory_offset);
+            put_zip64_end_locator(&mut archive_end, directory_offset + directory_length);
         }
 
         // The ordinary end record: two disk numbers, both counts of entries, the directory, and the length of an empty comment.
@@ -250,7 +255,7 @@ pub fn most<S>(items: &[Item<S>]) -> Result<u64> {
     let mut writer = Writer::default();
     for item in items {
         let (_, entry) = writer.header(&item.name, item.mode, item.content)?;
-        writer.trailer(&entry, item.content.most(), 0);
+        writer.trailer(&entry, item.content.max_stored_size(), 0);
     }
     let offset = writer.offset;
     Ok(offset.saturating_add(writer.finish().len() as u64))
@@ -300,9 +305,34 @@ fn header_fields(name: &[u8], content: Content) -> FileFields {
     }
 }
 
-/// The version of the format that a reader needs: 2.0 for DEFLATE, 4.5 for zip64.
 const fn needed_version(is_zip64: bool) -> u16 {
-    if is_zip64 { 45 } else { 20 }
+    if is_zip64 { ZIP64_VERSION } else { DEFLATE_VERSION }
+}
+
+/// Writes the zip64 end record (section 4.3.14).
+fn put_zip64_end_record(
+    record: &mut Vec<u8>,
+    entry_count: u64,
+    directory_length: u64,
+    directory_offset: u64,
+) {
+    put_u16s(record, &[PK, ZIP64_END_RECORD]);
+    put_u64(record, 44); // The length of the rest of this record.
+    put_u16s(record, &[MADE_ON_UNIX | ZIP64_VERSION, ZIP64_VERSION]);
+    put_u32(record, 0); // The number of this disk.
+    put_u32(record, 0); // The disk on which the directory begins.
+    put_u64(record, entry_count); // The entries on this disk.
+    put_u64(record, entry_count); // The entries on all disks.
+    put_u64(record, directory_length);
+    put_u64(record, directory_offset);
+}
+
+/// Writes the record that tells readers where the zip64 end record is (section 4.3.15).
+fn put_zip64_end_locator(record: &mut Vec<u8>, end_record_offset: u64) {
+    put_u16s(record, &[PK, ZIP64_END_LOCATOR]);
+    put_u32(record, 0); // The disk that has the end record.
+    put_u64(record, end_record_offset);
+    put_u32(record, 1); // The number of disks.
 }
 
 fn put_u16s(record: &mut Vec<u8>, numbers: &[u16]) {
@@ -312,6 +342,10 @@ fn put_u16s(record: &mut Vec<u8>, numbers: &[u16]) {
 }
 
 fn put_u32(record: &mut Vec<u8>, number: u32) {
+    record.extend_from_slice(&number.to_le_bytes());
+}
+
+fn put_u64(record: &mut Vec<u8>, number: u64) {
     record.extend_from_slice(&number.to_le_bytes());
 }
 
@@ -464,7 +498,10 @@ mod tests {
         };
         for len in [0, 1, 100, 5_000, 70_000, 1 << 20] {
             let content: Vec<u8> = (0..len).map(|_| random()).collect();
-            assert!(deflate(&content).len() as u64 <= Content::Deflate { size: len }.most(), "{len}");
+            assert!(
+                deflate(&content).len() as u64 <= Content::Deflate { size: len }.max_stored_size(),
+                "{len}"
+            );
         }
     }
 

@@ -37,21 +37,26 @@ pub fn statements(policy: &Value) -> Vec<Value> {
     }
 }
 
-/// Returns the policy `found` with a statement added that refuses requests without TLS. Returns `None` if it has one already.
-pub fn with_tls_only(found: &Value, bucket_arn: &str) -> Option<Value> {
-    let mut all = statements(found);
-    let is_tls = |statement: &Value| {
-        statement["Sid"] == "TlsOnly"
-            || statement["Effect"] == "Deny"
-                && !statement["Condition"]["Bool"]["aws:SecureTransport"].is_null()
-    };
-    if all.iter().any(is_tls) {
+/// Returns the `existing` policy with a statement added that refuses requests without TLS. Returns `None` if it has one already.
+pub fn with_tls_only(existing: &Value, bucket_arn: &str) -> Option<Value> {
+    let mut all_statements = statements(existing);
+    if all_statements.iter().any(requires_tls) {
         return None;
     }
-    all.push(tls_only(bucket_arn));
-    let mut extended = if found.is_object() { found.clone() } else { policy(&[]) };
-    extended["Statement"] = all.into();
+    all_statements.push(tls_only(bucket_arn));
+
+    let mut extended = if existing.is_object() { existing.clone() } else { policy(&[]) };
+    extended["Statement"] = all_statements.into();
     Some(extended)
+}
+
+/// Whether a statement is that of [`tls_only`], or another denial with a condition on TLS.
+fn requires_tls(statement: &Value) -> bool {
+    if statement["Sid"] == "TlsOnly" {
+        return true;
+    }
+    let has_tls_condition = !statement["Condition"]["Bool"]["aws:SecureTransport"].is_null();
+    statement["Effect"] == "Deny" && has_tls_condition
 }
 
 #[cfg(test)]

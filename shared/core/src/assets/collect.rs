@@ -106,12 +106,13 @@ fn created_by_command(name: &str) -> Error {
 /// they do not.
 pub fn merge(files: impl IntoIterator<Item = File>) -> Result<Vec<File>> {
     let mut kept: Vec<File> = Vec::new();
-    let mut positions: BTreeMap<(String, String), usize> = BTreeMap::new();
+    // The position in `kept` of the file for each destination.
+    let mut positions: BTreeMap<Address, usize> = BTreeMap::new();
 
     for file in files {
-        // A new destination gets the position after the last file, so no earlier file is found for it.
-        let position = positions.entry((file.bucket.clone(), file.key.clone())).or_insert(kept.len());
-        let Some(earlier) = kept.get(*position) else {
+        let address = (file.bucket.clone(), file.key.clone());
+        let Some(earlier) = positions.get(&address).and_then(|position| kept.get(*position)) else {
+            positions.insert(address, kept.len());
             kept.push(file);
             continue;
         };
@@ -188,19 +189,10 @@ pub fn missing_storage(destination: Destination<'_>, account: &str) -> Error {
 /// which may name another one, for example for the key that encrypts the bucket. `account` is the account of
 /// cdkd.
 pub fn denied(destination: Destination<'_>, permission: &str, aws_message: &str, account: &str) -> Error {
-    let permission = aws_message
-        .split_once("not authorized to perform: ")
-        .and_then(|(_, rest)| rest.split_whitespace().next())
-        .map_or(permission, |named_permission| named_permission.trim_end_matches('.'));
-
+    let permission = permission_named_in(aws_message).unwrap_or(permission);
     let Destination { asset, key, kind, storage, .. } = destination;
 
-    // The name of the storage or the role in the manifest may show that the destination is in another account.
-    let other_account = accounts_in(storage)
-        .find(|named_account| *named_account != account)
-        .or_else(|| destination.role_account.filter(|named_account| *named_account != account));
-
-    let (explanation, hint) = match other_account {
+    let (explanation, hint) = match other_account_of(destination, account) {
         Some(named_account) => (
             format!(
                 "; the destination belongs to account {named_account}, and cdkd publishes only with its own role in \
@@ -231,6 +223,19 @@ pub fn denied(destination: Destination<'_>, permission: &str, aws_message: &str,
     .detail("permission", permission)
     .detail(kind, storage)
     .detail("asset", asset)
+}
+
+/// Returns the permission that a message of AWS says is missing.
+fn permission_named_in(aws_message: &str) -> Option<&str> {
+    let (_, rest) = aws_message.split_once("not authorized to perform: ")?;
+    let permission = rest.split_whitespace().next()?;
+    Some(permission.trim_end_matches('.'))
+}
+
+/// Returns the account of a destination, if the name of its storage or the role in the manifest shows that it is not cdkd's own.
+fn other_account_of<'a>(destination: Destination<'a>, own_account: &str) -> Option<&'a str> {
+    let mut named_accounts = accounts_in(destination.storage).chain(destination.role_account);
+    named_accounts.find(|account| *account != own_account)
 }
 
 /// Returns the account ids in the name of a bucket.

@@ -66,12 +66,22 @@ struct HeaderOverrides {
 #[derive(Debug)]
 enum NextRead {
     Header(u64),
-    /// The content of an extension header of this type.
-    Extension(EntryType, Range<u64>),
+    /// The content of an extension header, which describes the next entry.
+    Extension {
+        kind: EntryType,
+        content: Range<u64>,
+    },
     /// The first bytes of a file.
-    Beginning(String, Range<u64>),
-    /// The rest of a JSON document, after the first bytes.
-    Document(String, Range<u64>, Vec<u8>),
+    Beginning {
+        name: String,
+        content: Range<u64>,
+    },
+    /// The rest of a JSON document, whose `beginning` has been read.
+    Document {
+        name: String,
+        content: Range<u64>,
+        beginning: Vec<u8>,
+    },
     Nothing,
 }
 
@@ -124,9 +134,13 @@ impl Scan {
     pub fn wanted(&self) -> Option<Range<u64>> {
         match &self.next {
             NextRead::Header(at) => Some(*at..at + TAR_BLOCK_SIZE),
-            NextRead::Extension(_, range) => Some(range.clone()),
-            NextRead::Beginning(_, range) => Some(range.start..range.end.min(range.start + MAGIC_LENGTH)),
-            NextRead::Document(_, range, beginning) => Some(range.start + beginning.len() as u64..range.end),
+            NextRead::Extension { content, .. } => Some(content.clone()),
+            NextRead::Beginning { content, .. } => {
+                Some(content.start..content.end.min(content.start + MAGIC_LENGTH))
+            }
+            NextRead::Document { content, beginning, .. } => {
+                Some(content.start + beginning.len() as u64..content.end)
+            }
             NextRead::Nothing => None,
         }
     }
@@ -147,39 +161,48 @@ impl Scan {
         }
         self.next = match std::mem::replace(&mut self.next, NextRead::Nothing) {
             NextRead::Header(at) => self.read_header(at, bytes)?,
-            NextRead::Extension(kind, range) => {
+            NextRead::Extension { kind, content } => {
                 self.read_extension(kind, bytes)?;
-                NextRead::Header(next_header_offset(&range))
+                NextRead::Header(next_header_offset(&content))
             }
-            NextRead::Beginning(name, content) => {
-                let size = content.end - content.start;
-
-                // A small file that begins like JSON is kept in memory. Of any other file, only the range and the compression are noted.
-                if matches!(bytes.first(), Some(b'{' | b'[')) && size <= MAX_DOCUMENT_BYTES {
-                    NextRead::Document(name, content, bytes.to_vec())
-                } else {
-                    let next = NextRead::Header(next_header_offset(&content));
-                    let compression = Compression::detect(bytes);
-                    self.insert(name, Entry::File(ArchivedFile { content, compression, document: None }))?;
-                    next
-                }
-            }
-            NextRead::Document(name, content, mut document) => {
+            NextRead::Beginning { name, content } => self.read_beginning(name, content, bytes)?,
+            NextRead::Document { name, content, beginning: mut document } => {
                 document.extend_from_slice(bytes);
-                self.document_bytes += document.len();
-                if self.document_bytes > MAX_TOTAL_DOCUMENT_BYTES {
-                    return Err(too_large(&format!(
-                        "more than {MAX_TOTAL_DOCUMENT_BYTES} bytes of manifests and other metadata"
-                    )));
-                }
-                let next = NextRead::Header(next_header_offset(&content));
-                let file = ArchivedFile { content, compression: Compression::None, document: Some(document) };
-                self.insert(name, Entry::File(file))?;
-                next
+                self.add_document(name, content, document)?
             }
             NextRead::Nothing => NextRead::Nothing,
         };
         Ok(())
+    }
+
+    /// Reads the first bytes of a file, and returns what has to be read next. A small file that begins like JSON is read to its end. Of any
+    /// other file, only the range and the compression are noted.
+    fn read_beginning(&mut self, name: String, content: Range<u64>, beginning: &[u8]) -> Result<NextRead> {
+        let size = content.end - content.start;
+        let begins_like_json = matches!(beginning.first(), Some(b'{' | b'['));
+        if begins_like_json && size <= MAX_DOCUMENT_BYTES {
+            return Ok(NextRead::Document { name, content, beginning: beginning.to_vec() });
+        }
+
+        let next = NextRead::Header(next_header_offset(&content));
+        let compression = Compression::detect(beginning);
+        self.insert(name, Entry::File(ArchivedFile { content, compression, document: None }))?;
+        Ok(next)
+    }
+
+    /// Keeps a JSON document in memory, and returns what has to be read next.
+    fn add_document(&mut self, name: String, content: Range<u64>, document: Vec<u8>) -> Result<NextRead> {
+        self.document_bytes += document.len();
+        if self.document_bytes > MAX_TOTAL_DOCUMENT_BYTES {
+            return Err(too_large(&format!(
+                "more than {MAX_TOTAL_DOCUMENT_BYTES} bytes of manifests and other metadata"
+            )));
+        }
+
+        let next = NextRead::Header(next_header_offset(&content));
+        let file = ArchivedFile { content, compression: Compression::None, document: Some(document) };
+        self.insert(name, Entry::File(file))?;
+        Ok(next)
     }
 
     fn insert(&mut self, name: String, entry: Entry) -> Result<()> {
@@ -195,37 +218,31 @@ impl Scan {
         if block.iter().all(|byte| *byte == 0) {
             return Ok(NextRead::Nothing);
         }
-        let not_a_tar_error = |_| damaged("is not a tar file");
         let header = Header::from_byte_slice(block);
-        if header.cksum().map_err(not_a_tar_error)? != header_checksum(block) {
-            return Err(damaged("is not a tar file"));
+        if header.cksum().map_err(|_| not_a_tar_error())? != header_checksum(block) {
+            return Err(not_a_tar_error());
         }
 
         let kind = header.entry_type();
-        let is_extension = kind.is_gnu_longname()
-            || kind.is_gnu_longlink()
-            || kind.is_pax_local_extensions()
-            || kind.is_pax_global_extensions();
-        let size_in_header = header.entry_size().map_err(not_a_tar_error)?;
+        let is_extension = is_extension_header(kind);
+        let size_in_header = header.entry_size().map_err(|_| not_a_tar_error())?;
         let size = if is_extension { size_in_header } else { self.overrides.size.unwrap_or(size_in_header) };
         let content_start = header_offset + TAR_BLOCK_SIZE;
-        let content =
-            content_start..content_start.checked_add(size).ok_or_else(|| damaged("is not a tar file"))?;
+        let content = content_start..content_start.checked_add(size).ok_or_else(not_a_tar_error)?;
 
         if is_extension {
             if size > MAX_DOCUMENT_BYTES {
                 return Err(damaged("has a file name that is too long"));
             }
-            return Ok(NextRead::Extension(kind, content));
+            return Ok(NextRead::Extension { kind, content });
         }
 
         let overrides = std::mem::take(&mut self.overrides);
-        let lossy_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let name = overrides.name.unwrap_or_else(|| lossy_text(&header.path_bytes()));
         let name = normalized("", &name);
         if kind.is_symlink() || kind.is_hard_link() {
-            let target = overrides.link.or_else(|| header.link_name_bytes().map(|name| lossy_text(&name)));
-            let target = target.unwrap_or_default();
+            let target =
+                overrides.link.unwrap_or_else(|| lossy_text(&header.link_name_bytes().unwrap_or_default()));
             // Symbolic links are relative to their folder, and hard links to the archive.
             let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
             let target = normalized(if kind.is_symlink() { folder } else { "" }, &target);
@@ -234,28 +251,26 @@ impl Scan {
         }
 
         if kind.is_file() || kind.is_contiguous() {
-            return Ok(NextRead::Beginning(name, content));
+            return Ok(NextRead::Beginning { name, content });
         }
         Ok(NextRead::Header(next_header_offset(&content)))
     }
 
     /// Reads the content of an extension header, which gives the next entry a long name, a long link target or a size.
     fn read_extension(&mut self, kind: EntryType, content: &[u8]) -> Result<()> {
-        let text_without_nul =
-            |bytes: &[u8]| String::from_utf8_lossy(bytes.strip_suffix(b"\0").unwrap_or(bytes)).into_owned();
         if kind.is_gnu_longname() {
             self.overrides.name = Some(text_without_nul(content));
         } else if kind.is_gnu_longlink() {
             self.overrides.link = Some(text_without_nul(content));
         } else if kind.is_pax_local_extensions() {
             for field in PaxExtensions::new(content) {
-                let field = field.map_err(|_| damaged("is not a tar file"))?;
+                let field = field.map_err(|_| not_a_tar_error())?;
                 match field.key_bytes() {
                     b"path" => self.overrides.name = Some(text_without_nul(field.value_bytes())),
                     b"linkpath" => self.overrides.link = Some(text_without_nul(field.value_bytes())),
                     b"size" => {
                         let size = text_without_nul(field.value_bytes()).parse();
-                        self.overrides.size = Some(size.map_err(|_| damaged("is not a tar file"))?);
+                        self.overrides.size = Some(size.map_err(|_| not_a_tar_error())?);
                     }
                     _ => {}
                 }
@@ -312,72 +327,81 @@ impl Scan {
         if depth > MAX_INDEX_DEPTH {
             return Err(damaged("has indexes within indexes"));
         }
-        let media_type = [&document["mediaType"], &descriptor["mediaType"]];
-        let media_type =
-            media_type.iter().find_map(|candidate| candidate.as_str()).unwrap_or_default().to_owned();
+        let media_type = document["mediaType"].as_str().or(descriptor["mediaType"].as_str());
+        let media_type = media_type.unwrap_or_default().to_owned();
         let original = Some(bytes.to_vec());
 
-        // The document is an index of manifests, usually one for each platform.
-        if let Some(children) = document["manifests"].as_array() {
-            let mut present_children = Vec::new();
-            for (position, child) in children.iter().enumerate() {
-                if let Some(manifest) = self.oci_manifest(child, depth + 1)? {
-                    present_children.push((position, manifest));
-                }
-            }
-            let image_count = present_children
-                .iter()
-                .filter(|(position, _)| children.get(*position).is_some_and(is_image))
-                .count();
-            if present_children.len() < children.len() && image_count <= 1 {
-                // `docker save` exports only the platforms that it has. If there is one, the list is of no use.
-                let image = present_children
-                    .into_iter()
-                    .find(|(position, _)| children.get(*position).is_some_and(is_image));
-                return Ok(image.map(|(_, manifest)| manifest));
-            }
-            let parts = Parts::Children(present_children);
+        let Some(children) = document["manifests"].as_array() else {
+            // The document is the manifest of one image.
+            let parts = Parts::Blobs(self.blobs_of_image(&document)?);
             return Ok(Some(Manifest { media_type, document, original, parts }));
+        };
+
+        // The document is an index of manifests, usually one for each platform.
+        let mut present_children = Vec::new();
+        let mut image_positions = Vec::new();
+        for (position, child) in children.iter().enumerate() {
+            let Some(manifest) = self.oci_manifest(child, depth + 1)? else { continue };
+            present_children.push((position, manifest));
+            if is_image(child) {
+                image_positions.push(position);
+            }
         }
 
-        // The document is the manifest of one image.
-        let layers = document["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let blobs = std::iter::once(&document["config"]).chain(layers).map(|part| self.blob(part));
-        let Some(blobs) = blobs.collect::<Result<Option<Vec<Blob>>>>()? else {
-            return Err(damaged("has a manifest whose layers are missing"));
-        };
-        Ok(Some(Manifest { media_type, document, original, parts: Parts::Blobs(blobs) }))
+        // `docker save` exports only the platforms that it has. If that leaves a single image, it is published without the index.
+        let lacks_children = present_children.len() < children.len();
+        if lacks_children && image_positions.len() <= 1 {
+            let only_image =
+                present_children.into_iter().find(|(position, _)| image_positions.contains(position));
+            return Ok(only_image.map(|(_, manifest)| manifest));
+        }
+        let parts = Parts::Children(present_children);
+        Ok(Some(Manifest { media_type, document, original, parts }))
     }
 
-    /// Returns the blob of an OCI layout to which a descriptor refers, or `None` if it is not in the archive.
-    fn blob(&self, descriptor: &Value) -> Result<Option<Blob>> {
-        let Some(file) = self.file(&blob_path(descriptor)) else { return Ok(None) };
-        let media_type = descriptor["mediaType"].as_str().unwrap_or_default();
-        let is_uncompressed_layer =
-            media_type.rsplit('.').next() == Some("tar") && file.compression == Compression::None;
+    /// Returns the configuration and the layers that the manifest of an image in an OCI layout lists.
+    fn blobs_of_image(&self, manifest: &Value) -> Result<Vec<Blob>> {
+        let mut blobs = vec![self.blob(&manifest["config"])?];
+        for layer in manifest["layers"].as_array().into_iter().flatten() {
+            blobs.push(self.blob(layer)?);
+        }
+        Ok(blobs)
+    }
+
+    /// Returns the blob of an OCI layout to which a descriptor refers.
+    fn blob(&self, descriptor: &Value) -> Result<Blob> {
+        let Some(file) = self.file(&blob_path(descriptor)) else {
+            return Err(damaged("has a manifest whose layers are missing"));
+        };
         if descriptor["size"].as_u64() != Some(file.content.end - file.content.start) {
             return Err(damaged(&format!(
                 "has `{}` with another size than its manifest states",
                 blob_path(descriptor)
             )));
         }
+
+        let content = file.content.clone();
+        let media_type = descriptor["mediaType"].as_str().unwrap_or_default();
+        let is_uncompressed_layer =
+            media_type.rsplit('.').next() == Some("tar") && file.compression == Compression::None;
+        if is_uncompressed_layer {
+            // The layer will be compressed, which changes its digest.
+            let compressed_type = if media_type.contains("docker") { DOCKER_LAYER } else { OCI_LAYER };
+            return Ok(Blob { content, digest: None, compressed_type: Some(compressed_type) });
+        }
         let digest = descriptor["digest"].as_str().map(str::to_owned);
-        Ok(Some(Blob {
-            content: file.content.clone(),
-            digest: if is_uncompressed_layer { None } else { digest },
-            compressed_type: is_uncompressed_layer
-                .then(|| if media_type.contains("docker") { DOCKER_LAYER } else { OCI_LAYER }),
-        }))
+        Ok(Blob { content, digest, compressed_type: None })
+    }
+
+    /// Returns a file that `manifest.json` names.
+    fn required_file(&self, name: &Value) -> Result<&ArchivedFile> {
+        let name = name.as_str().unwrap_or_default();
+        self.file(name).ok_or_else(|| damaged(&format!("lacks the file `{name}`, which its manifest lists")))
     }
 
     /// Returns the manifest for an image in `manifest.json`.
     fn docker_manifest(&self, image: &Value) -> Result<Manifest> {
-        let required_file = |name: &Value| {
-            let name = name.as_str().unwrap_or_default();
-            self.file(name)
-                .ok_or_else(|| damaged(&format!("lacks the file `{name}`, which its manifest lists")))
-        };
-        let config_file = required_file(&image["Config"])?;
+        let config_file = self.required_file(&image["Config"])?;
         let config_bytes = config_file.document.as_deref().unwrap_or_default();
         let mut document = json!({
             "schemaVersion": 2,
@@ -393,7 +417,7 @@ impl Scan {
         }];
         let layers = image["Layers"].as_array().map(Vec::as_slice).unwrap_or_default();
         for layer in layers {
-            let layer = required_file(layer)?;
+            let layer = self.required_file(layer)?;
             if layer.compression == Compression::Zstandard {
                 return Err(damaged(
                     "has layers compressed with Zstandard, which only the OCI image layout allows",
@@ -454,44 +478,10 @@ impl Manifest {
     /// Returns the manifest for the registry. `published` are its parts, in their order.
     pub fn to_bytes(&self, published: &[Published]) -> Vec<u8> {
         let mut document = self.document.clone();
-        let mut is_changed = self.original.is_none();
-
-        // Makes a descriptor refer to the part as it was published.
-        let mut update_descriptor = |descriptor: &mut Value, part: &Published, media_type: Option<&str>| {
-            if descriptor["digest"] != part.digest.as_str() {
-                is_changed = true;
-                descriptor["digest"] = part.digest.as_str().into();
-                descriptor["size"] = part.size.into();
-            }
-            if let Some(media_type) = media_type {
-                descriptor["mediaType"] = media_type.into();
-            }
+        let is_changed = match &self.parts {
+            Parts::Blobs(blobs) => update_image(&mut document, blobs, published),
+            Parts::Children(children) => update_index(&mut document, children, published),
         };
-        match &self.parts {
-            Parts::Blobs(blobs) => {
-                for (blob_index, (blob, part)) in blobs.iter().zip(published).enumerate() {
-                    // The first blob is the configuration, and the others are the layers.
-                    let descriptor = match blob_index.checked_sub(1) {
-                        None => Some(&mut document["config"]),
-                        Some(layer_index) => document["layers"].get_mut(layer_index),
-                    };
-                    if let Some(descriptor) = descriptor {
-                        update_descriptor(descriptor, part, blob.compressed_type);
-                    }
-                }
-            }
-            Parts::Children(children) => {
-                let listed_descriptors = document["manifests"].as_array().cloned().unwrap_or_default();
-                let mut kept_descriptors = Vec::new();
-                for ((position, _), part) in children.iter().zip(published) {
-                    let Some(mut descriptor) = listed_descriptors.get(*position).cloned() else { continue };
-                    update_descriptor(&mut descriptor, part, None);
-                    kept_descriptors.push(descriptor);
-                }
-                is_changed |= kept_descriptors.len() != listed_descriptors.len();
-                document["manifests"] = kept_descriptors.into();
-            }
-        }
         match &self.original {
             Some(original) if !is_changed => original.clone(),
             _ => serde_json::to_vec(&document).unwrap_or_default(),
@@ -499,9 +489,68 @@ impl Manifest {
     }
 }
 
+/// Makes the manifest of an image refer to its blobs as they were published. Returns whether a digest has changed.
+fn update_image(manifest: &mut Value, blobs: &[Blob], published: &[Published]) -> bool {
+    let mut is_changed = false;
+    for (index, (blob, part)) in blobs.iter().zip(published).enumerate() {
+        // The first blob is the configuration, and the others are the layers.
+        let descriptor =
+            if index == 0 { Some(&mut manifest["config"]) } else { manifest["layers"].get_mut(index - 1) };
+        let Some(descriptor) = descriptor else { continue };
+
+        is_changed |= update_descriptor(descriptor, part);
+        if let Some(media_type) = blob.compressed_type {
+            descriptor["mediaType"] = media_type.into();
+        }
+    }
+    is_changed
+}
+
+/// Makes an index list only the manifests that were published, with their new digests. Returns whether the list has changed.
+fn update_index(index: &mut Value, children: &[(usize, Manifest)], published: &[Published]) -> bool {
+    let listed_descriptors = index["manifests"].as_array().cloned().unwrap_or_default();
+    let mut kept_descriptors = Vec::new();
+    let mut is_changed = false;
+    for ((position, _), part) in children.iter().zip(published) {
+        let Some(mut descriptor) = listed_descriptors.get(*position).cloned() else { continue };
+        is_changed |= update_descriptor(&mut descriptor, part);
+        kept_descriptors.push(descriptor);
+    }
+
+    is_changed |= kept_descriptors.len() != listed_descriptors.len();
+    index["manifests"] = kept_descriptors.into();
+    is_changed
+}
+
+/// Makes a descriptor refer to a part as it was published. Returns whether its digest has changed.
+fn update_descriptor(descriptor: &mut Value, part: &Published) -> bool {
+    if descriptor["digest"] == part.digest.as_str() {
+        return false;
+    }
+    descriptor["digest"] = part.digest.as_str().into();
+    descriptor["size"] = part.size.into();
+    true
+}
+
 /// Returns the digest of bytes in the form of the OCI specifications.
 pub fn digest(bytes: &[u8]) -> String {
     format!("sha256:{}", Digest::compute(bytes))
+}
+
+/// Whether a tar header has no file of its own, but describes the entries after it.
+fn is_extension_header(kind: EntryType) -> bool {
+    kind.is_gnu_longname()
+        || kind.is_gnu_longlink()
+        || kind.is_pax_local_extensions()
+        || kind.is_pax_global_extensions()
+}
+
+fn lossy_text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+fn text_without_nul(bytes: &[u8]) -> String {
+    lossy_text(bytes.strip_suffix(b"\0").unwrap_or(bytes))
 }
 
 /// Returns the sum of the bytes of a tar header. The field for the checksum itself counts as eight spaces.
@@ -542,6 +591,10 @@ fn normalized(folder: &str, path: &str) -> String {
         }
     }
     segments.join("/")
+}
+
+fn not_a_tar_error() -> Error {
+    damaged("is not a tar file")
 }
 
 fn damaged(why: &str) -> Error {

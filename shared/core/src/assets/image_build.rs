@@ -35,8 +35,8 @@ pub struct BuildInput {
 
 /// Returns what the image builder needs to build and push an image.
 ///
-/// `image_uri` is the full name of the image with its registry. `cache_repository` is that of a repository for layers, which is used
-/// unless the app says otherwise.
+/// `image_uri` is the full name of the image with its registry. `cache_repository` is the full name of the repository that
+/// caches layers, unless the app names its own cache.
 ///
 /// Fails with `UnsupportedAsset` if the build needs something that only the developer's machine has.
 pub fn build_input(
@@ -45,85 +45,122 @@ pub fn build_input(
     image_uri: &str,
     cache_repository: &str,
 ) -> Result<BuildInput> {
-    let mut errors = Vec::new();
-    let mut refuse = |reason: String, hint: &str| {
-        errors.push(
-            Error::new(
-                Code::UnsupportedAsset,
-                format!("the image `{}` cannot be built: {reason}", image.title),
-            )
-            .hint(hint)
-            .detail("asset", image.title.as_str()),
-        );
+    let mut command = BuildCommand {
+        title: &image.title,
+        arguments: ["--push", "--provenance=false", "--progress=plain", "--tag", image_uri]
+            .map(str::to_owned)
+            .into(),
+        secrets: Vec::new(),
+        errors: Vec::new(),
     };
-    if build.ssh.is_some() {
-        refuse(
-            "it needs the SSH agent of the machine that publishes it (`buildSsh`)".to_owned(),
-            "let the Dockerfile log in with a build secret instead",
-        );
-    }
+    command.refuse_ssh(build);
+    command.add_plain_options(build);
+    command.add_contexts(build);
+    command.refuse_other_outputs(build);
+    command.add_secrets(build);
 
-    let mut arguments: Vec<String> =
-        ["--push", "--provenance=false", "--progress=plain", "--tag", image_uri].map(str::to_owned).into();
-    let mut add_option = |name: &str, value: &str| arguments.extend([name.to_owned(), value.to_owned()]);
-    for (name, value) in [
-        ("--file", &build.file),
-        ("--target", &build.target),
-        ("--platform", &build.platform),
-        ("--network", &build.network),
-    ] {
-        if let Some(value) = value {
-            add_option(name, value);
-        }
-    }
-    for (name, value) in &build.args {
-        add_option("--build-arg", &format!("{name}={value}"));
-    }
-    for (name, context_location) in &build.contexts {
-        if context_location.contains("://") {
-            add_option("--build-context", &format!("{name}={context_location}"));
-        } else {
-            refuse(
-                format!(
-                    "its build context `{name}` is a folder of the machine that synthesized the app, and \
-                     cdkd builds images in CodeBuild"
-                ),
-                "copy the files into the folder of the Dockerfile, or name an image or a repository as the context",
-            );
-        }
-    }
-    for output in &build.outputs {
-        if !["type=docker", "type=image", "type=registry"].contains(&output.as_str()) {
-            refuse(
-                format!("the output `{output}` is not an image in a registry, and cdkd builds nothing else"),
-                "remove `outputs` from the asset",
-            );
-        }
-    }
-
-    let mut secrets = Vec::new();
-    for (id, value) in &build.secrets {
-        match secret_for_codebuild(value) {
-            Some(codebuild_secret) => {
-                let variable = format!("CDKD_SECRET_{}", secrets.len());
-                add_option("--secret", &format!("id={id},env={variable}"));
-                secrets.push((variable, codebuild_secret));
-            }
-            None => refuse(
-                format!("cdkd builds images in CodeBuild, which cannot read its build secret `{id}`"),
-                "put the secret into Secrets Manager under a name that begins with `cdkd-build/`, and \
-                 refer to it with `{{resolve:secretsmanager:cdkd-build/…}}`",
-            ),
-        }
-    }
-
+    let BuildCommand { mut arguments, secrets, errors, .. } = command;
+    Error::all(errors)?;
     arguments.extend(cache_arguments(image, build, cache_repository));
     arguments.push(".".to_owned());
 
-    Error::all(errors)?;
     // Several platforms are built on the processor of the first one.
     let is_arm = build.platform.as_deref().is_some_and(|platform| platform.starts_with("linux/arm"));
     Ok(BuildInput { arguments, secrets, is_arm })
+}
+
+/// Collects the arguments and secrets of a build, and all reasons to refuse it.
+struct BuildCommand<'a> {
+    /// The name of the image for messages.
+    title: &'a str,
+    arguments: Vec<String>,
+    secrets: Vec<(String, String)>,
+    errors: Vec<Error>,
+}
+
+impl BuildCommand<'_> {
+    fn refuse_ssh(&mut self, build: &ImageBuild) {
+        if build.ssh.is_some() {
+            self.refuse(
+                "it needs the SSH agent of the machine that publishes it (`buildSsh`)",
+                "let the Dockerfile log in with a build secret instead",
+            );
+        }
+    }
+
+    /// Adds the options that are passed on as the app has them.
+    fn add_plain_options(&mut self, build: &ImageBuild) {
+        for (name, value) in [
+            ("--file", &build.file),
+            ("--target", &build.target),
+            ("--platform", &build.platform),
+            ("--network", &build.network),
+        ] {
+            if let Some(value) = value {
+                self.add_option(name, value);
+            }
+        }
+        for (name, value) in &build.args {
+            self.add_option("--build-arg", &format!("{name}={value}"));
+        }
+    }
+
+    /// Adds the build contexts that are URLs, and refuses those that are local folders.
+    fn add_contexts(&mut self, build: &ImageBuild) {
+        for (name, context_location) in &build.contexts {
+            if context_location.contains("://") {
+                self.add_option("--build-context", &format!("{name}={context_location}"));
+            } else {
+                self.refuse(
+                    &format!(
+                        "its build context `{name}` is a folder of the machine that synthesized the app, and \
+                         cdkd builds images in CodeBuild"
+                    ),
+                    "copy the files into the folder of the Dockerfile, or name an image or a repository as the context",
+                );
+            }
+        }
+    }
+
+    /// Refuses each output that is not an image.
+    fn refuse_other_outputs(&mut self, build: &ImageBuild) {
+        for output in &build.outputs {
+            if !["type=docker", "type=image", "type=registry"].contains(&output.as_str()) {
+                self.refuse(
+                    &format!(
+                        "the output `{output}` is not an image in a registry, and cdkd builds nothing else"
+                    ),
+                    "remove `outputs` from the asset",
+                );
+            }
+        }
+    }
+
+    /// Passes each build secret in an environment variable that CodeBuild fills, and refuses those that CodeBuild cannot read.
+    fn add_secrets(&mut self, build: &ImageBuild) {
+        for (id, value) in &build.secrets {
+            let Some(codebuild_secret) = secret_for_codebuild(value) else {
+                self.refuse(
+                    &format!("cdkd builds images in CodeBuild, which cannot read its build secret `{id}`"),
+                    "put the secret into Secrets Manager under a name that begins with `cdkd-build/`, and \
+                     refer to it with `{{resolve:secretsmanager:cdkd-build/…}}`",
+                );
+                continue;
+            };
+            let variable = format!("CDKD_SECRET_{}", self.secrets.len());
+            self.add_option("--secret", &format!("id={id},env={variable}"));
+            self.secrets.push((variable, codebuild_secret));
+        }
+    }
+
+    fn add_option(&mut self, name: &str, value: &str) {
+        self.arguments.extend([name.to_owned(), value.to_owned()]);
+    }
+
+    fn refuse(&mut self, reason: &str, hint: &str) {
+        let message = format!("the image `{}` cannot be built: {reason}", self.title);
+        self.errors.push(Error::new(Code::UnsupportedAsset, message).hint(hint).detail("asset", self.title));
+    }
 }
 
 /// Returns the arguments about caches. Unless the app names its own, the build reads and writes one image in the cache `repository`.
@@ -187,9 +224,14 @@ fn secret_for_codebuild(value: &str) -> Option<String> {
     else {
         return None;
     };
+
+    // The id is the name or the ARN of the secret.
     let secret_name = id.split_once(":secret:").map_or(id, |(_, secret_name)| secret_name);
+    if !secret_name.starts_with(SECRET_PREFIX) {
+        return None;
+    }
     let fields = [key, stage, version].map(Option::unwrap_or_default).join(":");
-    secret_name.starts_with(SECRET_PREFIX).then(|| format!("{id}:{fields}").trim_end_matches(':').to_owned())
+    Some(format!("{id}:{fields}").trim_end_matches(':').to_owned())
 }
 
 #[cfg(test)]

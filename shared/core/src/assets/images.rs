@@ -99,17 +99,7 @@ fn images_for_asset(
 ) -> Result<Vec<Image>> {
     let title = asset.display_name.as_deref().or(source_path(&asset.source)).unwrap_or(id);
     if let ImageSource::Executable(_) = asset.source {
-        return Err(Error::new(
-            Code::UnsupportedAsset,
-            format!(
-                "the image `{title}` would be created by a command during publishing, and cdkd does not run such commands"
-            ),
-        )
-        .hint(
-            "let the pipeline save the image as an archive with `docker save`, and declare it in the app as a \
-             `TarballImageAsset`",
-        )
-        .detail("asset", title));
+        return Err(created_by_command(title));
     }
 
     // All names under which the image may be in a registry: those in the manifest, and those after the redirection.
@@ -145,14 +135,30 @@ fn images_for_asset(
     }
 
     for image in &mut images {
-        let others =
-            possible_names.iter().filter(|(region, name)| *region == image.region && *name != image.name);
-        image.other_names = others.map(|(_, name)| name.clone()).collect();
+        for (region, name) in &possible_names {
+            if *region == image.region && *name != image.name {
+                image.other_names.insert(name.clone());
+            }
+        }
     }
     Ok(images)
 }
 
-/// Returns the name of an asset that is a tag of an image.
+fn created_by_command(title: &str) -> Error {
+    Error::new(
+        Code::UnsupportedAsset,
+        format!(
+            "the image `{title}` would be created by a command during publishing, and cdkd does not run such commands"
+        ),
+    )
+    .hint(
+        "let the pipeline save the image as an archive with `docker save`, and declare it in the app as a \
+         `TarballImageAsset`",
+    )
+    .detail("asset", title)
+}
+
+/// Returns `REPOSITORY:TAG`, the name by which a published image asset is identified.
 pub fn tagged_name(repository: &str, tag: &str) -> String {
     format!("{repository}:{tag}")
 }

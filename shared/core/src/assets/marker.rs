@@ -54,42 +54,18 @@ impl Marker {
     ///
     /// Fails with `InvalidBootstrapMarker`.
     pub fn parse(bytes: &[u8], region: &Region) -> Result<Self> {
-        let restore_hint = format!(
-            "restore an earlier version of that object; or delete it, and run {} with the same bucket \
-             and repository names as before",
-            NextCommand::bootstrap(Some(region.as_str()))
-        );
-        let invalid_marker = |problem: &str| {
-            let message = format!(
-                "`{}` in cdkd's state bucket, which names the asset storage of {region}, {problem}",
-                key(region)
-            );
-            Error::new(Code::InvalidBootstrapMarker, message)
-                .detail("region", region.as_str())
-                .detail("key", key(region))
-                .hint(restore_hint.as_str())
+        let document: Value =
+            serde_json::from_slice(bytes).map_err(|_| invalid_marker(region, "is not JSON"))?;
+        let fields = document.as_object().ok_or_else(|| invalid_marker(region, "is not a JSON object"))?;
+        check_version(fields, region)?;
+
+        let storage = Storage {
+            bucket: required_text(fields, "assetBucket", region)?,
+            repository: required_text(fields, "containerRepo", region)?,
         };
-        let document: Value = serde_json::from_slice(bytes).map_err(|_| invalid_marker("is not JSON"))?;
-        let fields = document.as_object().ok_or_else(|| invalid_marker("is not a JSON object"))?;
-        match fields.get("assetSupportVersion").map(Value::as_u64) {
-            Some(Some(version)) if version <= SUPPORTED_VERSION => {}
-            Some(Some(version)) => {
-                return Err(invalid_marker(&format!(
-                    "was written by a newer cdkd: it has version {version} of asset support, but this \
-                     cdkd supports only version {SUPPORTED_VERSION}"
-                ))
-                .hint(format!("upgrade cdkd with {}", NextCommand::upgrade())));
-            }
-            _ => return Err(invalid_marker("has no `assetSupportVersion`")),
-        }
-        let required_text = |name: &str| {
-            let found = fields.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
-            found.map(str::to_owned).ok_or_else(|| invalid_marker(&format!("has no `{name}`")))
-        };
-        let storage =
-            Storage { bucket: required_text("assetBucket")?, repository: required_text("containerRepo")? };
         check_names(&storage)
-            .map_err(|error| invalid_marker(&format!("has a wrong name: {}", error.message())))?;
+            .map_err(|error| invalid_marker(region, &format!("has a wrong name: {}", error.message())))?;
+
         let created_at = fields.get("createdAt").and_then(Value::as_str).unwrap_or_default().to_owned();
         Ok(Self { storage, created_at, fields: fields.clone() })
     }
@@ -107,6 +83,44 @@ impl Marker {
         }
         serde_json::to_vec_pretty(&fields).unwrap_or_default()
     }
+}
+
+/// Refuses a marker that has no version, or a newer one than this cdkd knows.
+fn check_version(fields: &Map<String, Value>, region: &Region) -> Result<()> {
+    let Some(version) = fields.get("assetSupportVersion").and_then(Value::as_u64) else {
+        return Err(invalid_marker(region, "has no `assetSupportVersion`"));
+    };
+    if version <= SUPPORTED_VERSION {
+        return Ok(());
+    }
+    let problem = format!(
+        "was written by a newer cdkd: it has version {version} of asset support, but this \
+         cdkd supports only version {SUPPORTED_VERSION}"
+    );
+    Err(invalid_marker(region, &problem).hint(format!("upgrade cdkd with {}", NextCommand::upgrade())))
+}
+
+fn required_text(fields: &Map<String, Value>, name: &str, region: &Region) -> Result<String> {
+    match fields.get(name).and_then(Value::as_str) {
+        Some(text) if !text.is_empty() => Ok(text.to_owned()),
+        _ => Err(invalid_marker(region, &format!("has no `{name}`"))),
+    }
+}
+
+fn invalid_marker(region: &Region, problem: &str) -> Error {
+    let message = format!(
+        "`{}` in cdkd's state bucket, which names the asset storage of {region}, {problem}",
+        key(region)
+    );
+    let hint = format!(
+        "restore an earlier version of that object; or delete it, and run {} with the same bucket \
+         and repository names as before",
+        NextCommand::bootstrap(Some(region.as_str()))
+    );
+    Error::new(Code::InvalidBootstrapMarker, message)
+        .detail("region", region.as_str())
+        .detail("key", key(region))
+        .hint(hint)
 }
 
 /// The tag of buckets and repositories that `cdkd-bootstrap` has created.
@@ -150,43 +164,36 @@ pub fn choose_storage(
     account: &Account,
     region: &Region,
 ) -> Result<Storage> {
-    let marker_storage = marker.map(|marker| &marker.storage);
-    let choose_name = |field: &str, requested: Option<&str>, in_marker: Option<&str>, default: String| match (
-        requested, in_marker,
-    ) {
-        (Some(requested), Some(in_marker)) if requested != in_marker => Err(Error::new(
-            Code::InvalidInput,
-            format!(
-                "the assets of {region} are in `{in_marker}` already, so `{requested}` cannot be used \
-                     (`{field}`)"
-            ),
-        )
-        .hint(format!(
-            "leave the new name out to keep the existing storage; to use the new name, first delete the \
-             region's asset storage with {}",
-            NextCommand::destroy_bootstrap(region.as_str())
-        ))),
-        (_, Some(in_marker)) => Ok(in_marker.to_owned()),
-        (Some(requested), None) => Ok(requested.to_owned()),
-        (None, None) => Ok(default),
-    };
-    let default = default_storage(account, region);
-    let storage = Storage {
-        bucket: choose_name(
-            "assetBucket",
-            requested_bucket,
-            marker_storage.map(|storage| storage.bucket.as_str()),
-            default.bucket,
-        )?,
-        repository: choose_name(
-            "containerRepo",
-            requested_repository,
-            marker_storage.map(|storage| storage.repository.as_str()),
-            default.repository,
-        )?,
+    let storage = if let Some(marker) = marker {
+        check_same_name("assetBucket", requested_bucket, &marker.storage.bucket, region)?;
+        check_same_name("containerRepo", requested_repository, &marker.storage.repository, region)?;
+        marker.storage.clone()
+    } else {
+        let default = default_storage(account, region);
+        Storage {
+            bucket: requested_bucket.map_or(default.bucket, str::to_owned),
+            repository: requested_repository.map_or(default.repository, str::to_owned),
+        }
     };
     check_names(&storage)?;
     Ok(storage)
+}
+
+/// Refuses a name in the `field` of the input that differs from the name in the marker.
+fn check_same_name(field: &str, requested: Option<&str>, in_marker: &str, region: &Region) -> Result<()> {
+    let Some(requested) = requested else { return Ok(()) };
+    if requested == in_marker {
+        return Ok(());
+    }
+    let message = format!(
+        "the assets of {region} are in `{in_marker}` already, so `{requested}` cannot be used \
+         (`{field}`)"
+    );
+    Err(Error::new(Code::InvalidInput, message).hint(format!(
+        "leave the new name out to keep the existing storage; to use the new name, first delete the \
+         region's asset storage with {}",
+        NextCommand::destroy_bootstrap(region.as_str())
+    )))
 }
 
 /// Refuses names that AWS would not accept, before any call is made.
@@ -216,26 +223,32 @@ fn check_names(storage: &Storage) -> Result<()> {
 }
 
 fn is_bucket_name(name: &str) -> bool {
-    let is_letter_or_digit = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let bytes = name.as_bytes();
+    let has_valid_length = (3..=63).contains(&name.len());
+    let has_valid_characters = name.chars().all(|c| is_letter_or_digit(c) || c == '-' || c == '.');
+    let has_valid_ends = name.starts_with(is_letter_or_digit) && name.ends_with(is_letter_or_digit);
+    has_valid_length && has_valid_characters && has_valid_ends && !is_forbidden_by_s3(name)
+}
+
+/// Whether S3 refuses a name although its characters are valid.
+fn is_forbidden_by_s3(name: &str) -> bool {
+    const RESERVED_PREFIXES: [&str; 3] = ["xn--", "sthree-", "amzn-s3-demo-"];
+    const RESERVED_SUFFIXES: [&str; 5] = ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"];
+
     let is_ip_address =
         name.split('.').count() == 4 && name.split('.').all(|part| part.parse::<u8>().is_ok());
-    (3..=63).contains(&bytes.len())
-        && bytes.iter().all(|c| is_letter_or_digit(*c) || *c == b'-' || *c == b'.')
-        && bytes.first().is_some_and(|c| is_letter_or_digit(*c))
-        && bytes.last().is_some_and(|c| is_letter_or_digit(*c))
-        && !name.contains("..")
-        && !is_ip_address
-        && !["xn--", "sthree-", "amzn-s3-demo-"].iter().any(|prefix| name.starts_with(prefix))
-        && !["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"]
-            .iter()
-            .any(|suffix| name.ends_with(suffix))
+    let has_reserved_prefix = RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    let has_reserved_suffix = RESERVED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
+    name.contains("..") || is_ip_address || has_reserved_prefix || has_reserved_suffix
 }
 
 fn is_repository_name(name: &str) -> bool {
-    let is_letter_or_digit = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let is_word = |word: &str| !word.is_empty() && word.bytes().all(is_letter_or_digit);
+    let is_word = |word: &str| !word.is_empty() && word.chars().all(is_letter_or_digit);
     (2..=256).contains(&name.len()) && name.split(['/', '-', '_', '.']).all(is_word)
+}
+
+/// Whether a character is a lower-case letter or a digit. S3 and ECR accept no capitals.
+fn is_letter_or_digit(c: char) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit()
 }
 
 #[cfg(test)]

@@ -134,9 +134,9 @@ fn name_may_end_before(text: &str, continues_unknown: bool) -> bool {
     match rest.chars().next() {
         None => !continues_unknown,
         Some(next) => {
-            next.is_whitespace()
-                || matches!(next, '"' | '\'' | '`')
-                || ["s3.", "s3-", "dkr."].iter().any(|host| rest.starts_with(host))
+            let ends_sentence = next.is_whitespace() || matches!(next, '"' | '\'' | '`');
+            let begins_host = ["s3.", "s3-", "dkr."].iter().any(|host| rest.starts_with(host));
+            ends_sentence || begins_host
         }
     }
 }
@@ -145,35 +145,51 @@ fn name_may_end_before(text: &str, continues_unknown: bool) -> bool {
 /// pattern, or if a part of it is not known yet.
 fn key_or_tag(kind: StorageKind, text_after_name: &str, continues_unknown: bool) -> Option<&str> {
     let (key, rest) = match kind {
-        StorageKind::Bucket => {
-            // In a virtual-hosted-style URL, the key follows the host.
-            let path = if text_after_name.starts_with('.') {
-                let host_end = text_after_name.bytes().position(|c| !(is_name_character(c) || c == b'.'))?;
-                text_after_name.get(host_end..)?
-            } else {
-                text_after_name
-            };
-            let key = path.strip_prefix('/')?;
-            // The key ends at white space, or at a character that quotes, separates or expands text.
-            let end = key.find(|c: char| {
-                !c.is_ascii_alphanumeric() && (c.is_whitespace() || "\"'`\\,;()<>[]{}$*?#&|=".contains(c))
-            });
-            split_at_or_end(key, end)
-        }
-        StorageKind::Repository => {
-            let tag = text_after_name.strip_prefix(':').or_else(|| text_after_name.strip_prefix('@'))?;
-            let end = tag.find(|c: char| !(c.is_ascii_alphanumeric() || "_.-:".contains(c)));
-            split_at_or_end(tag, end)
-        }
+        StorageKind::Bucket => split_off_object_key(text_after_name)?,
+        StorageKind::Repository => split_off_image_tag(text_after_name)?,
     };
     // A dot at the end is the end of a sentence.
     let key = key.trim_end_matches('.');
-    let is_incomplete = match rest.chars().next() {
-        None => continues_unknown,
-        // These characters begin wildcards and variables of shells and templates.
-        Some(next) => "*?${<".contains(next) && !(next == '?' && is_query(rest)),
+    let is_incomplete =
+        if rest.is_empty() { continues_unknown } else { begins_with_wildcard_or_variable(rest) };
+    if key.is_empty() || is_incomplete { None } else { Some(key) }
+}
+
+/// Splits the text after the name of a bucket into the object key and the text after the key.
+fn split_off_object_key(text_after_name: &str) -> Option<(&str, &str)> {
+    // In a virtual-hosted-style URL, the key follows the host.
+    let path = if text_after_name.starts_with('.') {
+        let host_end = text_after_name.bytes().position(|c| !(is_name_character(c) || c == b'.'))?;
+        text_after_name.get(host_end..)?
+    } else {
+        text_after_name
     };
-    (!key.is_empty() && !is_incomplete).then_some(key)
+    let key = path.strip_prefix('/')?;
+    Some(split_at_or_end(key, key.find(ends_object_key)))
+}
+
+/// Whether a character is white space, or quotes, separates or expands text.
+fn ends_object_key(c: char) -> bool {
+    // Most characters of a key are letters and digits, so these are ruled out first.
+    if c.is_ascii_alphanumeric() {
+        return false;
+    }
+    c.is_whitespace() || "\"'`\\,;()<>[]{}$*?#&|=".contains(c)
+}
+
+/// Splits the text after the name of a repository into the tag or digest of an image, and the text after that.
+fn split_off_image_tag(text_after_name: &str) -> Option<(&str, &str)> {
+    let tag = text_after_name.strip_prefix([':', '@'])?;
+    let end = tag.find(|c: char| !(c.is_ascii_alphanumeric() || "_.-:".contains(c)));
+    Some(split_at_or_end(tag, end))
+}
+
+/// Whether a text begins with a wildcard, or with a variable of a shell or a template.
+fn begins_with_wildcard_or_variable(text: &str) -> bool {
+    if text.starts_with('?') {
+        return !is_query(text);
+    }
+    text.starts_with(['*', '$', '{', '<'])
 }
 
 fn split_at_or_end(text: &str, at: Option<usize>) -> (&str, &str) {

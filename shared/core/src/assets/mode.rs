@@ -78,13 +78,8 @@ pub fn adoption_notice<'t>(key: &RecordKey, templates: impl Iterator<Item = &'t 
 
 /// Counts the texts that name storage of `cdk bootstrap`. A `TemplateURL` is skipped, because cdkd does not use it.
 fn count_references(value: &Value) -> usize {
-    // `rest` is what follows `cdk-`. The names are `cdk-<qualifier>-assets-…` and `cdk-<qualifier>-container-assets-…`.
-    let begins_storage = |rest: &str| {
-        let qualifier = rest.split_once("-assets-").map(|(start, _)| start.trim_end_matches("-container"));
-        qualifier.is_some_and(is_qualifier)
-    };
     match value {
-        Value::String(text) => usize::from(text.split("cdk-").skip(1).any(begins_storage)),
+        Value::String(text) => usize::from(names_bootstrap_storage(text)),
         Value::Array(items) => items.iter().map(count_references).sum(),
         Value::Object(fields) => fields
             .iter()
@@ -93,6 +88,18 @@ fn count_references(value: &Value) -> usize {
             .sum(),
         _ => 0,
     }
+}
+
+/// Whether a text contains `cdk-<qualifier>-assets-` or `cdk-<qualifier>-container-assets-`.
+fn names_bootstrap_storage(text: &str) -> bool {
+    for after_prefix in text.split("cdk-").skip(1) {
+        if let Some((before_assets, _)) = after_prefix.split_once("-assets-")
+            && is_qualifier(before_assets.trim_end_matches("-container"))
+        {
+            return true;
+        }
+    }
+    false
 }
 
 #[cfg(test)]

@@ -6,14 +6,14 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::table::{StorageKind, bootstrap_environment};
 
-/// How the names begin that `cdkd-bootstrap` gives by default.
+/// The prefixes of the default names that `cdkd-bootstrap` gives to storage.
 const CDKD_PREFIXES: [&str; 2] = ["cdkd-assets-", "cdkd-container-assets-"];
 
-/// Returns the names of such storage in the JSON of a record of any version.
+/// Returns the names of the app's own asset storage that a record mentions. The record is plain JSON, so it may have any version.
 pub fn in_record(record: &Value, account: &str) -> BTreeSet<String> {
     let mut found_storage = Vec::new();
     for resource_state in record["resources"].as_object().into_iter().flat_map(|states| states.values()) {
@@ -49,10 +49,7 @@ fn collect_storage<'v>(value: &'v Value, account: &str, found: &mut Vec<(Storage
         Value::Array(items) => items.iter().for_each(|item| collect_storage(item, account, found)),
         Value::Object(fields) => {
             for (name, field) in fields {
-                let is_beside_asset_key = fields.iter().any(|(sibling_name, sibling_value)| {
-                    is_key_of(sibling_name, name) && string_or_strings(sibling_value).any(has_asset_hash)
-                });
-                if is_beside_asset_key {
+                if is_bucket_of_asset(name, fields) {
                     for bucket in string_or_strings(field) {
                         // The bucket may be given as an ARN.
                         found.push((StorageKind::Bucket, bucket.rsplit(':').next().unwrap_or(bucket)));
@@ -65,13 +62,23 @@ fn collect_storage<'v>(value: &'v Value, account: &str, found: &mut Vec<(Storage
     }
 }
 
+/// Whether a property names a bucket, and one of its `siblings` has the matching key with the hash of an asset.
+fn is_bucket_of_asset(property: &str, siblings: &Map<String, Value>) -> bool {
+    siblings
+        .iter()
+        .any(|(name, value)| is_key_of(name, property) && string_or_strings(value).any(has_asset_hash))
+}
+
 /// Whether two properties belong together, as `S3Key` and `S3Bucket` do, or `SourceObjectKeys` and `SourceBucketNames`.
 fn is_key_of(key_property: &str, bucket_property: &str) -> bool {
     let key_property = key_property.to_lowercase();
     let bucket_property = bucket_property.to_lowercase();
-    bucket_property.split_once("bucket").is_some_and(|(stem, rest)| {
-        !rest.contains("key") && key_property.starts_with(stem) && key_property.contains("key")
-    })
+    let Some((prefix, suffix)) = bucket_property.split_once("bucket") else { return false };
+    // A property such as `BucketKey` names no bucket.
+    if suffix.contains("key") {
+        return false;
+    }
+    key_property.starts_with(prefix) && key_property.contains("key")
 }
 
 /// Returns a string, or those of a list.
@@ -87,17 +94,30 @@ fn has_asset_hash(text: &str) -> bool {
 /// Returns the storage in the address of a file asset or an image asset.
 fn storage_in_address<'t>(address: &'t str, account: &str) -> Option<(StorageKind, &'t str)> {
     let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
-    let (host, path) = rest.split_once('/').filter(|(_, path)| has_asset_hash(path))?;
+    let (host, path) = rest.split_once('/')?;
+    if !has_asset_hash(path) {
+        return None;
+    }
 
-    // The forms are `s3://BUCKET/KEY`, `https://s3.…/BUCKET/KEY`, `https://BUCKET.s3.…/KEY` and `ACCOUNT.dkr.ecr.…/REPOSITORY:TAG`.
     match scheme {
+        // `s3://BUCKET/KEY`
         "s3" => Some((StorageKind::Bucket, host)),
-        "https" if host.starts_with("s3.") => Some((StorageKind::Bucket, path.split_once('/')?.0)),
-        "https" => Some((StorageKind::Bucket, host.split_once(".s3.")?.0)),
-        _ if host.split_once(".dkr.ecr.")?.0 == account => {
-            Some((StorageKind::Repository, path.split_once(':')?.0))
+        // `https://s3.…/BUCKET/KEY`
+        "https" if host.starts_with("s3.") => {
+            let (bucket, _key) = path.split_once('/')?;
+            Some((StorageKind::Bucket, bucket))
         }
-        _ => None,
+        // `https://BUCKET.s3.…/KEY`
+        "https" => {
+            let (bucket, _endpoint) = host.split_once(".s3.")?;
+            Some((StorageKind::Bucket, bucket))
+        }
+        // `ACCOUNT.dkr.ecr.…/REPOSITORY:TAG`
+        _ => {
+            let (registry_account, _endpoint) = host.split_once(".dkr.ecr.")?;
+            let (repository, _tag) = path.split_once(':')?;
+            (registry_account == account).then_some((StorageKind::Repository, repository))
+        }
     }
 }
 

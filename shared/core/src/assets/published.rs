@@ -55,21 +55,18 @@ impl PublishedAssets {
 
     /// Reads the document. An invalid one counts as empty, which only causes more uploads.
     pub fn parse(body: &[u8]) -> Self {
-        let stored =
-            serde_json::from_slice::<StoredDocument>(body).ok().filter(|stored| stored.version == VERSION);
-        let bytes = stored.and_then(|stored| STANDARD_NO_PAD.decode(stored.assets).ok()).unwrap_or_default();
+        let bytes = stored_hashes(body).unwrap_or_default();
         let (hashes, _) = bytes.as_chunks::<HASH_BYTES>();
         let (pairs, _) = hashes.as_chunks::<2>();
         Self { assets: pairs.iter().map(|[name_hash, content_hash]| (*name_hash, *content_hash)).collect() }
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        let bytes: Vec<u8> = self
-            .assets
-            .iter()
-            .flat_map(|(name_hash, content_hash)| [*name_hash, *content_hash])
-            .flatten()
-            .collect();
+        let mut bytes: Vec<u8> = Vec::new();
+        for (name_hash, content_hash) in &self.assets {
+            bytes.extend_from_slice(name_hash);
+            bytes.extend_from_slice(content_hash);
+        }
         let stored = StoredDocument { version: VERSION, assets: STANDARD_NO_PAD.encode(bytes) };
         serde_json::to_vec(&stored).unwrap_or_default()
     }
@@ -105,6 +102,15 @@ impl PublishedAssets {
             self.assets.remove(&hash(&[name]));
         }
     }
+}
+
+/// Returns the concatenated hashes of a stored document, or `None` if it is invalid or has another version.
+fn stored_hashes(body: &[u8]) -> Option<Vec<u8>> {
+    let stored: StoredDocument = serde_json::from_slice(body).ok()?;
+    if stored.version != VERSION {
+        return None;
+    }
+    STANDARD_NO_PAD.decode(stored.assets).ok()
 }
 
 fn content_hash(etag_or_digest: &str, asset: &AssetToPublish) -> Hash {

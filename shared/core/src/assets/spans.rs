@@ -9,7 +9,7 @@ pub const WINDOW: u64 = 8 << 20;
 /// How many unneeded bytes between two ranges are fetched to save a request.
 const MAX_GAP: u64 = 128 << 10;
 
-/// A request for several ranges that are next to each other in the list.
+/// One request, which fetches several ranges that follow each other in the list passed to [`spans`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
     /// The positions of these ranges in the list.
@@ -28,29 +28,34 @@ pub struct Span {
 pub fn spans(ranges: &[(u64, u64)]) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     // How many bytes of the last span are needed.
-    let mut needed = 0_u64;
+    let mut needed_bytes = 0_u64;
     for (index, (offset, len)) in ranges.iter().copied().enumerate() {
         if let Some(last) = spans.last_mut() {
             let start = last.offset.min(offset);
             let end = (last.offset + last.len).max(offset.saturating_add(len));
-            let needed_if_joined = needed.saturating_add(len);
+            let needed_if_joined = needed_bytes.saturating_add(len);
+            let joined_len = end - start;
+            let range_count = (index + 1 - last.items.start) as u64;
 
-            // The range joins the last span if that still fits into a window, and if at most half of it or only short gaps are wasted.
-            let allowed_gaps = (index + 1 - last.items.start) as u64 * MAX_GAP;
-            if end - start <= WINDOW
-                && end - start <= (2 * needed_if_joined).max(needed_if_joined + allowed_gaps)
-            {
+            if joined_len <= WINDOW && wastes_little(joined_len, needed_if_joined, range_count) {
                 last.offset = start;
-                last.len = end - start;
+                last.len = joined_len;
                 last.items.end = index + 1;
-                needed = needed_if_joined;
+                needed_bytes = needed_if_joined;
                 continue;
             }
         }
         spans.push(Span { items: index..index + 1, offset, len });
-        needed = len;
+        needed_bytes = len;
     }
     spans
+}
+
+/// Whether a request of `fetched_bytes` for `range_count` ranges is worth its unneeded bytes.
+fn wastes_little(fetched_bytes: u64, needed_bytes: u64, range_count: u64) -> bool {
+    let is_half_needed = fetched_bytes <= 2 * needed_bytes;
+    let has_only_short_gaps = fetched_bytes <= needed_bytes + range_count * MAX_GAP;
+    is_half_needed || has_only_short_gaps
 }
 
 #[cfg(test)]

@@ -174,10 +174,8 @@ impl AssetRedirections {
                     StorageKind::Bucket => &storage.bucket,
                     StorageKind::Repository => &storage.repository,
                 };
-                if redirections
-                    .iter()
-                    .all(|redirection| (redirection.kind, &redirection.from) != (kind, &from))
-                {
+                let is_listed = redirections.iter().any(|listed| listed.kind == kind && listed.from == from);
+                if !is_listed {
                     redirections.push(Redirection { kind, from, to: to.clone() });
                 }
             }
@@ -202,7 +200,10 @@ impl AssetRedirections {
 
     /// Replaces the placeholders in a text of an asset manifest.
     pub fn fill(&self, text: &str) -> String {
-        self.placeholders.as_ref().map_or_else(|| text.to_owned(), |placeholders| placeholders.fill(text))
+        match &self.placeholders {
+            Some(placeholders) => placeholders.fill(text),
+            None => text.to_owned(),
+        }
     }
 
     /// Returns the bucket and the key that this run uses for the destination of a file. A redirection never
@@ -223,13 +224,19 @@ impl AssetRedirections {
     /// Returns the name that this run uses for a bucket or repository of a manifest. One in another region is not redirected.
     fn redirect_name(&self, kind: StorageKind, name: &str, region: Option<&str>) -> String {
         let name = self.fill(name);
-        let is_in_stack_region =
-            self.placeholders.as_ref().is_none_or(|placeholders| is_in_own_region(placeholders, region));
-        let redirection = self
+        if let Some(placeholders) = &self.placeholders
+            && !is_in_own_region(placeholders, region)
+        {
+            return name;
+        }
+        match self
             .redirections
             .iter()
-            .find(|redirection| is_in_stack_region && redirection.kind == kind && redirection.from == name);
-        redirection.map_or(name, |redirection| redirection.to.clone())
+            .find(|redirection| redirection.kind == kind && redirection.from == name)
+        {
+            Some(redirection) => redirection.to.clone(),
+            None => name,
+        }
     }
 
     pub(super) fn known_assets(&self) -> KnownAssets<'_> {
@@ -253,8 +260,8 @@ impl AssetRedirections {
         self.common_ending().is_some_and(|common_ending| common_ending.find(bytes).is_some())
     }
 
-    /// A search for the text with which all names of the table end. They have a common ending because they
-    /// all belong to one account and region.
+    /// Returns a search for `assets-<account>-<region>`. All old names of the table end with that text, because they belong to one
+    /// account and region.
     pub(super) fn common_ending(&self) -> Option<&Finder<'static>> {
         self.common_ending
             .get_or_init(|| {
@@ -276,7 +283,7 @@ impl AssetRedirections {
     }
 
     /// Finds the names of the old storage in a text, in order, and decides what happens to each.
-    fn occurrences<'t>(
+    fn for_each_old_name<'t>(
         &'t self,
         before: &Neighbour<'_>,
         text: &str,
@@ -293,11 +300,10 @@ impl AssetRedirections {
             hit_end += distance_to_hit + common_ending.needle().len();
             let text_up_to_hit_end = text.as_bytes().get(..hit_end).unwrap_or_default();
             // One name may end with another one. Then the characters before it decide which of them is meant.
-            for redirection in self
-                .redirections
-                .iter()
-                .filter(|redirection| text_up_to_hit_end.ends_with(redirection.from.as_bytes()))
-            {
+            for redirection in &self.redirections {
+                if !text_up_to_hit_end.ends_with(redirection.from.as_bytes()) {
+                    continue;
+                }
                 let range = hit_end - redirection.from.len()..hit_end;
                 if let Some(action) =
                     decide(&self.known_assets(), redirection, before, text, after, range.clone())
@@ -316,22 +322,23 @@ impl AssetRedirections {
         let mut repointed = value.clone();
         let mut is_changed = false;
         edit_strings(&mut repointed, &mut |text| {
-            is_changed |= !self.redirect(text, &Neighbour::NOTHING, &Neighbour::NOTHING, |_| ()).is_empty();
+            let replaced_names = self.redirect(text, &Neighbour::NOTHING, &Neighbour::NOTHING, |_kept| ());
+            is_changed |= !replaced_names.is_empty();
         });
         is_changed.then_some(repointed)
     }
 
-    /// Replaces the names of the old storage in a text. Returns the ranges at which they were, and the
-    /// lengths of the new names. `on_kept` is called with every reference that stays unchanged.
+    /// Replaces the names of the old storage in a text. Returns one entry for each name that it has replaced.
+    /// `on_kept` is called with every reference that stays unchanged.
     pub(super) fn redirect(
         &self,
         text: &mut String,
         before: &Neighbour<'_>,
         after: &Neighbour<'_>,
         mut on_kept: impl FnMut(String),
-    ) -> Vec<(Range<usize>, usize)> {
+    ) -> Vec<ReplacedName> {
         let mut replacements = Vec::new();
-        self.occurrences(before, text, after, |range, action| match action {
+        self.for_each_old_name(before, text, after, |range, action| match action {
             Action::Redirect(redirection) => replacements.push((range, redirection)),
             Action::Keep(reference) => on_kept(reference),
         });
@@ -339,8 +346,19 @@ impl AssetRedirections {
         for (range, redirection) in replacements.iter().rev() {
             text.replace_range(range.clone(), &redirection.to);
         }
-        replacements.into_iter().map(|(range, redirection)| (range, redirection.to.len())).collect()
+        replacements
+            .into_iter()
+            .map(|(old_range, redirection)| ReplacedName { old_range, new_length: redirection.to.len() })
+            .collect()
     }
+}
+
+/// A name of the old storage that has been replaced in a text.
+pub(super) struct ReplacedName {
+    /// Where the name was before any replacement.
+    pub old_range: Range<usize>,
+    /// The length of the name that has replaced it.
+    pub new_length: usize,
 }
 
 /// Walks through a value and collects the texts that still name the old storage. `path` leads to the current part.
@@ -379,7 +397,7 @@ impl<'v> Audit<'v> {
 
     /// Adds a finding for each name of the old storage that a text should no longer have.
     fn check_text(&mut self, text: &str) {
-        self.table.occurrences(&Neighbour::NOTHING, text, &Neighbour::NOTHING, |_, action| {
+        self.table.for_each_old_name(&Neighbour::NOTHING, text, &Neighbour::NOTHING, |_, action| {
             let Action::Redirect(redirection) = action else { return };
             let path = self.path.iter().map(|segment| match segment {
                 Segment::Key(key) => (*key).to_owned(),
@@ -429,9 +447,8 @@ fn is_in_own_region(placeholders: &Placeholders, region: Option<&str>) -> bool {
 
 /// Whether `cdk bootstrap` would give storage of this account and region this name by default.
 fn is_bootstrap_default(kind: StorageKind, name: &str, placeholders: &Placeholders) -> bool {
-    bootstrap_environment(kind, name).is_some_and(|environment| {
-        environment == (placeholders.account.as_str(), placeholders.region.as_str())
-    })
+    let Some((account, region)) = bootstrap_environment(kind, name) else { return false };
+    account == placeholders.account.as_str() && region == placeholders.region.as_str()
 }
 
 /// Returns the account and the region in a name that `cdk bootstrap` gives storage by default:
@@ -445,7 +462,8 @@ pub(crate) fn bootstrap_environment(kind: StorageKind, name: &str) -> Option<(&s
     let (qualifier, environment) = name.strip_prefix("cdk-")?.rsplit_once(infix)?;
     let (account, region) = environment.split_once('-')?;
     let is_account = account.len() == 12 && account.bytes().all(|c| c.is_ascii_digit());
-    (is_qualifier(qualifier) && is_account && region.parse::<Region>().is_ok()).then_some((account, region))
+    let is_default_name = is_qualifier(qualifier) && is_account && region.parse::<Region>().is_ok();
+    is_default_name.then_some((account, region))
 }
 
 pub(crate) fn is_qualifier(text: &str) -> bool {

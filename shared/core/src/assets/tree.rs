@@ -45,6 +45,16 @@ pub enum FileTreeEntry<'a, T> {
     Nothing,
 }
 
+/// A folder whose files have yet to be listed: that of the asset, or one to which a link leads.
+struct FolderToVisit {
+    /// Its path in the assembly.
+    folder: String,
+    /// Its path in the archive of the asset.
+    folder_name: String,
+    /// How many links have been followed to reach it.
+    links_followed: usize,
+}
+
 impl<T> Default for FileTree<T> {
     fn default() -> Self {
         Self { nodes: BTreeMap::new(), link_and_folder_entries: BTreeMap::new() }
@@ -80,26 +90,24 @@ impl<T> FileTree<T> {
     ///
     /// Fails with `UnsafeAssemblyPath` if a link leads out of the assembly.
     pub fn find(&self, path: &str) -> Result<FileTreeEntry<'_, T>> {
-        self.follow(path, &mut 0)
+        self.find_counting_links(path, &mut 0)
     }
 
     /// Does the same as [`Self::find`], and counts the links that it follows in `links_followed`.
-    fn follow(&self, path: &str, links_followed: &mut usize) -> Result<FileTreeEntry<'_, T>> {
+    fn find_counting_links(&self, path: &str, links_followed: &mut usize) -> Result<FileTreeEntry<'_, T>> {
         // The part of the path that has been resolved, and the part that has not.
         let mut resolved = String::new();
         let mut remaining = path.to_owned();
         loop {
             let (segment, rest) = remaining.split_once('/').unwrap_or((remaining.as_str(), ""));
             if segment.is_empty() {
-                let has_folder_entry = self.link_and_folder_entries.contains_key(&format!("{resolved}/"));
-                return Ok(if resolved.is_empty() || has_folder_entry || self.is_folder(&resolved) {
+                return Ok(if self.is_folder(&resolved) {
                     FileTreeEntry::Folder(resolved)
                 } else {
                     FileTreeEntry::Nothing
                 });
             }
-            let current_path =
-                if resolved.is_empty() { segment.to_owned() } else { format!("{resolved}/{segment}") };
+            let current_path = join_paths(&resolved, segment);
             match self.nodes.get(&current_path) {
                 Some(Node::File(file)) if rest.is_empty() => return Ok(FileTreeEntry::File(file)),
                 Some(Node::File(_)) => return Ok(FileTreeEntry::Nothing),
@@ -111,14 +119,14 @@ impl<T> FileTree<T> {
 
                     // The target is relative to the root, so the walk starts again there, with the rest of the path behind the target.
                     let target = link_target(&current_path, content)?;
-                    remaining = [target.as_str(), rest]
-                        .into_iter()
-                        .filter(|part| !part.is_empty())
-                        .collect::<Vec<_>>()
-                        .join("/");
+                    remaining = join_paths(&target, rest);
                     resolved = String::new();
                 }
-                None => (resolved, remaining) = (current_path, rest.to_owned()),
+                // The segment is a folder, or does not exist. The end of the walk tells which.
+                None => {
+                    resolved = current_path;
+                    remaining = rest.to_owned();
+                }
             }
         }
     }
@@ -131,9 +139,9 @@ impl<T> FileTree<T> {
     pub fn files_below(&self, folder: &str) -> Result<Vec<(String, &T)>> {
         let mut files_by_name = BTreeMap::new();
         let mut visited_count = 0;
-        // Each folder has its name in the archive, and the number of links that lead to it.
-        let mut folders_to_visit = vec![(folder.to_owned(), String::new(), 0)];
-        while let Some((folder, folder_name, links_followed)) = folders_to_visit.pop() {
+        let mut folders_to_visit =
+            vec![FolderToVisit { folder: folder.to_owned(), folder_name: String::new(), links_followed: 0 }];
+        while let Some(FolderToVisit { folder, folder_name, links_followed }) = folders_to_visit.pop() {
             let folder_prefix = if folder.is_empty() { folder } else { format!("{folder}/") };
             for (path, node) in self.nodes.range(folder_prefix.clone()..) {
                 let Some(relative_path) = path.strip_prefix(&folder_prefix) else { break };
@@ -148,11 +156,19 @@ impl<T> FileTree<T> {
                 let mut links_followed = links_followed;
                 let entry = match node {
                     Node::File(file) => FileTreeEntry::File(file),
-                    Node::Link(_) => self.follow(path, &mut links_followed)?,
+                    Node::Link(_) => self.find_counting_links(path, &mut links_followed)?,
                 };
                 match entry {
-                    FileTreeEntry::File(file) => files_by_name.extend([(name_in_archive(&name), file)]),
-                    FileTreeEntry::Folder(target) => folders_to_visit.push((target, name, links_followed)),
+                    FileTreeEntry::File(file) => {
+                        files_by_name.insert(name_in_archive(&name), file);
+                    }
+                    FileTreeEntry::Folder(target) => {
+                        folders_to_visit.push(FolderToVisit {
+                            folder: target,
+                            folder_name: name,
+                            links_followed,
+                        });
+                    }
                     FileTreeEntry::Nothing => {}
                 }
             }
@@ -178,35 +194,47 @@ impl<T> FileTree<T> {
 
         for (path, entry) in &self.link_and_folder_entries {
             let Some(name) = path.strip_prefix(&folder_prefix) else { continue };
-            match path.strip_suffix('/') {
-                None => context.push((format!(".cdkd-restore/links/{name}"), entry)),
-                Some(folder) => {
-                    if self.is_empty_folder(folder)
-                        && let Some(name) = name.strip_suffix('/')
-                    {
-                        context.push((format!(".cdkd-restore/folders/{name}"), entry));
-                    }
-                }
+            let Some(inner_folder) = path.strip_suffix('/') else {
+                context.push((format!(".cdkd-restore/links/{name}"), entry));
+                continue;
+            };
+            if self.is_empty_folder(inner_folder)
+                && let Some(name) = name.strip_suffix('/')
+            {
+                context.push((format!(".cdkd-restore/folders/{name}"), entry));
             }
         }
         context
+    }
+
+    /// Whether a path without links is the root or another folder. An archive need not have an entry for a folder that contains files.
+    fn is_folder(&self, path: &str) -> bool {
+        let has_folder_entry = self.link_and_folder_entries.contains_key(&format!("{path}/"));
+        path.is_empty() || has_folder_entry || self.has_nodes_below(path)
     }
 
     /// Whether a folder that has an entry contains no file, link or other folder.
     fn is_empty_folder(&self, folder: &str) -> bool {
         // The first entry of the range is that of the folder itself.
         let mut later_entries = self.link_and_folder_entries.range(format!("{folder}/")..).skip(1);
-        !self.is_folder(folder) && later_entries.next().is_none_or(|(path, _)| !is_within(path, folder))
+        let has_entries_below = later_entries.next().is_some_and(|(path, _)| is_within(path, folder));
+        !has_entries_below && !self.has_nodes_below(folder)
     }
 
     /// Whether any file or link lies below a path.
-    fn is_folder(&self, path: &str) -> bool {
+    fn has_nodes_below(&self, path: &str) -> bool {
         let folder_prefix = format!("{path}/");
         self.nodes
             .range(folder_prefix.clone()..)
             .next()
             .is_some_and(|(path, _)| path.starts_with(&folder_prefix))
     }
+}
+
+/// Joins two paths, either of which may be empty.
+fn join_paths(first: &str, second: &str) -> String {
+    let separator = if first.is_empty() || second.is_empty() { "" } else { "/" };
+    format!("{first}{separator}{second}")
 }
 
 /// A zip has no backslashes in its names (PKWARE's APPNOTE, section 4.4.17), so `cdk-assets` makes them slashes.

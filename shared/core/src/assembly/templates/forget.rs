@@ -23,7 +23,7 @@ pub(crate) struct Forgotten<'f> {
     pub ids: &'f [LogicalId],
     /// The ids and attributes on record, which replace the references to forgotten resources.
     pub known: &'f dyn Resources,
-    /// The path of the stack with the template. That of a stack that is not nested is empty.
+    /// The path of the stack that has the template. It is empty for a root stack.
     pub path: &'f StackPath,
 }
 
@@ -70,24 +70,11 @@ impl Forgotten<'_> {
         // The remaining resources must no longer refer to the forgotten ones, nor depend on them.
         for resource in template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut) {
             *resource = self.replace_references(resource)?;
-            let is_kept = |id: &Value| !id.as_str().is_some_and(|id| self.is_forgotten(id));
-            match resource.get_mut("DependsOn") {
-                Some(Value::Array(ids)) => ids.retain(is_kept),
-                Some(single_id) if !is_kept(single_id) => *single_id = json!([]),
-                _ => {}
-            }
+            self.remove_from_depends_on(resource);
         }
 
         if let Some(outputs) = template.get_mut("Outputs").and_then(Value::as_object_mut) {
-            let mut kept_outputs = Map::new();
-            for (name, output) in &*outputs {
-                let rewritten_output = self.replace_references(output)?;
-                // An output stays if it has no reference to a forgotten resource, or is not exported.
-                if rewritten_output == *output || output.get("Export").is_none() {
-                    kept_outputs.insert(name.clone(), rewritten_output);
-                }
-            }
-            *outputs = kept_outputs;
+            *outputs = self.remaining_outputs(outputs)?;
         }
 
         template["Metadata"][FORGOTTEN] = json!(removed_ids);
@@ -98,38 +85,54 @@ impl Forgotten<'_> {
         self.ids.iter().any(|id| id.as_str() == logical_id)
     }
 
+    /// Removes the forgotten resources from the `DependsOn` of a resource, which is a list or a single logical id.
+    fn remove_from_depends_on(&self, resource: &mut Value) {
+        match resource.get_mut("DependsOn") {
+            Some(Value::Array(ids)) => ids.retain(|id| !self.names_forgotten_resource(id)),
+            Some(single_id) if self.names_forgotten_resource(single_id) => *single_id = json!([]),
+            _ => {}
+        }
+    }
+
+    fn names_forgotten_resource(&self, logical_id: &Value) -> bool {
+        logical_id.as_str().is_some_and(|id| self.is_forgotten(id))
+    }
+
+    /// Returns the outputs with their references replaced. An exported output that refers to a forgotten resource is left out.
+    fn remaining_outputs(&self, outputs: &Map<String, Value>) -> Result<Map<String, Value>> {
+        let mut remaining = Map::new();
+        for (name, output) in outputs {
+            let rewritten_output = self.replace_references(output)?;
+            let uses_forgotten_resource = rewritten_output != *output;
+            let is_exported = output.get("Export").is_some();
+            if uses_forgotten_resource && is_exported {
+                continue;
+            }
+            remaining.insert(name.clone(), rewritten_output);
+        }
+        Ok(remaining)
+    }
+
     /// Returns an expression in which the references to forgotten resources are replaced by their values.
     fn replace_references(&self, expression: &Value) -> Result<Value> {
-        let intrinsic = expression.as_object().filter(|map| map.len() == 1).and_then(|map| map.iter().next());
-        let replacement = match intrinsic.map(|(name, argument)| (name.as_str(), argument)) {
+        let replacement = match only_field(expression) {
             Some(("Ref", Value::String(id))) => self.recorded_value(id)?,
             Some(("Fn::GetAtt", Value::String(name))) => self.recorded_value(name)?,
-            Some(("Fn::GetAtt", Value::Array(path))) => match path.as_slice() {
-                [Value::String(id), Value::String(attribute)] => {
-                    self.recorded_value(&format!("{id}.{attribute}"))?
-                }
-                [Value::String(id), _] if self.is_forgotten(id) => {
-                    let hint = "write the name of the attribute as a literal in the app, deploy that, \
-                     and try again";
-                    return Err(cannot_forget_error(
-                        id,
-                        "the template uses one of its attributes by a computed name",
-                        hint,
-                    ));
-                }
-                _ => None,
-            },
+            Some(("Fn::GetAtt", Value::Array(arguments))) => self.recorded_attribute(arguments)?,
             Some(("Fn::Sub", argument)) => return self.replace_references_in_sub(argument),
             _ => None,
         };
         if let Some(replacement) = replacement {
             return Ok(replacement);
         }
+
         Ok(match expression {
             Value::Object(fields) => {
-                let fields =
-                    fields.iter().map(|(name, field)| Ok((name.clone(), self.replace_references(field)?)));
-                Value::Object(fields.collect::<Result<_>>()?)
+                let mut replaced_fields = Map::new();
+                for (name, field) in fields {
+                    replaced_fields.insert(name.clone(), self.replace_references(field)?);
+                }
+                Value::Object(replaced_fields)
             }
             Value::Array(items) => {
                 items.iter().map(|item| self.replace_references(item)).collect::<Result<_>>()?
@@ -165,10 +168,31 @@ impl Forgotten<'_> {
         })
     }
 
+    /// Returns the value on record for the arguments of an `Fn::GetAtt`, or `None` if they name no forgotten resource.
+    fn recorded_attribute(&self, arguments: &[Value]) -> Result<Option<Value>> {
+        match arguments {
+            [Value::String(id), Value::String(attribute)] => {
+                self.recorded_value(&format!("{id}.{attribute}"))
+            }
+            [Value::String(id), _] if self.is_forgotten(id) => {
+                let hint = "write the name of the attribute as a literal in the app, deploy that, \
+                     and try again";
+                Err(cannot_forget_error(
+                    id,
+                    "the template uses one of its attributes by a computed name",
+                    hint,
+                ))
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// Returns the value on record of `LogicalId` or `LogicalId.Attribute`, or `None` if that resource is not forgotten.
     fn recorded_value(&self, name: &str) -> Result<Option<Value>> {
-        let (logical_id, attribute) =
-            name.split_once('.').map_or((name, None), |(id, name)| (id, Some(name)));
+        let (logical_id, attribute) = match name.split_once('.') {
+            Some((logical_id, attribute)) => (logical_id, Some(attribute)),
+            None => (name, None),
+        };
         if !self.is_forgotten(logical_id) {
             return Ok(None);
         }
@@ -197,6 +221,16 @@ impl Forgotten<'_> {
             )
         })
     }
+}
+
+/// Returns the name and the value of the field of an object that has only one, as the call of an intrinsic function does.
+fn only_field(expression: &Value) -> Option<(&str, &Value)> {
+    let fields = expression.as_object()?;
+    if fields.len() != 1 {
+        return None;
+    }
+    let (name, value) = fields.iter().next()?;
+    Some((name.as_str(), value))
 }
 
 fn cannot_forget_error(logical_id: &str, why: &str, hint: &str) -> Error {

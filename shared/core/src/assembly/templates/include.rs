@@ -25,11 +25,12 @@ use crate::json::listed;
 const TRANSFORM_FUNCTION: &str = "Fn::Transform";
 const TRANSFORM_SECTION: &str = "Transform";
 const INCLUDE_MACRO: &str = "AWS::Include";
-/// The field in which a call keeps its file until the other files of its list have been read, because their order matters.
+/// A call stores the content of its file in this field until all files of its list have been read. They are inserted only then, in the
+/// order of the list, because a later file replaces the fields of an earlier one.
 const CONTENT_FIELD: &str = "cdkd:content";
 
 type Object = Map<String, Value>;
-/// Returns the file at a location, or `None` if it is not at hand.
+/// Returns the file at a location, or `None` if it has not been read yet.
 type ReadFile<'a> = dyn FnMut(&Value) -> Result<Option<Object>> + 'a;
 
 /// What became of a template that includes files.
@@ -106,11 +107,15 @@ pub(super) fn include_downloads(
 /// Returns a template as if the files that it still includes were empty.
 pub(crate) fn without_includes(template: &[u8]) -> Cow<'_, [u8]> {
     let Some(document) = parse_if_including(template) else { return Cow::Borrowed(template) };
-    expand_template(document, &mut |_| Ok(Some(Object::new()))).map_or(Cow::Borrowed(template), Cow::Owned)
+    match expand_template(document, &mut |_| Ok(Some(Object::new()))) {
+        Ok(expanded) => Cow::Owned(expanded),
+        Err(_) => Cow::Borrowed(template),
+    }
 }
 
 /// Parses a template if it includes a file.
 pub(super) fn parse_if_including(template: &[u8]) -> Option<Object> {
+    // Most templates do not mention the macro, and need not be parsed.
     memchr::memmem::find(template, INCLUDE_MACRO.as_bytes())?;
 
     // Whoever parses the template later reports what is wrong with it.
@@ -119,17 +124,17 @@ pub(super) fn parse_if_including(template: &[u8]) -> Option<Object> {
 
 /// Whether a document calls `AWS::Include`, in its section `Transform` or in an `Fn::Transform` at any depth.
 fn has_includes(document: &Object) -> bool {
-    fn has_call(value: &Value) -> bool {
-        match value {
-            Value::Array(items) => items.iter().any(has_call),
-            Value::Object(fields) => calls_only_include(fields) || fields.values().any(has_call),
-            _ => false,
-        }
-    }
-
     calls(document, TRANSFORM_SECTION).iter().any(is_include)
         || calls_only_include(document)
-        || document.values().any(has_call)
+        || document.values().any(has_include_at_any_depth)
+}
+
+fn has_include_at_any_depth(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_include_at_any_depth),
+        Value::Object(fields) => calls_only_include(fields) || fields.values().any(has_include_at_any_depth),
+        _ => false,
+    }
 }
 
 /// Returns the calls of macros under `key`, which may have one call or a list.
@@ -141,7 +146,8 @@ fn is_include(call: &Value) -> bool {
     call["Name"] == INCLUDE_MACRO
 }
 
-/// Whether an object has an `Fn::Transform` without other macros. One with others stays, so that the later check refuses it.
+/// Whether an object has an `Fn::Transform` that calls no macro but `AWS::Include`. An `Fn::Transform` with other macros stays in the
+/// template, so that the later check refuses it.
 fn calls_only_include(fields: &Object) -> bool {
     let macro_calls = calls(fields, TRANSFORM_FUNCTION);
     !macro_calls.is_empty() && macro_calls.iter().all(is_include)
@@ -174,7 +180,7 @@ fn expand_includes(value: &mut Value, read_file: &mut ReadFile<'_>) -> Result<()
     }
 }
 
-/// Replaces the calls of `AWS::Include` under a key by the fields of their files, once all of these are at hand.
+/// Replaces the calls of `AWS::Include` under a key by the fields of their files, once all of these files have been read.
 fn replace_calls(fields: &mut Object, key: &str, read_file: &mut ReadFile<'_>) -> Result<()> {
     let (mut includes, other_macros): (Vec<Value>, Vec<Value>) =
         calls(fields, key).iter().cloned().partition(is_include);
@@ -201,12 +207,20 @@ fn replace_calls(fields: &mut Object, key: &str, read_file: &mut ReadFile<'_>) -
     } else {
         fields.insert(key.to_owned(), Value::Array(other_macros));
     }
-    // A field of a file replaces one of the same name, and moves to the end.
-    for (name, field) in includes.iter().filter_map(|call| call[CONTENT_FIELD].as_object()).flatten() {
+    for call in &includes {
+        if let Some(file) = call[CONTENT_FIELD].as_object() {
+            append_fields(fields, file);
+        }
+    }
+    Ok(())
+}
+
+/// Adds the fields of a file at the end of an object, and removes earlier fields of the same names.
+fn append_fields(fields: &mut Object, file: &Object) {
+    for (name, field) in file {
         fields.shift_remove(name);
         fields.insert(name.clone(), field.clone());
     }
-    Ok(())
 }
 
 fn unusable_file_error(file: &str, problem: &str) -> Error {

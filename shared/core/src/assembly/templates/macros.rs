@@ -22,6 +22,7 @@ use crate::assembly::stacks::selection::pseudo;
 use crate::assembly::{NestedTemplate, SelectedStack};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::{scalar, to_utf8};
+use crate::name::LogicalId;
 use crate::resource_types;
 use crate::state::tree::NESTED;
 use crate::template::macros::{self, Expansion};
@@ -90,14 +91,18 @@ impl SelectedStack {
 
     /// Whether a template has a nested stack whose own template the assembly lacks.
     pub fn lacks_nested_templates(&self) -> bool {
-        let mentions_nested_stack =
-            |(_, template): &(&StackPath, &[u8])| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
-        self.templates().filter(mentions_nested_stack).any(|(path, template)| {
-            let document: Value = serde_json::from_slice(template).unwrap_or_default();
-            let mut resources = document["Resources"].as_object().into_iter().flatten();
-            resources.any(|(logical_id, resource)| {
-                resource["Type"] == NESTED && !self.nested.contains_key(&path.child(logical_id))
-            })
+        self.templates().any(|(path, template)| self.lacks_template_nested_in(path, template))
+    }
+
+    fn lacks_template_nested_in(&self, path: &StackPath, template: &[u8]) -> bool {
+        // Most templates do not mention the type, and need not be parsed.
+        if memchr::memmem::find(template, NESTED.as_bytes()).is_none() {
+            return false;
+        }
+        let document: Value = serde_json::from_slice(template).unwrap_or_default();
+        let Some(resources) = document["Resources"].as_object() else { return false };
+        resources.iter().any(|(logical_id, resource)| {
+            resource["Type"] == NESTED && !self.nested.contains_key(&path.child(logical_id))
         })
     }
 
@@ -139,23 +144,30 @@ impl SelectedStack {
 
     /// Fails if a renamed stack inherits a parameter value from its old name, but its macros have run with a different default.
     pub fn check_inherited(&self, inherited: &Map<String, Value>, bound: &BoundParameters) -> Result<()> {
-        let differs_from_used_default = |(name, value): &(&String, &Value)| {
-            bound.sources.get(*name) == Some(&ParameterOrigin::Default)
-                && self.parameters.get(*name).is_some_and(|used_value| *used_value != parameter_text(value))
-        };
-        let Some((name, _)) = inherited.iter().find(differs_from_used_default) else { return Ok(()) };
+        for (name, inherited_value) in inherited {
+            if bound.sources.get(name) == Some(&ParameterOrigin::Default)
+                && let Some(used_default) = self.parameters.get(name)
+                && *used_default != parameter_text(inherited_value)
+            {
+                return Err(self.inherited_too_late_error(name));
+            }
+        }
+        Ok(())
+    }
+
+    fn inherited_too_late_error(&self, name: &str) -> Error {
         let message = format!(
             "the stack was renamed to `{}`, and its macros need the value of the parameter `{name}` \
              before cdkd can copy it from the old stack",
             self.name
         );
-        Err(Error::new(Code::MissingParameter, message).hint(format!(
+        Error::new(Code::MissingParameter, message).hint(format!(
             "pass the parameter's current value in this deploy, with `--parameters {}:{name}=VALUE`",
             self.name
-        )))
+        ))
     }
 
-    /// Returns the templates that can be expanded or downloaded now. That of a nested stack has to wait for its parent's.
+    /// Returns the templates that can be expanded or downloaded now. A nested stack waits until its parent's template is complete.
     /// `allowed` is the installation's parameter `Macros`: globs for the names of the user's own macros that may run.
     ///
     /// Fails as [`Expansion::new`], and with `UnsupportedIntrinsic` for a macro that is not allowed.
@@ -166,33 +178,20 @@ impl SelectedStack {
         for (path, template) in self.templates() {
             let key = path.record_key(&self.key());
             let (parent_path, logical_id) = path.address().parts();
-            let bound = match parents.get(&parent_path) {
-                _ if path.is_root() => known.parameters.clone(),
-                // The parent is not complete yet.
-                None => continue,
-                Some(parent) => {
-                    let bound = parent.passed(&logical_id).and_then(|passed| {
-                        let sources = ParameterSources { passed, ..ParameterSources::default() };
-                        macros::parameters(template, key.stack.as_str(), &sources, known.lookups)
-                    });
-                    // The check of the whole stack reports the error, unless a condition leaves the nested stack out.
-                    bound.unwrap_or_default()
-                }
+            let bound = if path.is_root() {
+                known.parameters.clone()
+            } else {
+                // A nested stack waits until its parent is complete.
+                let Some(parent) = parents.get(&parent_path) else { continue };
+                // An error is ignored here. The check of the whole stack reports it, unless a condition leaves the nested stack out.
+                bind_nested_stack(parent, &logical_id, template, key.stack.as_str(), known.lookups)
+                    .unwrap_or_default()
             };
 
             // A template takes one step in each round: first its includes, then its macros. Once it needs neither, it is searched for
             // nested templates that have to be downloaded.
             if let Some(document) = parse_if_including(template) {
-                let pseudo = self.pseudo_at(path);
-                let evaluate = |location: &Value| partial::known_text(location, &document, &bound, &pseudo);
-                let included = include_downloads(document.clone(), known.included_files, evaluate)
-                    .map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
-                match included {
-                    Included::Template(template) => missing.completed.push((path.to_owned(), template)),
-                    Included::Missing(urls) => {
-                        missing.files_to_include.extend(urls.into_iter().map(|url| (url.to_string(), url)));
-                    }
-                }
+                self.include_files(path, &document, &bound, known, &mut missing)?;
             } else if macros::needed(template).is_empty() {
                 let template = Template::parse(template, key.stack.as_str())?;
                 // The check of the whole stack reports what cannot be evaluated.
@@ -208,6 +207,29 @@ impl SelectedStack {
             }
         }
         Ok(missing)
+    }
+
+    /// Inserts the files that the template at `path` includes from S3. Adds to `missing` either the completed template, or the files that
+    /// have to be read first.
+    fn include_files(
+        &self,
+        path: &StackPath,
+        document: &Map<String, Value>,
+        bound: &BoundParameters,
+        known: KnownValues<'_>,
+        missing: &mut MissingTemplates,
+    ) -> Result<()> {
+        let pseudo = self.pseudo_at(path);
+        let evaluate = |location: &Value| partial::known_text(location, document, bound, &pseudo);
+        let included = include_downloads(document.clone(), known.included_files, evaluate)
+            .map_err(|error| error.location(&self.location_at(path)))?;
+        match included {
+            Included::Template(template) => missing.completed.push((path.to_owned(), template)),
+            Included::Missing(urls) => {
+                missing.files_to_include.extend(urls.into_iter().map(|url| (url.to_string(), url)));
+            }
+        }
+        Ok(())
     }
 
     /// Adds the missing templates of the stacks that are nested directly in the one at `path`.
@@ -229,13 +251,18 @@ impl SelectedStack {
             if !known.reads.includes(&reads) {
                 missing.reads.extend(reads);
             } else if let Ok(Some(url)) = parent.url(&logical_id, known.imports) {
-                let location =
-                    TemplateLocation::stack(path.record_key(&self.key()).stack.as_str()).at(&logical_id);
+                let location = self.location_at(path).at(&logical_id);
                 let url = TemplateUrl::parse(&url).map_err(|error| error.location(&location))?;
                 missing.downloads.push((nested_path, url));
             }
         }
         Ok(())
+    }
+
+    /// Returns the location that errors give for the stack at a path.
+    fn location_at(&self, path: &StackPath) -> TemplateLocation {
+        let key = path.record_key(&self.key());
+        TemplateLocation::stack(key.stack.as_str())
     }
 
     /// Returns the pseudo parameters of the stack at a path.
@@ -254,7 +281,7 @@ impl SelectedStack {
             return Err(Error::new(Code::AssemblyTooLarge, message)
                 .hint("check whether a template nests itself, directly or through other templates"));
         }
-        let location = TemplateLocation::stack(path.record_key(&self.key()).stack.as_str());
+        let location = self.location_at(path);
         let template = yaml::to_json(to_utf8(template)).map_err(|error| error.location(&location))?;
         self.nested.insert(path.to_owned(), NestedTemplate { file: url.to_string(), template });
         Ok(())
@@ -270,6 +297,18 @@ impl SelectedStack {
         }
         Ok(())
     }
+}
+
+/// Binds the parameters of a nested stack to the values that its parent passes. `template` and `stack` are those of the nested stack.
+fn bind_nested_stack(
+    parent: &Parent<'_>,
+    logical_id: &LogicalId,
+    template: &[u8],
+    stack: &str,
+    lookups: &Lookups,
+) -> Result<BoundParameters> {
+    let sources = ParameterSources { passed: parent.passed(logical_id)?, ..ParameterSources::default() };
+    macros::parameters(template, stack, &sources, lookups)
 }
 
 /// Returns the value of a parameter as a manifest has it, with commas between the items of a list.

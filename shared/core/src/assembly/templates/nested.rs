@@ -51,16 +51,21 @@ pub(crate) fn nested_template_paths(
 
 /// Finds the file that an asset manifest publishes under the key at the end of `url`.
 pub(super) fn file_published_at(url: &Value, manifests: &[AssetManifest]) -> Option<String> {
+    // The URL may be an expression such as `Fn::Join`, so each string in it is tried.
     let texts: Vec<&str> = strings(url).collect();
-    let is_url_of = |key: &str| {
-        texts.iter().any(|text| text.strip_suffix(key).is_some_and(|before| before.ends_with('/')))
-    };
-    manifests
-        .iter()
-        .flat_map(|manifest| manifest.files.values())
-        .find(|file| file.destinations.values().any(|destination| is_url_of(&destination.key)))
-        .and_then(|file| file.path())
-        .map(str::to_owned)
+    for file in manifests.iter().flat_map(|manifest| manifest.files.values()) {
+        for destination in file.destinations.values() {
+            if texts.iter().any(|text| ends_with_key(text, &destination.key)) {
+                return file.path().map(str::to_owned);
+            }
+        }
+    }
+    None
+}
+
+/// Whether a text ends with a slash and an object key.
+fn ends_with_key(text: &str, key: &str) -> bool {
+    text.strip_suffix(key).is_some_and(|before| before.ends_with('/'))
 }
 
 #[cfg(test)]

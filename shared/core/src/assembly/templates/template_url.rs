@@ -58,29 +58,44 @@ impl TemplateUrl {
 
         // The last label `s3` begins the endpoint, because the name of a bucket may have such a label too.
         let labels: Vec<&str> = host.split('.').collect();
-        let service = labels.iter().rposition(|label| *label == "s3" || label.starts_with("s3-"))?;
-        let (bucket, endpoint) = labels.split_at(service);
-        let mut labels = endpoint.iter().map(|label| label.strip_prefix("s3-").unwrap_or(label));
-        let is_region = |label: &&str| label.matches('-').count() >= 2;
-        let region: Option<Region> = labels.find(is_region).and_then(|label| label.parse().ok());
+        let endpoint_start = labels.iter().rposition(|label| *label == "s3" || label.starts_with("s3-"))?;
+        let (bucket_labels, endpoint_labels) = labels.split_at(endpoint_start);
+        let region = region_of_endpoint(endpoint_labels);
         let suffix = region.as_ref().map_or("amazonaws.com", |region| region.partition().url_suffix);
         if !host.ends_with(&format!(".{suffix}")) {
             return None;
         }
 
         // If the host has no bucket, the path begins with it.
-        let (bucket, key) = match bucket {
-            [] => path.split_once('/').map(|(bucket, key)| (bucket.to_owned(), key))?,
-            labels => (labels.join("."), path),
+        let (bucket, key) = if bucket_labels.is_empty() {
+            let (bucket, key) = path.split_once('/')?;
+            (bucket.to_owned(), key)
+        } else {
+            (bucket_labels.join("."), path)
         };
-        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        let version = query.split('&').find_map(|pair| pair.strip_prefix("versionId=")).map(decode);
-        let key = decode(&key.replace('+', " "));
+        let version = query.split('&').find_map(|pair| pair.strip_prefix("versionId=")).map(percent_decoded);
+        let key = percent_decoded(&key.replace('+', " "));
         if bucket.is_empty() || key.is_empty() {
             return None;
         }
         Some(Self { url: address.to_owned(), bucket, key, version, region })
     }
+}
+
+/// Returns the region in the labels of an endpoint such as `s3.dualstack.eu-west-1.amazonaws.com` or `s3-eu-west-1.amazonaws.com`.
+fn region_of_endpoint(labels: &[&str]) -> Option<Region> {
+    for label in labels {
+        let name = label.strip_prefix("s3-").unwrap_or(label);
+        let looks_like_region = name.matches('-').count() >= 2;
+        if looks_like_region {
+            return name.parse().ok();
+        }
+    }
+    None
+}
+
+fn percent_decoded(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

@@ -36,16 +36,17 @@ pub(super) fn function_kind(function: &str) -> FunctionKind {
 
 /// Returns the name and the argument if the object calls an intrinsic function.
 pub(super) fn function_call(fields: &Map<String, Value>) -> Option<(&str, &Value)> {
-    let mut fields = fields.iter();
-    match (fields.next(), fields.next()) {
-        (Some((name, argument)), None)
-            // In the statement of a policy, `Condition` is an object and not a function.
-            if name == "Ref" || name == "Condition" && argument.is_string() || name.starts_with("Fn::") =>
-        {
-            Some((name, argument))
-        }
-        _ => None,
+    if fields.len() != 1 {
+        return None;
     }
+    let (name, argument) = fields.iter().next()?;
+    let is_function = match name.as_str() {
+        "Ref" => true,
+        // In the statement of a policy, `Condition` is an object and not a function.
+        "Condition" => argument.is_string(),
+        _ => name.starts_with("Fn::"),
+    };
+    is_function.then_some((name.as_str(), argument))
 }
 
 /// A part of the value of an expression.
@@ -71,10 +72,9 @@ pub(super) struct ConstantEvaluator<'f> {
 impl<'f> ConstantEvaluator<'f> {
     /// Whether [`Self::for_each_fragment`] can split an expression: it is a constant, an `Fn::Sub`, or an `Fn::Join` of a literal list
     /// that cannot lose a delimiter through `AWS::NoValue` (see `has_optional_items`).
-    pub(crate) fn is_sequence(self, value: &Value) -> bool {
+    pub(crate) fn can_split(self, value: &Value) -> bool {
         match value.as_object().and_then(function_call) {
-            Some(("Fn::Join", argument)) => join_arguments(argument)
-                .is_some_and(|(delimiter, items)| !has_optional_items(delimiter, items)),
+            Some(("Fn::Join", argument)) => fixed_join_arguments(argument).is_some(),
             Some(("Fn::Sub", argument)) => sub_arguments(argument).is_some(),
             _ => self.constant_value(value).is_some(),
         }
@@ -92,8 +92,7 @@ impl<'f> ConstantEvaluator<'f> {
             return visit(Fragment::Text(text));
         }
         if let Some(("Fn::Join", argument)) = function
-            && let Some((delimiter, items)) =
-                join_arguments(argument).filter(|(delimiter, items)| !has_optional_items(delimiter, items))
+            && let Some((delimiter, items)) = fixed_join_arguments(argument)
         {
             for (index, item) in items.iter().enumerate() {
                 if index > 0 {
@@ -104,18 +103,28 @@ impl<'f> ConstantEvaluator<'f> {
         } else if let Some(("Fn::Sub", argument)) = function
             && let Some((text, variables)) = sub_arguments(argument)
         {
-            for part in parts(text) {
-                match part {
-                    SubPart::Text(text) => visit(Fragment::Text(text.into())),
-                    SubPart::Escaped(name) => visit(Fragment::Text(format!("${{{name}}}").into())),
-                    SubPart::Variable(name) => match variables.and_then(|variables| variables.get(name)) {
-                        Some(value) => self.for_each_fragment(value, visit),
-                        None => visit(self.fragment_of_parameter(name).unwrap_or(Fragment::Variable(name))),
-                    },
-                }
-            }
+            self.for_each_fragment_of_sub(text, variables, visit);
         } else {
             visit(Fragment::Expression(value));
+        }
+    }
+
+    /// Calls `visit` with each fragment of the text of an `Fn::Sub`, in order.
+    fn for_each_fragment_of_sub(
+        self,
+        text: &str,
+        variables: Option<&Map<String, Value>>,
+        visit: &mut dyn FnMut(Fragment<'_>),
+    ) {
+        for part in parts(text) {
+            match part {
+                SubPart::Text(text) => visit(Fragment::Text(text.into())),
+                SubPart::Escaped(name) => visit(Fragment::Text(format!("${{{name}}}").into())),
+                SubPart::Variable(name) => match variables.and_then(|variables| variables.get(name)) {
+                    Some(value) => self.for_each_fragment(value, visit),
+                    None => visit(self.fragment_of_parameter(name).unwrap_or(Fragment::Variable(name))),
+                },
+            }
         }
     }
 
@@ -141,20 +150,19 @@ impl<'f> ConstantEvaluator<'f> {
                 let [map_name, top_level_key, second_level_key] = argument.as_array()?.as_slice() else {
                     return None;
                 };
-                let constant_key = |value: &Value| -> Option<String> {
-                    value
-                        .as_str()
-                        .map(str::to_owned)
-                        .or_else(|| self.constant_value(value).map(Cow::into_owned))
-                };
-                scalar(
-                    self.mappings?
-                        .get(constant_key(map_name)?)?
-                        .get(constant_key(top_level_key)?)?
-                        .get(constant_key(second_level_key)?)?,
-                )
+                let mapping = self.mappings?.get(self.constant_key(map_name)?)?;
+                let entry = mapping.get(self.constant_key(top_level_key)?)?;
+                scalar(entry.get(self.constant_key(second_level_key)?)?)
             }
             _ => None,
+        }
+    }
+
+    /// Returns the text of an argument of `Fn::FindInMap`, if it is constant.
+    fn constant_key(self, key: &Value) -> Option<String> {
+        match key {
+            Value::String(text) => Some(text.clone()),
+            expression => self.constant_value(expression).map(Cow::into_owned),
         }
     }
 }
@@ -192,6 +200,12 @@ pub(super) fn join_arguments(argument: &Value) -> Option<(&str, &[Value])> {
     }
 }
 
+/// Returns the delimiter and the items of a `Fn::Join` whose items are a literal list, and which cannot lose a delimiter.
+fn fixed_join_arguments(argument: &Value) -> Option<(&str, &[Value])> {
+    let (delimiter, items) = join_arguments(argument)?;
+    if has_optional_items(delimiter, items) { None } else { Some((delimiter, items)) }
+}
+
 /// Whether a `Fn::Join` may leave out items together with their delimiters, because they can be
 /// `AWS::NoValue`.
 pub(super) fn has_optional_items(delimiter: &str, items: &[Value]) -> bool {
@@ -209,11 +223,9 @@ pub(super) fn may_be_no_value(item: &Value) -> bool {
 
 /// Returns the delimiter and the items of a `Fn::Join` that [`has_optional_items`].
 pub(super) fn join_with_optional_items(fields: &mut Map<String, Value>) -> Option<(String, &mut Vec<Value>)> {
-    let has_such_items = function_call(fields).is_some_and(|(name, argument)| {
-        name == "Fn::Join"
-            && join_arguments(argument).is_some_and(|(delimiter, items)| has_optional_items(delimiter, items))
-    });
-    if !has_such_items {
+    let Some(("Fn::Join", argument)) = function_call(fields) else { return None };
+    let (delimiter, items) = join_arguments(argument)?;
+    if !has_optional_items(delimiter, items) {
         return None;
     }
     match fields.values_mut().next()?.as_array_mut()?.as_mut_slice() {

@@ -21,10 +21,10 @@ mod fold;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::matching::Neighbour;
-use super::table::AssetRedirections;
+use super::table::{AssetRedirections, ReplacedName};
 use fold::{
     ConstantEvaluator, Fragment, FunctionKind, expression_of_variable, function_call, function_kind,
     join_with_optional_items, may_be_no_value, may_contain_text,
@@ -77,29 +77,11 @@ impl AssetRedirections {
             scratch: Vec::new(),
         };
         for (section, field) in [("Resources", "Properties"), ("Outputs", "Value")] {
-            for (id, resource_or_output) in
-                template.get_mut(section).and_then(Value::as_object_mut).into_iter().flatten()
-            {
-                let asset = asset_reference(resource_or_output);
-                if let Some(value) = resource_or_output.get_mut(field) {
-                    rewriter.owner.clone_from(id);
-
-                    // CDK's metadata says that this reference is to an asset. If it would be left unchanged, the assembly lacks that asset.
-                    if let Some(asset) = asset {
-                        let missing_assets = rewriter.references_left_in(asset);
-                        rewriter.rewritten.missing.extend(missing_assets);
-                    }
-                    rewriter.redirect_value(value, &Neighbour::NOTHING, &Neighbour::NOTHING);
-                }
-                let metadata = resource_or_output
-                    .get_mut("Metadata")
-                    .and_then(Value::as_object_mut)
-                    .into_iter()
-                    .flatten();
-                for (_, value) in metadata.filter(|(name, _)| name.starts_with("AWS::CloudFormation::")) {
-                    rewriter.owner.clone_from(id);
-                    rewriter.redirect_value(value, &Neighbour::NOTHING, &Neighbour::NOTHING);
-                }
+            let Some(entries) = template.get_mut(section).and_then(Value::as_object_mut) else { continue };
+            for (id, resource_or_output) in entries {
+                rewriter.owner.clone_from(id);
+                rewriter.redirect_field(resource_or_output, field);
+                rewriter.redirect_cfn_init_metadata(resource_or_output);
             }
         }
         if let (Some(mappings), Some(mappings_section)) = (mappings, template.get_mut("Mappings")) {
@@ -118,9 +100,14 @@ impl AssetRedirections {
 /// are separate fields, they are joined.
 fn asset_reference(resource: &Value) -> Option<Value> {
     let property = resource.get("Metadata")?.get("aws:asset:property")?.as_str()?;
-    let value = property.split('.').try_fold(resource.get("Properties")?, |value, name| value.get(name))?;
-    let either_field = |names: [&str; 2]| names.into_iter().find_map(|name| value.get(name));
-    match (either_field(["S3Bucket", "Bucket"]), either_field(["S3Key", "Key"])) {
+    let mut value = resource.get("Properties")?;
+    for name in property.split('.') {
+        value = value.get(name)?;
+    }
+
+    let bucket = value.get("S3Bucket").or_else(|| value.get("Bucket"));
+    let key = value.get("S3Key").or_else(|| value.get("Key"));
+    match (bucket, key) {
         (Some(bucket), Some(key)) => Some(json!({"Fn::Join": ["/", [bucket, key]]})),
         _ => Some(value.clone()),
     }
@@ -143,21 +130,18 @@ struct ConstantText {
 }
 
 impl ConstantText {
-    /// Adjusts the ranges of parameters after names in the text have been replaced. `redirected` has the old range and the new length of
-    /// each name. A parameter that was a part of a name is forgotten.
-    fn adjust_parameters(&mut self, redirected: &[(Range<usize>, usize)]) {
+    /// Adjusts the ranges of parameters after names in the text have been replaced. A parameter that was a part of a name is forgotten.
+    fn adjust_parameters(&mut self, replaced_names: &[ReplacedName]) {
         self.parameters.retain(|(parameter_range, _)| {
-            redirected.iter().all(|(name_range, _)| {
-                parameter_range.end <= name_range.start || name_range.end <= parameter_range.start
-            })
+            replaced_names.iter().all(|name| are_disjoint(parameter_range, &name.old_range))
         });
         for (parameter_range, _) in &mut self.parameters {
             let mut removed_bytes = 0;
             let mut added_bytes = 0;
-            for (name_range, new_length) in redirected {
-                if name_range.end <= parameter_range.start {
-                    removed_bytes += name_range.len();
-                    added_bytes += new_length;
+            for name in replaced_names {
+                if name.old_range.end <= parameter_range.start {
+                    removed_bytes += name.old_range.len();
+                    added_bytes += name.new_length;
                 }
             }
             *parameter_range = parameter_range.start + added_bytes - removed_bytes
@@ -180,6 +164,10 @@ impl ConstantText {
     }
 }
 
+fn are_disjoint(first: &Range<usize>, second: &Range<usize>) -> bool {
+    first.end <= second.start || second.end <= first.start
+}
+
 /// Redirects the references in the values of one template.
 struct Rewriter<'w> {
     table: &'w AssetRedirections,
@@ -195,6 +183,29 @@ struct Rewriter<'w> {
 const NOT_CONSTANT: u8 = 0xFF;
 
 impl Rewriter<'_> {
+    /// Redirects the references in the `Properties` of a resource, or in the `Value` of an output.
+    fn redirect_field(&mut self, resource_or_output: &mut Value, field: &str) {
+        let asset = asset_reference(resource_or_output);
+        let Some(value) = resource_or_output.get_mut(field) else { return };
+
+        // CDK's metadata says that this reference is to an asset. If it would be left unchanged, the assembly lacks that asset.
+        if let Some(asset) = asset {
+            let missing_assets = self.references_left_in(asset);
+            self.rewritten.missing.extend(missing_assets);
+        }
+        self.redirect_value(value, &Neighbour::NOTHING, &Neighbour::NOTHING);
+    }
+
+    /// Redirects the references in metadata such as `AWS::CloudFormation::Init`, which `cfn-init` reads.
+    fn redirect_cfn_init_metadata(&mut self, resource: &mut Value) {
+        let Some(metadata) = resource.get_mut("Metadata").and_then(Value::as_object_mut) else { return };
+        for (name, value) in metadata {
+            if name.starts_with("AWS::CloudFormation::") {
+                self.redirect_value(value, &Neighbour::NOTHING, &Neighbour::NOTHING);
+            }
+        }
+    }
+
     /// Returns the references in a value that would be left unchanged. This is a trial run, whose other results are discarded.
     fn references_left_in(&mut self, mut value: Value) -> Vec<(String, String)> {
         let result_so_far = std::mem::take(self.rewritten);
@@ -209,20 +220,7 @@ impl Rewriter<'_> {
             Value::Array(items) => self.redirect_each(items, &Neighbour::NOTHING, &Neighbour::NOTHING),
             Value::Object(fields) => match function_call(fields).map(|(name, _)| function_kind(name)) {
                 Some(FunctionKind::Text) => self.redirect_expression(value, before, after),
-                Some(FunctionKind::Choice) => {
-                    let list = fields.values_mut().next().and_then(Value::as_array_mut);
-                    // The first argument is the name of a condition or an index. `Fn::Select` has the values
-                    // in a list of their own.
-                    let choices = list.into_iter().flatten().skip(1);
-                    let mut is_changed = false;
-                    for choice in choices {
-                        is_changed |= match choice {
-                            Value::Array(items) => self.redirect_each(items, before, after),
-                            choice => self.redirect_value(choice, before, after),
-                        };
-                    }
-                    is_changed
-                }
+                Some(FunctionKind::Choice) => self.redirect_choices(fields, before, after),
                 Some(FunctionKind::Names) => false,
                 Some(FunctionKind::Other) | None => {
                     self.redirect_each(fields.values_mut(), &Neighbour::NOTHING, &Neighbour::NOTHING)
@@ -230,6 +228,25 @@ impl Rewriter<'_> {
             },
             _ => false,
         }
+    }
+
+    /// Redirects the references in the values from which a `Fn::If` or `Fn::Select` chooses. Returns whether anything changed.
+    fn redirect_choices(
+        &mut self,
+        call: &mut Map<String, Value>,
+        before: &Neighbour<'_>,
+        after: &Neighbour<'_>,
+    ) -> bool {
+        let Some(Value::Array(arguments)) = call.values_mut().next() else { return false };
+        let mut is_changed = false;
+        // The first argument is the name of a condition or an index. `Fn::Select` has the values in a list of their own.
+        for choice in arguments.iter_mut().skip(1) {
+            is_changed |= match choice {
+                Value::Array(items) => self.redirect_each(items, before, after),
+                choice => self.redirect_value(choice, before, after),
+            };
+        }
+        is_changed
     }
 
     /// Redirects the references in several values that have the same neighbours. Returns whether anything changed.
@@ -246,13 +263,13 @@ impl Rewriter<'_> {
         is_changed
     }
 
-    /// Redirects the references in a text. Returns the old range and the new length of each name that it has replaced.
+    /// Redirects the references in a text. Returns the names that it has replaced.
     fn redirect_text(
         &mut self,
         text: &mut String,
         before: &Neighbour<'_>,
         after: &Neighbour<'_>,
-    ) -> Vec<(Range<usize>, usize)> {
+    ) -> Vec<ReplacedName> {
         let owner = &self.owner;
         let left = &mut self.rewritten.left;
         let redirected = self.table.redirect(text, before, after, |reference| {
@@ -265,7 +282,7 @@ impl Rewriter<'_> {
         redirected
     }
 
-    /// Redirects the references in a `Ref`, `Fn::Join`, `Fn::Sub` or `Fn::FindInMap`.
+    /// Redirects the references in a `Ref`, `Fn::Join`, `Fn::Sub` or `Fn::FindInMap`. Returns whether anything changed.
     fn redirect_expression(
         &mut self,
         value: &mut Value,
@@ -275,23 +292,40 @@ impl Rewriter<'_> {
         if let Some((delimiter, items)) = value.as_object_mut().and_then(join_with_optional_items) {
             return self.redirect_optional_items(&delimiter, items, before, after);
         }
-        // The expression cannot be split into texts, so its arguments are treated one by one.
-        if !self.evaluator.is_sequence(value) {
-            return match value.as_object_mut().and_then(|fields| fields.iter_mut().next()) {
-                Some((name, Value::Array(list))) => match list.as_mut_slice() {
-                    [Value::String(delimiter), parts] if name == "Fn::Join" => {
-                        self.redirect_chosen_lists(delimiter, parts, before, after)
-                    }
-                    _ => self.redirect_each(list, &Neighbour::NOTHING, &Neighbour::NOTHING),
-                },
-                _ => false,
-            };
+        if !self.evaluator.can_split(value) {
+            return self.redirect_arguments(value, before, after);
         }
         if !self.may_contain_name(value) {
             return false;
         }
+        self.split_and_redirect(value, before, after)
+    }
 
-        // Each item is redirected between its own neighbours. The expression is replaced only if an item changes.
+    /// Redirects the references in an expression that cannot be split into texts. Its arguments are treated one by one.
+    fn redirect_arguments(
+        &mut self,
+        call: &mut Value,
+        before: &Neighbour<'_>,
+        after: &Neighbour<'_>,
+    ) -> bool {
+        let Some(fields) = call.as_object_mut() else { return false };
+        let Some((function, Value::Array(arguments))) = fields.iter_mut().next() else { return false };
+        match arguments.as_mut_slice() {
+            [Value::String(delimiter), parts] if function == "Fn::Join" => {
+                self.redirect_chosen_lists(delimiter, parts, before, after)
+            }
+            _ => self.redirect_each(arguments, &Neighbour::NOTHING, &Neighbour::NOTHING),
+        }
+    }
+
+    /// Splits an expression into items, and redirects each between its own neighbours. If an item changes, a `Fn::Join` of the items
+    /// replaces the expression.
+    fn split_and_redirect(
+        &mut self,
+        value: &mut Value,
+        before: &Neighbour<'_>,
+        after: &Neighbour<'_>,
+    ) -> bool {
         let items = self.join_items(value);
         let mut rewritten_items = Vec::with_capacity(items.len());
         let mut is_changed = false;
@@ -340,22 +374,29 @@ impl Rewriter<'_> {
         let delimiter = Neighbour { text: delimiter.into(), continues_unknown: true };
         // If all items between an item and the end of the list may be left out, the item may be next to the
         // text outside of the list. Then its neighbour is unknown.
-        let leading_optional_count = items.iter().take_while(|item| may_be_no_value(item)).count();
-        let end_of_required =
-            items.len() - items.iter().rev().take_while(|item| may_be_no_value(item)).count();
         let item_count = items.len();
+        let leading_optional_count = items.iter().take_while(|item| may_be_no_value(item)).count();
+        let trailing_optional_count = items.iter().rev().take_while(|item| may_be_no_value(item)).count();
+
         let mut is_changed = false;
         for (index, item) in items.iter_mut().enumerate() {
-            let left_neighbour = match index {
-                0 => before,
-                index if index <= leading_optional_count && !before.is_nothing() => &Neighbour::UNKNOWN,
-                _ => &delimiter,
+            let left_neighbour = if index == 0 {
+                before
+            } else if index <= leading_optional_count && !before.is_nothing() {
+                &Neighbour::UNKNOWN
+            } else {
+                &delimiter
             };
-            let right_neighbour = match index + 1 {
-                next_index if next_index == item_count => after,
-                next_index if next_index >= end_of_required && !after.is_nothing() => &Neighbour::UNKNOWN,
-                _ => &delimiter,
+
+            let later_item_count = item_count - index - 1;
+            let right_neighbour = if later_item_count == 0 {
+                after
+            } else if later_item_count <= trailing_optional_count && !after.is_nothing() {
+                &Neighbour::UNKNOWN
+            } else {
+                &delimiter
             };
+
             is_changed |= self.redirect_value(item, left_neighbour, right_neighbour);
         }
         is_changed
@@ -415,18 +456,6 @@ impl Rewriter<'_> {
     /// Splits an expression into the items of a `Fn::Join`. No two texts are next to each other.
     fn join_items(&self, value: &Value) -> Vec<JoinItem> {
         let mut items: Vec<JoinItem> = Vec::new();
-        let add_text = |items: &mut Vec<JoinItem>, text: &str, parameter: Option<&str>| {
-            if !matches!(items.last(), Some(JoinItem::Text(_))) {
-                items.push(JoinItem::Text(ConstantText::default()));
-            }
-            if let Some(JoinItem::Text(constant)) = items.last_mut() {
-                let start = constant.text.len();
-                constant.text.push_str(text);
-                constant
-                    .parameters
-                    .extend(parameter.map(|name| (start..constant.text.len(), name.to_owned())));
-            }
-        };
         self.evaluator.for_each_fragment(value, &mut |fragment| match fragment {
             Fragment::Text(text) if text.is_empty() => {}
             Fragment::Text(text) => add_text(&mut items, &text, None),
@@ -438,9 +467,24 @@ impl Rewriter<'_> {
     }
 }
 
-/// Returns the neighbour on one side of an item. `adjacent_item` is the next item on that side.
-/// `is_outermost` says that no other lies beyond it.
-/// Then `outer`, the neighbour of the whole expression, is added to its text by `concatenate`.
+/// Appends text to the last item, or to a new item if the last one is not a text. `parameter` is the parameter whose value the text is, if any.
+fn add_text(items: &mut Vec<JoinItem>, text: &str, parameter: Option<&str>) {
+    if !matches!(items.last(), Some(JoinItem::Text(_))) {
+        items.push(JoinItem::Text(ConstantText::default()));
+    }
+    if let Some(JoinItem::Text(constant)) = items.last_mut() {
+        let start = constant.text.len();
+        constant.text.push_str(text);
+        if let Some(name) = parameter {
+            constant.parameters.push((start..constant.text.len(), name.to_owned()));
+        }
+    }
+}
+
+/// Returns the neighbour on one side of an item. `adjacent_item` is the next item on that side, and `outer` is the neighbour of the
+/// whole expression on that side.
+///
+/// `is_outermost` says that no further item lies beyond the adjacent one. In that case `concatenate` joins its text with that of `outer`.
 fn neighbour<'e>(
     adjacent_item: Option<&JoinItem>,
     is_outermost: bool,
