@@ -1,8 +1,8 @@
 //! Decides whether a Lambda alias that points to another version has drifted.
 //!
-//! `CodeDeploy` shifts the traffic of aliases, so the general comparison lists such a change under `others`, which is
-//! not drift. If the stack shows that `CodeDeploy` does not manage the alias, somebody has moved it by hand, and the
-//! drift check moves the change to `deployed`.
+//! `CodeDeploy` shifts the traffic of aliases, so the general comparison puts such a change into `Differences::others`,
+//! the changes that do not count as drift. If the stack shows that `CodeDeploy` does not manage the alias, somebody has
+//! moved it by hand. This module then moves the change to `Differences::deployed`, which has the drift.
 
 use std::mem;
 
@@ -16,20 +16,20 @@ const TRAFFIC: [&str; 2] = ["FunctionVersion", "RoutingConfig"];
 
 /// Counts the changes of an alias's traffic as drift, unless `CodeDeploy` may have made them.
 pub fn count_moves_by_hand(record: &Record, address: &ResourceAddress, differences: &mut Differences) {
-    let Some(alias) = record.view(address).filter(|state| state.type_name() == LAMBDA_ALIAS) else { return };
-    let all: Vec<&ResourceState> = record.resource_states().map(|(_, state)| state).collect();
+    let Some(alias) = record.view(address) else { return };
+    if alias.type_name() != LAMBDA_ALIAS {
+        return;
+    }
 
-    if !may_be_shifted(alias, &all) {
+    let stack_resources: Vec<&ResourceState> = record.resource_states().map(|(_, state)| state).collect();
+    if !may_be_shifted(alias, &stack_resources) {
         count_as_drift(alias, differences);
     }
 }
 
 fn count_as_drift(alias: &ResourceState, differences: &mut Differences) {
     for difference in mem::take(&mut differences.others) {
-        // A revert sends only what the template sets.
-        let is_changed =
-            |name: &&str| difference.property.starts_with(*name) && alias.properties().get(*name).is_some();
-        if TRAFFIC.iter().any(is_changed) {
+        if is_traffic_set_by_template(alias, &difference.property) {
             differences.deployed.push(difference);
         } else {
             differences.others.push(difference);
@@ -37,18 +37,26 @@ fn count_as_drift(alias: &ResourceState, differences: &mut Differences) {
     }
 }
 
+/// Whether `path` is in a traffic property that the template sets. A revert could not restore any other.
+fn is_traffic_set_by_template(alias: &ResourceState, path: &str) -> bool {
+    TRAFFIC.into_iter().any(|name| path.starts_with(name) && alias.properties().get(name).is_some())
+}
+
 /// Whether `CodeDeploy` may shift the traffic of an alias. `stack_resources` are the resources of its stack.
 fn may_be_shifted(alias: &ResourceState, stack_resources: &[&ResourceState]) -> bool {
-    if has_update_policy(alias) || alias.stack().is_some() {
+    let is_in_cloudformation_stack = alias.stack().is_some();
+    if has_update_policy(alias) || is_in_cloudformation_stack {
         return true;
     }
 
     // A record that comes from another tool has no update policies before its first deploy, so any alias may belong to
     // a deployment group.
-    let is_group_for_lambda = |state: &&ResourceState| {
-        state.type_name() == DEPLOYMENT_GROUP && state.properties()["ECSServices"].is_null()
-    };
-    stack_resources.iter().any(is_group_for_lambda) && !stack_resources.iter().copied().any(has_update_policy)
+    let has_deployment_group = stack_resources.iter().copied().any(is_deployment_group_for_lambda);
+    has_deployment_group && !stack_resources.iter().copied().any(has_update_policy)
+}
+
+fn is_deployment_group_for_lambda(state: &ResourceState) -> bool {
+    state.type_name() == DEPLOYMENT_GROUP && state.properties()["ECSServices"].is_null()
 }
 
 fn has_update_policy(state: &ResourceState) -> bool {

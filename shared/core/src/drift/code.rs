@@ -68,10 +68,10 @@ impl LiveCode {
             return CodeComparison::Differs;
         }
 
-        // `tag` is the tag or the digest of the image. A digest and the tag of an asset are hashes of the content.
-        // Any other tag may have named another image at the time of the deploy.
-        let tag = deployed_image.rsplit(':').next().unwrap_or_default();
-        if is_content_addressed(tag) {
+        // A digest and the tag of an asset are hashes of the content. Any other tag may have named another image at the
+        // time of the deploy.
+        let tag_or_digest = deployed_image.rsplit(':').next().unwrap_or_default();
+        if is_content_addressed(tag_or_digest) {
             CodeComparison::Same(None)
         } else {
             CodeComparison::Unknown("cdkd does not know the hash of an image whose tag can move")
@@ -94,8 +94,6 @@ impl LiveCode {
             return CodeComparison::Unknown("the zip of its code cannot be read");
         };
 
-        // CloudFormation adds this module for custom resources (AWS CloudFormation User Guide, "cfn-response module").
-        let is_response_module = |name: &str| name.replace('-', "").contains("cfnresponse");
         let files: Vec<_> = archive.files().filter(|(name, _)| !is_response_module(name)).collect();
         // Inline code is a single file.
         let [(_, content)] = files[..] else { return CodeComparison::Differs };
@@ -105,12 +103,19 @@ impl LiveCode {
             return CodeComparison::Differs;
         }
 
-        // Whoever knows the rest of the code could guess a secret from the hash.
+        // The pattern has a gap for each secret. Whoever knows the rest of the code could guess a secret from the hash.
         let has_secret = pattern.gaps() > 0;
         CodeComparison::Same(if has_secret { None } else { self.hash.clone() })
     }
 }
 
+/// Whether a file is the module that CloudFormation adds to inline code for custom resources (AWS CloudFormation User
+/// Guide, "cfn-response module").
+fn is_response_module(file_name: &str) -> bool {
+    file_name.replace('-', "").contains("cfnresponse")
+}
+
+/// Whether a function still has the code that was deployed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CodeComparison {
     /// The code is unchanged. The hash is included if it may be stored, so that the next check downloads nothing.
@@ -136,7 +141,11 @@ pub enum CodeSource<'s> {
 impl<'s> CodeSource<'s> {
     /// Returns `None` if the resource is no function, or if the next deploy sends its code anyway.
     pub fn from_state(state: &'s ResourceState) -> Option<Self> {
-        if state.type_name() != LAMBDA_FUNCTION || state.changed_by_hand().any(|name| name == CODE) {
+        if state.type_name() != LAMBDA_FUNCTION {
+            return None;
+        }
+        let is_marked_for_revert = state.changed_by_hand().any(|name| name == CODE);
+        if is_marked_for_revert {
             return None;
         }
 

@@ -4,7 +4,7 @@
 //! more than that. The agreement covers the plan only if it loses no data, and changes only the reported resources and
 //! what follows from them.
 
-use super::report::CheckedStack;
+use super::report::{ChangedResource, CheckedStack};
 use crate::preview::has_unknown;
 use crate::stack_plan::Operation;
 use crate::stack_plan::view::differences::Difference;
@@ -13,29 +13,45 @@ use crate::stack_plan::view::stack_view::{ResourceView, StackView};
 /// Whether the plans only restore the resources that the report names, and pass their new values on to other resources.
 pub fn covers(report: &[CheckedStack], plans: &[StackView]) -> bool {
     for plan in plans {
-        let checked = report
-            .iter()
-            .find(|stack| stack.key.stack.as_str() == plan.stack && stack.key.region.as_str() == plan.region);
-        let changed = checked.map(|stack| stack.changed.as_slice()).unwrap_or_default();
-
-        for resource in &plan.resources {
-            let is_named = changed.iter().any(|changed| changed.resource == resource.id);
-            if resource.loses_data || !is_named && !only_follows_others(resource) {
-                return false;
-            }
+        let reported = reported_resources(report, plan);
+        if !plan.resources.iter().all(|resource| is_agreed_to(resource, reported)) {
+            return false;
         }
     }
     true
 }
 
+/// Returns the changed resources that the report lists for the stack of a plan.
+fn reported_resources<'r>(report: &'r [CheckedStack], plan: &StackView) -> &'r [ChangedResource] {
+    for stack in report {
+        if stack.key.stack.as_str() == plan.stack && stack.key.region.as_str() == plan.region {
+            return &stack.changed;
+        }
+    }
+    &[]
+}
+
+/// Whether a user who has seen the `reported` resources has agreed to what the plan does with `resource`.
+fn is_agreed_to(resource: &ResourceView, reported: &[ChangedResource]) -> bool {
+    if resource.loses_data {
+        return false;
+    }
+    let is_reported = reported.iter().any(|changed| changed.resource == resource.id);
+    is_reported || only_follows_others(resource)
+}
+
 /// Whether a resource changes only because others do, like the version of a function or the policy for a queue that is created again.
 fn only_follows_others(resource: &ResourceView) -> bool {
-    let comes_from_others = |property: &Difference| property.after.as_ref().is_some_and(has_unknown);
     let may_follow = [Operation::Update, Operation::Replace, Operation::Check]
         .into_iter()
         .any(|operation| resource.is(operation));
 
-    may_follow && resource.properties.iter().all(comes_from_others)
+    may_follow && resource.properties.iter().all(gets_value_from_others)
+}
+
+/// Whether the new value of a property is unknown until another resource is deployed.
+fn gets_value_from_others(property: &Difference) -> bool {
+    property.after.as_ref().is_some_and(has_unknown)
 }
 
 #[cfg(test)]

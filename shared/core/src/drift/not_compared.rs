@@ -31,7 +31,10 @@ impl NotCompared {
 
     /// Returns the report's line for this entry.
     pub(super) fn describe(&self, key: &RecordKey) -> String {
-        let resource = self.path.clone().unwrap_or_else(|| format!("{}.{}", key.stack, self.resource));
+        let resource = match &self.path {
+            Some(path) => path.clone(),
+            None => format!("{}.{}", key.stack, self.resource),
+        };
         match &self.property {
             Some(property) => format!("{property} of {resource}, because {}", self.reason),
             None => format!("{resource}, because {}", self.reason),
@@ -41,19 +44,19 @@ impl NotCompared {
 
 /// Returns the line that says what was not compared, for these numbers of whole resources and of single properties.
 pub(super) fn summary(resources: usize, properties: usize) -> String {
-    const ALWAYS: &str = "most properties that no template sets, and those that AWS does not return";
+    const NEVER_COMPARED: &str = "most properties that no template sets, and those that AWS does not return";
 
-    let mut named = Vec::new();
+    let mut counts = Vec::new();
     if resources > 0 {
-        named.push(several(resources, "resource"));
+        counts.push(several(resources, "resource"));
     }
     if properties > 0 {
-        named.push(several(properties, "value"));
+        counts.push(several(properties, "value"));
     }
 
-    if named.is_empty() {
-        format!("Not compared: {ALWAYS}.")
+    if counts.is_empty() {
+        format!("Not compared: {NEVER_COMPARED}.")
     } else {
-        format!("Not compared: {ALWAYS}; also {}:", named.join(" and "))
+        format!("Not compared: {NEVER_COMPARED}; also {}:", counts.join(" and "))
     }
 }

@@ -24,7 +24,9 @@ pub fn object_key(prefix: &str, key: &RecordKey) -> String {
 /// Whether an S3 key is a baseline of this prefix. The folder also contains the baselines of longer prefixes, such as
 /// `cdkd/team`.
 pub fn is_baseline_key(prefix: &str, key: &str) -> bool {
-    key.strip_prefix(&folder(prefix)).is_some_and(|rest| rest.split('/').count() == 3)
+    let Some(path_in_folder) = key.strip_prefix(&folder(prefix)) else { return false };
+    // The three segments are `{stack}/{region}/observed.json`.
+    path_in_folder.split('/').count() == 3
 }
 
 /// Returns the folder of these documents.
@@ -45,6 +47,7 @@ struct Observed {
     /// The digest of the deployed properties, and of the names of the drifted ones that the next deploy is to revert. If it
     /// changes, the baseline no longer applies.
     deployed: Digest,
+    /// The properties that AWS returned.
     model: Value,
     /// The hash that a function had when its code was last found to be as deployed.
     #[serde(default, rename = "codeHash", skip_serializing_if = "Option::is_none")]
@@ -60,10 +63,12 @@ impl Observations {
     /// later version of cdkd is refused, so that it is not overwritten.
     pub fn parse(body: &[u8]) -> Result<Self> {
         match format::read(body) {
+            Ok(baseline) => Ok(baseline),
             Err(Unreadable::Malformed(_)) => Ok(Self::default()),
-            read => read
-                .map_err(|why| why.into_error("the drift baseline of the stack",
-                    "delete the stack's `observed.json` from the state bucket; the next drift check writes it again")),
+            Err(why) => Err(why.into_error(
+                "the drift baseline of the stack",
+                "delete the stack's `observed.json` from the state bucket; the next drift check writes it again",
+            )),
         }
     }
 
@@ -73,17 +78,20 @@ impl Observations {
 
     /// Returns what AWS had, unless the resource was deployed again since.
     pub fn observed(&self, resource: &Resource) -> Option<&Value> {
-        let observed = self.resources.get(&resource.name())?;
-        let still_applies =
-            observed.identifier == resource.identifier && observed.deployed == deployment_digest(resource);
-        still_applies.then_some(&observed.model)
+        Some(&self.valid_baseline(resource)?.model)
     }
 
     /// Returns the hash of a function's deployed code, if an earlier check has stored it.
     pub fn code_hash(&self, resource: &Resource) -> Option<&CodeHash> {
-        // The hash counts only while the baseline of the resource applies.
-        self.observed(resource)?;
-        self.resources.get(&resource.name())?.code_hash.as_ref()
+        self.valid_baseline(resource)?.code_hash.as_ref()
+    }
+
+    /// Returns the baseline of a resource, unless the resource was replaced or deployed again since.
+    fn valid_baseline(&self, resource: &Resource) -> Option<&Observed> {
+        let observed = self.resources.get(&resource.name())?;
+        let still_applies =
+            observed.identifier == resource.identifier && observed.deployed == deployment_digest(resource);
+        still_applies.then_some(observed)
     }
 
     pub fn set_code_hash(&mut self, resource: &Resource, hash: Option<CodeHash>) {
@@ -115,10 +123,11 @@ impl Observations {
     }
 }
 
-/// Returns the value for [`Observed::deployed`]. `resource.accepted` names the drifted properties that a check has marked in the
-/// record, so that the next deploy reverts them. To *accept* drift means to record it, not to keep it.
+/// Returns the value for [`Observed::deployed`].
 fn deployment_digest(resource: &Resource) -> Digest {
-    Digest::compute(format!("{}{}", resource.deployed, resource.accepted.join(",")).as_bytes())
+    // An earlier check has marked these drifted properties in the record, so that the next deploy reverts them.
+    let marked_for_revert = resource.accepted.join(",");
+    Digest::compute(format!("{}{marked_for_revert}", resource.deployed).as_bytes())
 }
 
 #[cfg(test)]

@@ -103,18 +103,11 @@ impl CheckedStack {
 
     /// Adds their construct paths to the resources that the report names. `paths` has the path for each logical id.
     pub fn name_constructs(&mut self, paths: &BTreeMap<ResourceAddress, String>) {
-        let path_for = |resource: &str| {
-            // For a part of a resource, such as one inline policy, a space and the name of the part follow the logical
-            // id.
-            let (id, part) = resource.split_at(resource.find(' ').unwrap_or(resource.len()));
-            paths.get(id).map(|path| format!("{path}{part}"))
-        };
-
         for changed in &mut self.changed {
-            changed.path = path_for(&changed.resource);
+            changed.path = construct_path(&changed.resource, paths);
         }
         for entry in &mut self.not_compared {
-            entry.path = path_for(&entry.resource);
+            entry.path = construct_path(&entry.resource, paths);
         }
     }
 
@@ -126,6 +119,20 @@ impl CheckedStack {
     pub fn has_drifted(&self) -> bool {
         self.changed.iter().any(ChangedResource::has_drifted)
     }
+
+    /// Whether the result says more than how many resources were compared.
+    fn has_findings(&self) -> bool {
+        let without_findings = Self { compared: self.compared, ..Self::new(self.key.clone()) };
+        *self != without_findings
+    }
+}
+
+/// Returns the construct path for the name of a resource in the report.
+fn construct_path(resource: &str, paths: &BTreeMap<ResourceAddress, String>) -> Option<String> {
+    // For a part of a resource, such as one inline policy, a space and the name of the part follow the logical id.
+    let end_of_id = resource.find(' ').unwrap_or(resource.len());
+    let (id, part) = resource.split_at(end_of_id);
+    paths.get(id).map(|path| format!("{path}{part}"))
 }
 
 /// The whole result of a check.
@@ -143,6 +150,10 @@ impl Report {
     /// Returns how many resources are not as the template says.
     pub fn drifted(&self) -> usize {
         self.changed().filter(|resource| resource.has_drifted()).count()
+    }
+
+    fn drifted_stacks(&self) -> Vec<&CheckedStack> {
+        self.stacks.iter().filter(|stack| stack.has_drifted()).collect()
     }
 
     fn compared(&self) -> usize {
@@ -177,11 +188,7 @@ impl Report {
 
     /// Returns the report in full, as it is stored. Stacks about which there is nothing to say are left out.
     pub fn document(&self, execution: &str) -> Value {
-        // A stack has findings if it differs from an empty result in more than the number of compared resources.
-        let has_findings = |stack: &&CheckedStack| {
-            *stack != &CheckedStack { compared: stack.compared, ..CheckedStack::new(stack.key.clone()) }
-        };
-        let stacks: Vec<&CheckedStack> = self.stacks.iter().filter(has_findings).collect();
+        let stacks: Vec<&CheckedStack> = self.stacks.iter().filter(|stack| stack.has_findings()).collect();
         json!({ "execution": execution, "counts": self.counts(), "stacks": stacks, "warnings": self.warnings })
     }
 
@@ -191,71 +198,114 @@ impl Report {
     /// Returns `DriftCheckIncomplete` if a stack could not be checked, and `DriftFound` if anything has drifted and `fail_on_drift` is
     /// true. With `fail_on_drift`, a busy stack or a resource that could not be read makes the check incomplete, too.
     pub fn respond(&self, fail_on_drift: bool, report_key: &str, text_key: &str) -> Result<Value> {
-        let drifted_stacks: Vec<&CheckedStack> =
-            self.stacks.iter().filter(|stack| stack.has_drifted()).collect();
-        let stacks = drifted_stacks.iter().take(MAX_LISTED_STACKS).map(|stack| {
+        let response = self.response(report_key, text_key);
+        match self.check_outcome(fail_on_drift) {
+            Ok(()) => Ok(response),
+            Err(error) => Err(error.detail("answer", response)),
+        }
+    }
+
+    fn response(&self, report_key: &str, text_key: &str) -> Value {
+        let drifted_stacks = self.drifted_stacks();
+        let mut listed_stacks = Vec::new();
+        for stack in drifted_stacks.iter().take(MAX_LISTED_STACKS) {
             let count = stack.changed.iter().filter(|change| change.has_drifted()).count();
-            json!({ "stack": stack.key.stack, "region": stack.key.region, "resources": count, "accepted": stack.accepted })
-        });
+            listed_stacks.push(json!({
+                "stack": stack.key.stack,
+                "region": stack.key.region,
+                "resources": count,
+                "accepted": stack.accepted,
+            }));
+        }
 
         let outcome = if drifted_stacks.is_empty() { "same" } else { "changed" };
         let response = json!({
-            "outcome": outcome, "counts": self.counts(), "stacks": stacks.collect::<Vec<_>>(), "report": report_key, "text": text_key,
+            "outcome": outcome,
+            "counts": self.counts(),
+            "stacks": listed_stacks,
+            "report": report_key,
+            "text": text_key,
         });
-        let response = with_warnings(response, &first_items(&self.warnings));
+        with_warnings(response, &first_items(&self.warnings))
+    }
 
-        let stack_errors = self.stacks.iter().filter_map(|stack| Some((&stack.key, stack.error.as_ref()?)));
-        let stack_errors: Vec<String> =
-            stack_errors.map(|(key, error)| format!("{key}: {}", error.message)).collect();
-        if !stack_errors.is_empty() {
-            let stacks = several(stack_errors.len(), "stack");
-            let message = format!("{stacks} could not be checked: {}", abridged(&stack_errors, 5, "; "));
-            return Err(Error::new(Code::DriftCheckIncomplete, message)
-                .hint("all other stacks were checked; resolve the cause, and run the check again")
-                .detail("answer", response));
+    /// Fails with the first reason for which the execution has to fail.
+    fn check_outcome(&self, fail_on_drift: bool) -> Result<()> {
+        self.require_no_failed_stack()?;
+        if fail_on_drift {
+            self.require_no_drift()?;
+            self.require_no_unreadable_resource()?;
+            self.require_no_busy_stack()?;
+        }
+        Ok(())
+    }
+
+    fn require_no_failed_stack(&self) -> Result<()> {
+        let mut stack_errors = Vec::new();
+        for stack in &self.stacks {
+            if let Some(error) = &stack.error {
+                stack_errors.push(format!("{}: {}", stack.key, error.message));
+            }
+        }
+        if stack_errors.is_empty() {
+            return Ok(());
         }
 
-        if fail_on_drift && !drifted_stacks.is_empty() {
-            let names: Vec<String> = drifted_stacks.iter().map(|stack| stack.key.to_string()).collect();
-            let resources = several(self.drifted(), "resource");
-            let message = format!("drift was found in {resources} of {}", abridged(&names, 5, ", "));
-            let drift_command =
-                NextCommand::drift(drifted_stacks.iter().take(MAX_LISTED_STACKS).map(|stack| &stack.key));
-            let hint = format!("{drift_command} shows the changes; add `--revert` to undo them");
-            return Err(Error::new(Code::DriftFound, message).hint(hint).detail("answer", response));
+        let stacks = several(stack_errors.len(), "stack");
+        let message = format!("{stacks} could not be checked: {}", abridged(&stack_errors, 5, "; "));
+        Err(Error::new(Code::DriftCheckIncomplete, message)
+            .hint("all other stacks were checked; resolve the cause, and run the check again"))
+    }
+
+    fn require_no_drift(&self) -> Result<()> {
+        let drifted_stacks = self.drifted_stacks();
+        if drifted_stacks.is_empty() {
+            return Ok(());
         }
 
+        let names: Vec<String> = drifted_stacks.iter().map(|stack| stack.key.to_string()).collect();
+        let resources = several(self.drifted(), "resource");
+        let message = format!("drift was found in {resources} of {}", abridged(&names, 5, ", "));
+        let drift_command =
+            NextCommand::drift(drifted_stacks.iter().take(MAX_LISTED_STACKS).map(|stack| &stack.key));
+        let hint = format!("{drift_command} shows the changes; add `--revert` to undo them");
+        Err(Error::new(Code::DriftFound, message).hint(hint))
+    }
+
+    fn require_no_unreadable_resource(&self) -> Result<()> {
         let unreadable: Vec<String> = self
             .not_compared()
             .filter(|(_, entry)| entry.unreadable)
             .map(|(key, entry)| format!("`{}` of {key}: {}", entry.resource, entry.reason))
             .collect();
-        if fail_on_drift && !unreadable.is_empty() {
-            let resources = several(unreadable.len(), "resource");
-            let message = format!(
-                "{resources} could not be read, and may have drifted: {}",
-                abridged(&unreadable, 3, "; ")
-            );
-            return Err(Error::new(Code::DriftCheckIncomplete, message)
-                .hint(
-                    "if access was denied, give the role in the error permission to read these resources; then run the \
-                     check again")
-                .detail("answer", response));
+        if unreadable.is_empty() {
+            return Ok(());
         }
 
+        let resources = several(unreadable.len(), "resource");
+        let message = format!(
+            "{resources} could not be read, and may have drifted: {}",
+            abridged(&unreadable, 3, "; ")
+        );
+        Err(Error::new(Code::DriftCheckIncomplete, message).hint(
+            "if access was denied, give the role in the error permission to read these resources; then run the \
+             check again",
+        ))
+    }
+
+    fn require_no_busy_stack(&self) -> Result<()> {
         let busy: Vec<String> =
             self.stacks.iter().filter(|stack| stack.busy).map(|stack| stack.key.to_string()).collect();
-        if fail_on_drift && !busy.is_empty() {
-            let message = format!(
-                "{} could not be checked for drift, because a deploy or destroy was in progress",
-                abridged(&busy, 5, ", ")
-            );
-            return Err(Error::new(Code::DriftCheckIncomplete, message)
-                .hint("run the check again when that has finished")
-                .detail("answer", response));
+        if busy.is_empty() {
+            return Ok(());
         }
 
-        Ok(response)
+        let message = format!(
+            "{} could not be checked for drift, because a deploy or destroy was in progress",
+            abridged(&busy, 5, ", ")
+        );
+        Err(Error::new(Code::DriftCheckIncomplete, message)
+            .hint("run the check again when that has finished"))
     }
 
     /// Returns the report as a text for people.
@@ -267,7 +317,10 @@ impl Report {
             drifted => format!("Drift was found in {drifted} of {compared}."),
         };
         write_line(&mut out, 0, &headline);
-        if self.drifted() == 0 || self.not_compared().next().is_some() {
+
+        // "No drift" always comes with the limits of the check.
+        let has_omissions = self.not_compared().next().is_some();
+        if self.drifted() == 0 || has_omissions {
             self.write_not_compared(&mut out);
         }
 
@@ -294,17 +347,32 @@ impl Report {
             write_line(out, 2, &entry.describe(key));
         }
         if entries.len() > MAX_NOT_COMPARED_LINES {
-            write_line(
-                out,
-                2,
-                &format!("and {} more, which `--json` lists", entries.len() - MAX_NOT_COMPARED_LINES),
-            );
+            let unlisted = entries.len() - MAX_NOT_COMPARED_LINES;
+            write_line(out, 2, &format!("and {unlisted} more, which `--json` lists"));
         }
     }
 }
 
 impl CheckedStack {
     fn write_text(&self, out: &mut String) {
+        self.write_status(out);
+
+        if !self.changed.is_empty() {
+            self.write_heading_of_changes(out);
+        }
+        for resource in &self.changed {
+            resource.write_text(out);
+        }
+
+        if !self.consumers.is_empty() {
+            let names: Vec<String> = self.consumers.iter().map(ToString::to_string).collect();
+            let names = abridged(&names, MAX_LISTED_STACKS, ", ");
+            write_line(out, 2, &format!("Stacks that import from this one: {names}"));
+        }
+    }
+
+    /// Writes why the stack was not checked, or that the next deploy reverts what an earlier check has found.
+    fn write_status(&self, out: &mut String) {
         if let Some(error) = &self.error {
             write_paragraph(out, &format!("{} could not be checked: {}", self.key, error.message));
         }
@@ -322,56 +390,41 @@ impl CheckedStack {
              deploy undoes them; to keep one, write it into the app first";
             write_paragraph(out, &format!("{}: {note}", self.key));
         }
+    }
 
-        if !self.changed.is_empty() {
-            let will_be_undone = self.accepted && self.has_drifted();
-            let note = if will_be_undone {
-                ": the drift is now saved in cdkd's state, so the next deploy undoes these changes; to keep \
+    fn write_heading_of_changes(&self, out: &mut String) {
+        let will_be_undone = self.accepted && self.has_drifted();
+        let note = if will_be_undone {
+            ": the drift is now saved in cdkd's state, so the next deploy undoes these changes; to keep \
              one, write it into the app first"
-            } else {
-                ""
-            };
-            write_paragraph(out, &format!("{}{note}", self.key));
+        } else {
+            ""
+        };
+        write_paragraph(out, &format!("{}{note}", self.key));
+    }
+}
+
+impl ChangedResource {
+    fn write_text(&self, out: &mut String) {
+        let name = self.path.as_ref().unwrap_or(&self.resource);
+        let deleted = if self.deleted { " does not exist any more" } else { "" };
+        write_line(out, 2, &format!("{name} ({}){deleted}", self.r#type));
+        write_differences(out, 4, &self.differences.deployed);
+
+        if !self.undeliverable.is_empty() {
+            write_line(out, 4, "Undoing this would replace the resource, so `--revert` leaves it:");
+            write_differences(out, 6, &self.undeliverable);
         }
-
-        for resource in &self.changed {
-            let deleted = if resource.deleted { " does not exist any more" } else { "" };
-            write_line(
-                out,
-                2,
-                &format!(
-                    "{} ({}){deleted}",
-                    resource.path.as_ref().unwrap_or(&resource.resource),
-                    resource.r#type
-                ),
-            );
-            for difference in &resource.differences.deployed {
-                write_line(out, 4, &describe(difference));
-            }
-
-            if !resource.undeliverable.is_empty() {
-                write_line(out, 4, "Undoing this would replace the resource, so `--revert` leaves it:");
-            }
-            for difference in &resource.undeliverable {
-                write_line(out, 6, &describe(difference));
-            }
-
-            if !resource.differences.others.is_empty() {
-                write_line(out, 4, "AWS or other resources may have changed this, so `--revert` leaves it:");
-            }
-            for difference in &resource.differences.others {
-                write_line(out, 6, &describe(difference));
-            }
+        if !self.differences.others.is_empty() {
+            write_line(out, 4, "AWS or other resources may have changed this, so `--revert` leaves it:");
+            write_differences(out, 6, &self.differences.others);
         }
+    }
+}
 
-        if !self.consumers.is_empty() {
-            let names: Vec<String> = self.consumers.iter().map(ToString::to_string).collect();
-            write_line(
-                out,
-                2,
-                &format!("Stacks that import from this one: {}", abridged(&names, MAX_LISTED_STACKS, ", ")),
-            );
-        }
+fn write_differences(out: &mut String, indent: usize, differences: &[Difference]) {
+    for difference in differences {
+        write_line(out, indent, &describe(difference));
     }
 }
 
@@ -388,18 +441,27 @@ fn write_paragraph(out: &mut String, text: &str) {
 
 /// Returns the line of the report for one difference.
 fn describe(difference: &Difference) -> String {
+    let property = &difference.property;
     if let Some(references) = references_in(difference) {
-        return format!("{}: does not have the current value of {references}", difference.property);
+        return format!("{property}: does not have the current value of {references}");
     }
 
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     match (&difference.before, &difference.now) {
+        // The value contains a secret, so neither side can be shown.
         (Some(before), Some(now)) if before == MASK && now == HIDDEN => {
-            format!("{}: differs {HIDDEN}", difference.property)
+            format!("{property}: differs {HIDDEN}")
         }
-        (Some(before), Some(now)) => format!("{}: {} → {}", difference.property, text(before), text(now)),
-        (Some(before), None) => format!("{}: {} is gone", difference.property, text(before)),
-        (_, now) => format!("{}: {} is new", difference.property, text(now.as_ref().unwrap_or(&Value::Null))),
+        (Some(before), Some(now)) => format!("{property}: {} → {}", unquoted(before), unquoted(now)),
+        (Some(before), None) => format!("{property}: {} is gone", unquoted(before)),
+        (None, now) => format!("{property}: {} is new", unquoted(now.as_ref().unwrap_or(&Value::Null))),
+    }
+}
+
+/// Returns a string as it is, and any other value as JSON.
+fn unquoted(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        _ => value.to_string(),
     }
 }
 

@@ -3,8 +3,11 @@
 //! secret's value.
 //!
 //! A direct comparison would fail, because AWS reorders lists and reformats values. Only [`compare`] knows these forms.
-//! So this module puts the current value into the deployed properties, in place of its mask, and checks whether
-//! [`compare`] then finds more differences.
+//! It skips *masks*, which stand in the deployed properties for the texts with secrets. So this module *fills* the
+//! current value in for a mask, and checks whether [`compare`] then finds more differences.
+//!
+//! For example, a function's variable `URL` is `db://{{resolve:…}}@host`, and the secret is `new` now. If AWS has
+//! `db://old@host`, filling in `db://new@host` adds a difference, so `URL` is outdated.
 //!
 //! The caller gets the [`secret_texts`] of a resource, and builds a [`SecretComparison`]. It reads the secrets only for
 //! the texts that AWS returns (`is_returned`), and passes them to `outdated`.
@@ -15,7 +18,7 @@ use crate::json;
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::secrets::attribute_store::{is_kept, text_to_encode};
-use crate::secrets::dynamic_reference::HEAD;
+use crate::secrets::dynamic_reference::HEAD as REFERENCE_PREFIX;
 use crate::stack_plan::live::compare::{Difference, compare, deployed};
 use crate::stack_plan::live::resource::Resource;
 use crate::stack_plan::live::shown::HIDDEN;
@@ -32,6 +35,7 @@ const MASKS_OF_AWS: [&str; 3] = ["***", "redacted", "hidden_due_to_security_reas
 /// A text in the properties of a resource that has dynamic references to secrets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SecretText {
+    /// The JSON pointer to the text in the properties.
     pointer: String,
     pub text: Text,
 }
@@ -60,6 +64,7 @@ pub struct CurrentText<'p> {
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutdatedText {
     pub source: SecretText,
+    /// The dynamic references whose current values AWS lacks.
     references: Vec<String>,
 }
 
@@ -71,27 +76,34 @@ impl OutdatedText {
     }
 }
 
-/// Returns the references of a difference that [`OutdatedText::difference`] has made, or `None` for any other difference. `HEAD` is
-/// `{{resolve:`, with which each dynamic reference begins.
+/// Returns the references of a difference that [`OutdatedText::difference`] has made, or `None` for any other difference.
 pub(super) fn references_in(difference: &Difference) -> Option<&str> {
-    let references = difference.before.as_ref()?.as_str()?;
-    (references.starts_with(HEAD) && *difference.now.as_ref()? == HIDDEN).then_some(references)
+    let before = difference.before.as_ref()?.as_str()?;
+    let now = difference.now.as_ref()?;
+    let is_outdated_text = before.starts_with(REFERENCE_PREFIX) && *now == HIDDEN;
+    is_outdated_text.then_some(before)
 }
 
-/// Returns the texts of a resource with dynamic references, apart from those that the next deploy sends anyway. `lifted` gives the
-/// recorded properties with these references parsed.
+/// Returns the texts of a resource with dynamic references, apart from those that the next deploy sends anyway.
 pub fn secret_texts(state: &ResourceState) -> Vec<SecretText> {
-    let mut texts = Vec::new();
+    let parsed_properties = state.lifted();
     let root_pointer = "";
-    collect_texts(&state.lifted(), root_pointer, &mut texts);
-    texts.retain(|text| state.changed_by_hand().all(|name| name != text.property()));
+
+    let mut texts = Vec::new();
+    collect_texts(&parsed_properties, root_pointer, &mut texts);
+    texts.retain(|text| !is_marked_for_revert(state, text));
     texts
+}
+
+/// Whether an earlier check has marked the property of a text as drifted, so that the next deploy sends it.
+fn is_marked_for_revert(state: &ResourceState, text: &SecretText) -> bool {
+    state.changed_by_hand().any(|name| name == text.property())
 }
 
 /// Adds the texts with dynamic references in `node`, which is at the JSON pointer `pointer`.
 fn collect_texts(node: &Node, pointer: &str, texts: &mut Vec<SecretText>) {
     match node {
-        Node::Text(text) if text.secrets().any(|secret| !dynamic_references_of(secret).is_empty()) => {
+        Node::Text(text) if has_dynamic_references(text) => {
             texts.push(SecretText { pointer: pointer.to_owned(), text: text.clone() });
         }
         Node::List(items) => {
@@ -108,20 +120,28 @@ fn collect_texts(node: &Node, pointer: &str, texts: &mut Vec<SecretText>) {
     }
 }
 
-/// Returns the dynamic references of the app behind a secret. There are none for a secret that AWS has generated (`minted`), or that
-/// the handler of a custom resource has returned (`is_kept`), because nobody rotates those.
+fn has_dynamic_references(text: &Text) -> bool {
+    text.secrets().any(|secret| !dynamic_references_of(secret).is_empty())
+}
+
+/// Returns the dynamic references that the app has written for a secret.
 fn dynamic_references_of(secret: &Secret) -> Vec<String> {
     // The secret may stand for the Base64 of a text, which has references itself.
     if let Some(encoded) = text_to_encode(secret) {
         return encoded.secrets().flat_map(dynamic_references_of).collect();
     }
-    if secret.minted.is_some() || is_kept(secret) || !secret.token.starts_with(HEAD) {
+
+    // Nobody rotates these two kinds of secrets.
+    let is_generated_by_aws = secret.minted.is_some();
+    let is_from_custom_resource = is_kept(secret);
+    if is_generated_by_aws || is_from_custom_resource {
         return Vec::new();
     }
-    vec![secret.token.clone()]
+
+    if secret.token.starts_with(REFERENCE_PREFIX) { vec![secret.token.clone()] } else { Vec::new() }
 }
 
-/// A value for the text at a JSON pointer.
+/// A value to fill in for the mask at a JSON pointer.
 #[derive(Clone, Copy)]
 struct Filling<'f> {
     pointer: &'f str,
@@ -145,19 +165,7 @@ impl<'c> SecretComparison<'c> {
         let mut schema = schema::lookup(&resource.type_name).unwrap_or_default().into_owned();
         schema.create_only.clear();
 
-        let mut model = model.clone();
-        for (name, property) in model.as_object_mut().into_iter().flatten() {
-            // If AWS always returns a property, an empty text in it is one that somebody has emptied.
-            let may_be_withheld = !facts(&resource.type_name).drift.always_returned.contains(name);
-            json::edit_strings(property, &mut |text| {
-                let lower_case = text.to_lowercase();
-                if may_be_withheld && text.is_empty()
-                    || MASKS_OF_AWS.iter().any(|mask| lower_case.contains(mask))
-                {
-                    MASK.clone_into(text);
-                }
-            });
-        }
+        let model = mask_withheld_values(&resource.type_name, model);
         Self { state, resource, schema, masked: deployed(state), model }
     }
 
@@ -175,7 +183,7 @@ impl<'c> SecretComparison<'c> {
             .iter()
             .map(|current| Filling { pointer: &current.source.pointer, value: current.value })
             .collect();
-        if self.count_differences(&all_fillings) <= self.count_differences(&[]) {
+        if !self.adds_differences(&all_fillings, &[]) {
             return Vec::new();
         }
 
@@ -193,13 +201,18 @@ impl<'c> SecretComparison<'c> {
     /// remaining mask can hide a whole definition with substitutions, and one difference can cover a whole item of a
     /// list.
     fn makes_difference(&self, filling: Filling<'_>, all_fillings: &[Filling<'_>]) -> bool {
-        if self.count_differences(&[filling]) > self.count_differences(&[]) {
+        if self.adds_differences(&[filling], &[]) {
             return true;
         }
 
         let other_fillings: Vec<Filling<'_>> =
             all_fillings.iter().copied().filter(|other| other.pointer != filling.pointer).collect();
-        self.count_differences(all_fillings) > self.count_differences(&other_fillings)
+        self.adds_differences(all_fillings, &other_fillings)
+    }
+
+    /// Whether the properties differ from AWS in more places with `fillings` than with `fewer_fillings`.
+    fn adds_differences(&self, fillings: &[Filling<'_>], fewer_fillings: &[Filling<'_>]) -> bool {
+        self.count_differences(fillings) > self.count_differences(fewer_fillings)
     }
 
     /// Counts the differences from AWS after these values are filled into the masked properties.
@@ -211,7 +224,7 @@ impl<'c> SecretComparison<'c> {
             }
         }
 
-        // AWS stores an inline policy once for each of its roles, users and groups.
+        // AWS stores an inline policy once for each of its roles, users and groups. `self.resource` is one such *part*.
         let mut parts = schema::expand(self.state.type_name(), &properties).into_iter().flatten();
         if let Some(part) = parts.find(|part| part.key == self.resource.part) {
             properties = part.desired;
@@ -225,7 +238,9 @@ impl<'c> SecretComparison<'c> {
         let live_property = &self.model[current.source.property()];
         let mut changed = Vec::new();
         for (secret, plaintext) in &current.secrets {
-            if !json::strings(live_property).any(|live_string| live_string.contains(plaintext)) {
+            let aws_has_value =
+                json::strings(live_property).any(|live_string| live_string.contains(plaintext));
+            if !aws_has_value {
                 changed.extend(dynamic_references_of(secret));
             }
         }
@@ -236,33 +251,69 @@ impl<'c> SecretComparison<'c> {
     }
 }
 
+/// Returns the properties in AWS, with cdkd's mask for each text that AWS withholds.
+fn mask_withheld_values(type_name: &str, model: &Value) -> Value {
+    let mut model = model.clone();
+    for (name, property) in model.as_object_mut().into_iter().flatten() {
+        let is_always_returned = facts(type_name).drift.always_returned.contains(name);
+        json::edit_strings(property, &mut |text| {
+            // If AWS always returns a property, an empty text in it is one that somebody has emptied.
+            let is_left_empty_by_aws = text.is_empty() && !is_always_returned;
+            if is_left_empty_by_aws || contains_mask_of_aws(text) {
+                MASK.clone_into(text);
+            }
+        });
+    }
+    model
+}
+
+fn contains_mask_of_aws(text: &str) -> bool {
+    let lower_case = text.to_lowercase();
+    MASKS_OF_AWS.iter().any(|mask| lower_case.contains(mask))
+}
+
 /// Whether a revert can give a resource the current value of a text: by an update, or by a replacement that is known to lose nothing.
 pub fn can_be_delivered(state: &ResourceState, text: &SecretText) -> bool {
     // A type that cdkd deploys in parts, such as `AWS::IAM::Policy`, gets its parts written again.
     if schema::is_expanded(state.type_name()) {
         return true;
     }
-    let schema = schema::lookup(state.type_name()).unwrap_or_default();
-    let properties = state.properties();
 
-    // This is what the plan of the revert would compare.
+    let schema = schema::lookup(state.type_name()).unwrap_or_default();
+    if revert_may_replace(state, &schema, text) {
+        is_safe_to_replace(state, &schema)
+    } else {
+        !is_in_create_only_property(&schema, text)
+    }
+}
+
+/// Whether the plan of a revert, which sends the property of `text` again, may replace the resource.
+fn revert_may_replace(state: &ResourceState, schema: &TypeSchema, text: &SecretText) -> bool {
+    // This is what that plan would compare.
     let mut marked_as_drifted = state.clone();
     marked_as_drifted.add_changed_by_hand([text.property().as_str()]);
     let before = comparable(&marked_as_drifted, &state.lifted());
-    if schema.may_replace(&before, properties) || !schema.mutable() {
-        // The type has to allow the replacement. The resource must not be in a CloudFormation stack, and must have no fixed name
-        // that its successor would need too.
-        return facts(state.type_name()).drift.is_replaced_for_secrets
-            && state.stack().is_none()
-            && fixed_identity(&schema, properties, properties).is_empty();
+
+    schema.may_replace(&before, state.properties()) || !schema.mutable()
+}
+
+/// Whether a resource may be replaced only to give it the current value of a secret.
+fn is_safe_to_replace(state: &ResourceState, schema: &TypeSchema) -> bool {
+    let type_allows_it = facts(state.type_name()).drift.is_replaced_for_secrets;
+    let is_in_cloudformation_stack = state.stack().is_some();
+    if !type_allows_it || is_in_cloudformation_stack {
+        return false;
     }
 
+    // The new resource could not be created beside the old one if both need the same name.
+    let fixed_names = fixed_identity(schema, state.properties(), state.properties());
+    fixed_names.is_empty()
+}
+
+fn is_in_create_only_property(schema: &TypeSchema, text: &SecretText) -> bool {
     let path = PropertyPath::new(json::segments(&text.pointer));
-    !schema
-        .create_only
-        .iter()
-        .chain(&schema.conditional_create_only)
-        .any(|create_only_path| create_only_path.covers(&path))
+    let mut create_only_paths = schema.create_only.iter().chain(&schema.conditional_create_only);
+    create_only_paths.any(|create_only_path| create_only_path.covers(&path))
 }
 
 #[cfg(test)]

@@ -38,7 +38,8 @@ impl StackSecrets {
     pub fn new(record: &Record, redactor: Option<Redactor>) -> Self {
         let mut on_record = KnownTexts::default();
         // A stack without secrets has nothing to hide, and needs no list of harmless texts.
-        if redactor.as_ref().is_none_or(|redactor| !redactor.is_empty()) {
+        let has_no_secrets = redactor.as_ref().is_some_and(Redactor::is_empty);
+        if !has_no_secrets {
             on_record.add_all(&record.content());
         }
         Self { redactor, on_record }
@@ -47,14 +48,16 @@ impl StackSecrets {
     /// Whether a text may contain a secret.
     fn may_contain_secret(&self, text: &str) -> bool {
         // ARNs, and texts that the record has anyway, are never hidden.
-        let is_new = |part: &str| !is_arn(text) && !self.on_record.contains(part);
-        match &self.redactor {
-            Some(redactor) => {
-                redactor.find(text).into_iter().filter_map(|found| text.get(found.range)).any(is_new)
-            }
-            // A common text is a plain word or number, such as `postgres` or `5432`.
-            None => !is_common(text) && is_new(text),
+        if is_arn(text) {
+            return false;
         }
+        let Some(redactor) = &self.redactor else {
+            // A common text is a plain word or number, such as `postgres` or `5432`.
+            return !is_common(text) && !self.on_record.contains(text);
+        };
+
+        let mut plaintexts = redactor.find(text).into_iter().filter_map(|found| text.get(found.range));
+        plaintexts.any(|plaintext| !self.on_record.contains(plaintext))
     }
 
     /// Hides whole texts, so that later comparisons leave them out.
@@ -69,14 +72,19 @@ impl StackSecrets {
     /// Hides the possible secrets in the values and the paths of differences.
     pub fn hide_in(&self, differences: &mut Differences) {
         for difference in differences.deployed.iter_mut().chain(&mut differences.others) {
-            difference.before.iter_mut().chain(&mut difference.now).for_each(|value| self.hide(value));
-
-            // The path of a difference can contain the key of a list item, which may be a secret too.
-            if let Some((list, key)) = difference.property.split_once('[')
-                && self.may_contain_secret(key.split(']').next().unwrap_or(key))
-            {
-                difference.property = format!("{list}[{HIDDEN}]");
+            for value in difference.before.iter_mut().chain(&mut difference.now) {
+                self.hide(value);
             }
+            self.hide_key_in_path(&mut difference.property);
+        }
+    }
+
+    /// Hides the key of a list item in a path such as `Tags[team].Value`, if that key may be a secret.
+    fn hide_key_in_path(&self, path: &mut String) {
+        let Some((list, rest)) = path.split_once('[') else { return };
+        let key = rest.split(']').next().unwrap_or(rest);
+        if self.may_contain_secret(key) {
+            *path = format!("{list}[{HIDDEN}]");
         }
     }
 }

@@ -4,6 +4,8 @@
 //! notifications of a bucket, are gone. The custom resource's properties have not changed, so they have to be marked as
 //! changed for its handler to run again.
 
+use serde_json::Value;
+
 use crate::address::ResourceAddress;
 use crate::schema;
 use crate::stack_plan::identity::names;
@@ -16,18 +18,31 @@ pub fn properties_that_name<'s>(
     address: &ResourceAddress,
     deleted: &ResourceState,
 ) -> Vec<&'s str> {
-    if !schema::is_custom(state.type_name()) || state.depends_on().all(|need| need != address) {
+    let is_dependent_custom_resource =
+        schema::is_custom(state.type_name()) && state.depends_on().any(|dependency| dependency == address);
+    if !is_dependent_custom_resource {
         return Vec::new();
     }
 
-    let deleted_names: Vec<&str> = [deleted.id().as_str()].into_iter().chain(deleted.arn()).collect();
-    let properties = state.properties().as_object().into_iter().flatten();
-    let naming = properties.filter(|(_, value)| {
-        // `AwsCustomResource` has its calls as JSON in a text.
-        deleted_names.iter().any(|name| {
-            names(value, &(*name).into())
-                || value.as_str().is_some_and(|text| text.contains(&format!("\"{name}\"")))
-        })
-    });
-    naming.map(|(property, _)| property.as_str()).collect()
+    let mut identifiers = vec![deleted.id().as_str()];
+    identifiers.extend(deleted.arn());
+
+    let mut properties = Vec::new();
+    for (property, value) in state.properties().as_object().into_iter().flatten() {
+        if identifiers.iter().any(|identifier| mentions(value, identifier)) {
+            properties.push(property.as_str());
+        }
+    }
+    properties
+}
+
+/// Whether the value of a property contains an id or an ARN.
+fn mentions(value: &Value, identifier: &str) -> bool {
+    if names(value, &identifier.into()) {
+        return true;
+    }
+
+    // `AwsCustomResource` has its calls as JSON in a text, so the identifier is in quotes there.
+    let Some(json_text) = value.as_str() else { return false };
+    json_text.contains(&format!("\"{identifier}\""))
 }

@@ -12,7 +12,7 @@ use crate::name::{RecordKey, Region};
 use crate::run::document;
 
 /// How many batches of one region are checked at the same time.
-const AT_ONCE: usize = 4;
+const MAX_BATCHES_PER_REGION: usize = 4;
 
 /// How many resources a batch reads per second if its region has many stacks. The four batches of a region then read
 /// 20, which leaves most of the rate limit of AWS to deploys and people.
@@ -61,19 +61,23 @@ pub fn batches(stacks: impl IntoIterator<Item = RecordKey>) -> Vec<StackGroup> {
     for key in stacks {
         regions.entry(key.region.clone()).or_default().push(key);
     }
-    let divide = |stacks: Vec<RecordKey>| {
-        // Few stacks are read as fast as AWS allows it, because somebody waits for the response.
-        let reads_per_second = (stacks.len() > AT_ONCE).then_some(READS_PER_SECOND);
-        let mut batches =
-            vec![StackGroup { stacks: Vec::new(), reads_per_second }; stacks.len().min(AT_ONCE)];
-        for (position, key) in stacks.into_iter().enumerate() {
-            if let Some(batch) = batches.get_mut(position % AT_ONCE) {
-                batch.stacks.push(key);
-            }
+    regions.into_values().flat_map(batches_of_region).collect()
+}
+
+/// Deals the stacks of one region out to its batches in turn.
+fn batches_of_region(stacks: Vec<RecordKey>) -> Vec<StackGroup> {
+    // Few stacks are read as fast as AWS allows it, because somebody waits for the response.
+    let has_many_stacks = stacks.len() > MAX_BATCHES_PER_REGION;
+    let reads_per_second = has_many_stacks.then_some(READS_PER_SECOND);
+
+    let batch_count = stacks.len().min(MAX_BATCHES_PER_REGION);
+    let mut batches = vec![StackGroup { stacks: Vec::new(), reads_per_second }; batch_count];
+    for (position, key) in stacks.into_iter().enumerate() {
+        if let Some(batch) = batches.get_mut(position % MAX_BATCHES_PER_REGION) {
+            batch.stacks.push(key);
         }
-        batches
-    };
-    regions.into_values().flat_map(divide).collect()
+    }
+    batches
 }
 
 // Each line gives a document its name in S3, and names the field that has its execution.

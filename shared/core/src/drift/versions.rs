@@ -15,22 +15,27 @@ const SETTINGS: [&str; 6] = ["Environment", "Handler", "MemorySize", "Role", "Ru
 /// Returns how a version differs from the deployed properties of its `function`. `response` is that of `GetFunction` for the
 /// version. The differences may contain secrets.
 pub fn frozen_settings(function: &Resource, response: &Value) -> Differences {
-    let mut live = Map::new();
+    let live = returned_settings(response);
+    let schema = schema::lookup(&function.type_name).unwrap_or_default();
+    let mut drift = compare(&schema, &function.deployed, None, &Value::Object(live.clone())).deployed;
+
+    // A property that the response lacks is not known, and so no difference.
+    drift.retain(|difference| {
+        let top_level_property = difference.property.split(['.', '[']).next().unwrap_or_default();
+        live.contains_key(top_level_property)
+    });
+    Differences { deployed: drift, others: Vec::new() }
+}
+
+/// Returns those of the [`SETTINGS`] for which a response of `GetFunction` has a value.
+fn returned_settings(response: &Value) -> Map<String, Value> {
+    let mut settings = Map::new();
     for name in SETTINGS {
         // Lambda returns an `Error` instead of variables that it cannot decrypt.
         let value = &response["Configuration"][name];
         if !value.is_null() && value.get("Error").is_none() {
-            live.insert(name.to_owned(), value.clone());
+            settings.insert(name.to_owned(), value.clone());
         }
     }
-
-    let schema = schema::lookup(&function.type_name).unwrap_or_default();
-    let mut deployed = compare(&schema, &function.deployed, None, &Value::Object(live.clone())).deployed;
-
-    // A property that the response lacks is not known, and so no difference.
-    deployed.retain(|difference| {
-        let property = difference.property.split(['.', '[']).next().unwrap_or_default();
-        live.contains_key(property)
-    });
-    Differences { deployed, others: Vec::new() }
+    settings
 }

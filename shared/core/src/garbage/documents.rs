@@ -39,18 +39,21 @@ impl StateObject {
     /// Classifies an object by its key. The prefix of the records is ignored, because several installations may
     /// share the bucket and the asset storage.
     pub fn from_key(key: &str) -> Option<Self> {
-        if key.ends_with("/state.json")
-            || key.starts_with("cdkd-templates/")
-            || key.starts_with("cdkd-journal/")
-        {
+        let is_record = key.ends_with("/state.json");
+        let is_template = key.starts_with("cdkd-templates/");
+        let is_journal = key.starts_with("cdkd-journal/");
+        if is_record || is_template || is_journal {
             return Some(Self::Document);
         }
 
         if let Some(queue_entry) = key.strip_prefix("cdkd-line/") {
-            return Run::from_execution(queue_entry.rsplit('/').next()?.strip_suffix(".json")?)
-                .map(Self::Waiting);
+            // The file of a queue entry is named after the ARN of its execution.
+            let file_name = queue_entry.rsplit('/').next()?;
+            let execution = file_name.strip_suffix(".json")?;
+            return Run::from_execution(execution).map(Self::Waiting);
         }
 
+        // The key of a lock is `{prefix}/{stack}/{region}/lock.json`.
         let mut segments_from_end = key.strip_suffix("/lock.json")?.rsplit('/');
         let region = segments_from_end.next()?;
         let stack = segments_from_end.next()?;
@@ -63,7 +66,8 @@ impl StateObject {
 /// Fails with `InvalidState` if the document cannot be parsed, because it may have lost references to assets.
 #[expect(clippy::zero_sized_map_values, reason = "only the form of the document matters")]
 pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>> {
-    if !matches!(key.rsplit('.').next(), Some("txt" | "html")) {
+    let is_report = matches!(key.rsplit('.').next(), Some("txt" | "html"));
+    if !is_report {
         serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(body).map_err(|error| {
             let message =
                 format!("cdkd's file `{key}` in S3 cannot be parsed, so it is unknown which assets are still in use: {error}");
@@ -80,7 +84,8 @@ pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>>
 /// Fails with `StackLocked` if another tool holds the lock, because the assets that it needs are unknown.
 pub fn run_at_work(lock: &Lock, key: &RecordKey, now: Timestamp) -> Result<Option<Run>> {
     match lock.execution().and_then(Run::from_execution) {
-        Some(run) => Ok(Some(run).filter(|run| !run.operation.only_examines())),
+        Some(run) if run.operation.only_examines() => Ok(None),
+        Some(run) => Ok(Some(run)),
         None if lock.has_expired(now) => Ok(None),
         None => Err(lock.refusal(key)),
     }
@@ -110,16 +115,14 @@ struct StoredCache {
 impl ReadDocuments {
     /// Reads the cache. It is treated as empty if it is invalid or from another version, because it only saves time.
     pub fn parse(body: &[u8]) -> Self {
-        let stored =
-            serde_json::from_slice::<StoredCache>(body).ok().filter(|stored| stored.reader == CACHE_VERSION);
-        let Some(stored) = stored else { return Self::default() };
+        let Ok(stored) = serde_json::from_slice::<StoredCache>(body) else { return Self::default() };
+        if stored.reader != CACHE_VERSION {
+            return Self::default();
+        }
 
         let mut documents = BTreeMap::new();
         for (key, (etag, encoded)) in stored.documents {
-            let Ok(bytes) = STANDARD_NO_PAD.decode(encoded) else { continue };
-            let (whole_hashes, excess_bytes) = bytes.as_chunks();
-            if excess_bytes.is_empty() {
-                let hashes = whole_hashes.iter().copied().map(ShortHash).collect();
+            if let Some(hashes) = decode_hashes(&encoded) {
                 documents.insert(key, ReadDocument { etag, hashes });
             }
         }
@@ -127,12 +130,11 @@ impl ReadDocuments {
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        let documents = self.documents.iter().map(|(key, document)| {
-            let bytes: Vec<u8> = document.hashes.iter().flat_map(|hash| hash.0).collect();
-            (key.clone(), (document.etag.clone(), STANDARD_NO_PAD.encode(bytes)))
-        });
-        serde_json::to_vec(&StoredCache { reader: CACHE_VERSION, documents: documents.collect() })
-            .unwrap_or_default()
+        let mut documents = BTreeMap::new();
+        for (key, document) in &self.documents {
+            documents.insert(key.clone(), (document.etag.clone(), encode_hashes(&document.hashes)));
+        }
+        serde_json::to_vec(&StoredCache { reader: CACHE_VERSION, documents }).unwrap_or_default()
     }
 
     pub fn insert(&mut self, key: String, etag: String, hashes: BTreeSet<ShortHash>) {
@@ -153,6 +155,22 @@ impl ReadDocuments {
     pub fn hashes(&self) -> BTreeSet<ShortHash> {
         self.documents.values().flat_map(|document| document.hashes.iter().copied()).collect()
     }
+}
+
+/// Joins the bytes of all hashes, and encodes them in Base64.
+fn encode_hashes(hashes: &[ShortHash]) -> String {
+    let bytes: Vec<u8> = hashes.iter().flat_map(|hash| hash.0).collect();
+    STANDARD_NO_PAD.encode(bytes)
+}
+
+/// Reverses [`encode_hashes`]. Returns `None` if the text is damaged.
+fn decode_hashes(encoded: &str) -> Option<Box<[ShortHash]>> {
+    let bytes = STANDARD_NO_PAD.decode(encoded).ok()?;
+    let (whole_hashes, excess_bytes) = bytes.as_chunks::<16>();
+    if !excess_bytes.is_empty() {
+        return None;
+    }
+    Some(whole_hashes.iter().copied().map(ShortHash).collect())
 }
 
 #[cfg(test)]

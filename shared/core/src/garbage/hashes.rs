@@ -31,7 +31,8 @@ impl ShortHash {
 
 /// Returns the hash in the name of an asset: the last segment of a key, a tag or a digest, up to the first dot.
 pub fn hash_of(name: &str) -> Option<ShortHash> {
-    let digits = name.rsplit(['/', ':']).next()?.split('.').next()?;
+    let last_segment = name.rsplit(['/', ':']).next()?;
+    let digits = last_segment.split('.').next()?;
     let is_hash = digits.len() == HASH_DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     is_hash.then(|| ShortHash::from_digits(digits.as_bytes()))
 }
@@ -54,11 +55,13 @@ fn add_plain_hashes(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
 
 /// Adds the hashes in every run of Base64 characters.
 fn add_encoded_hashes(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
+    // These are the six-bit values of the characters of the current run.
     let mut sextets = Vec::new();
     let mut is_escaped = false;
     // The extra quote ends a run of Base64 characters at the end of the document.
     for byte in text.iter().chain(b"\"") {
         match byte {
+            // A backslash does not end the run, because JSON may write a slash as `\/`.
             b'\\' => {
                 is_escaped = true;
                 continue;
@@ -92,18 +95,25 @@ fn sextet(character: u8) -> Option<u8> {
 fn flush_base64_run(sextets: &mut Vec<u8>, hashes: &mut BTreeSet<ShortHash>) {
     if sextets.len() >= MIN_BASE64_LENGTH {
         for alignment in 0..4 {
-            let groups = sextets.get(alignment..).unwrap_or_default().chunks(4);
-            let bytes = groups.flat_map(|group| {
-                // Four characters give 24 bits, which are the last three bytes of a `u32`.
-                let bits =
-                    (0..4).fold(0_u32, |bits, index| bits << 6 | u32::from(*group.get(index).unwrap_or(&0)));
-                let [_, bytes @ ..] = bits.to_be_bytes();
-                bytes
-            });
-            add_plain_hashes(&bytes.collect::<Vec<u8>>(), hashes);
+            let aligned = sextets.get(alignment..).unwrap_or_default();
+            let bytes: Vec<u8> = aligned.chunks(4).flat_map(decode_group).collect();
+            add_plain_hashes(&bytes, hashes);
         }
     }
     sextets.clear();
+}
+
+/// Decodes four Base64 characters to three bytes. A shorter group is filled up with zeros.
+fn decode_group(sextets: &[u8]) -> [u8; 3] {
+    let mut bits = 0_u32;
+    for index in 0..4 {
+        let sextet = sextets.get(index).copied().unwrap_or(0);
+        bits = (bits << 6) | u32::from(sextet);
+    }
+
+    // The 24 bits are the last three bytes of the `u32`.
+    let [_, bytes @ ..] = bits.to_be_bytes();
+    bytes
 }
 
 #[cfg(test)]

@@ -65,20 +65,29 @@ pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
         let group_digests = with_ancestors(&image.digest, &parents);
         let group: Vec<&Image> =
             group_digests.iter().filter_map(|digest| by_digest.get(digest).copied()).collect();
-        let group_names: BTreeSet<String> =
-            group.iter().flat_map(|member| names_of(repository, member)).collect();
-        let published = group.iter().map(|member| member.pushed).max().unwrap_or(image.pushed);
+        assets.extend(assets_of_image(repository, image, &group));
+    }
+    assets
+}
 
-        let asset_names = match image.tags.as_slice() {
-            [] => vec![format!("{repository}@{}", image.digest)],
-            tags => tags.iter().map(|tag| tagged_name(repository, tag)).collect(),
-        };
-        for (position, name) in asset_names.into_iter().enumerate() {
-            let related = group_names.iter().filter(|other| **other != name).cloned().collect();
-            // An image with several tags is stored only once, so its size is counted only once.
-            let bytes = if position == 0 { image.bytes } else { 0 };
-            assets.push(StoredAsset { name, is_image: true, related, bytes, published });
-        }
+/// Returns the assets of one image. `group` has that image, and all images that keep it in use.
+fn assets_of_image(repository: &str, image: &Image, group: &[&Image]) -> Vec<StoredAsset> {
+    let group_names: BTreeSet<String> =
+        group.iter().flat_map(|member| names_of(repository, member)).collect();
+    // An image counts as young as long as any image of its group is.
+    let published = group.iter().map(|member| member.pushed).max().unwrap_or(image.pushed);
+
+    let asset_names = match image.tags.as_slice() {
+        [] => vec![name_by_digest(repository, image)],
+        tags => tags.iter().map(|tag| tagged_name(repository, tag)).collect(),
+    };
+
+    let mut assets = Vec::new();
+    for (position, name) in asset_names.into_iter().enumerate() {
+        let related = group_names.iter().filter(|group_name| **group_name != name).cloned().collect();
+        // An image with several tags is stored only once, so its size is counted only once.
+        let bytes = if position == 0 { image.bytes } else { 0 };
+        assets.push(StoredAsset { name, is_image: true, related, bytes, published });
     }
     assets
 }
@@ -112,7 +121,11 @@ fn with_ancestors<'i>(digest: &'i str, parents: &BTreeMap<&'i str, Vec<&'i str>>
 /// Returns all names by which a template or a record may refer to an image.
 fn names_of(repository: &str, image: &Image) -> impl Iterator<Item = String> {
     let tags = image.tags.iter().map(|tag| tagged_name(repository, tag));
-    tags.chain([format!("{repository}@{}", image.digest)])
+    tags.chain([name_by_digest(repository, image)])
+}
+
+fn name_by_digest(repository: &str, image: &Image) -> String {
+    format!("{repository}@{}", image.digest)
 }
 
 #[cfg(test)]

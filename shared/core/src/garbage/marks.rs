@@ -91,17 +91,14 @@ impl Marks {
 
         let mut reasons = Vec::new();
         for &name in unused {
-            let (mark, reason) = match earlier.get(name) {
-                Some(Mark::Marked(since)) if now.since(*since) >= GRACE_PERIOD => {
-                    (Mark::Marked(*since), Reason::Due)
-                }
-                Some(Mark::Marked(since)) => (Mark::Marked(*since), Reason::Marked),
-                Some(Mark::Deleting(until)) if *until > now => (Mark::Deleting(*until), Reason::Deleted),
+            let mark = match earlier.get(name).copied() {
+                Some(Mark::Marked(since)) => Mark::Marked(since),
+                Some(Mark::Deleting(deadline)) if deadline > now => Mark::Deleting(deadline),
                 // An asset that outlived its deletion is marked like a new one, because a run may rely on it again.
-                Some(Mark::Deleting(_)) | None => (Mark::Marked(now), Reason::Marked),
+                Some(Mark::Deleting(_)) | None => Mark::Marked(now),
             };
             self.marks.insert(name.to_owned(), mark);
-            reasons.push(reason);
+            reasons.push(mark.reason(now));
         }
         reasons
     }
@@ -117,7 +114,9 @@ impl Marks {
         let mut again = PublishAgain::default();
         for name in assets {
             match self.marks.get(name) {
-                Some(Mark::Marked(_)) => drop(self.marks.remove(name)),
+                Some(Mark::Marked(_)) => {
+                    self.marks.remove(name);
+                }
                 Some(mark @ Mark::Deleting(until)) if mark.is_recent_deletion(now) => {
                     again.assets.push(name.to_owned());
                     again.after = again.after.max(*until);
@@ -130,6 +129,15 @@ impl Marks {
 }
 
 impl Mark {
+    /// Returns what the mark means for its asset at the time `now`.
+    fn reason(self, now: Timestamp) -> Reason {
+        match self {
+            Self::Marked(since) if now.since(since) >= GRACE_PERIOD => Reason::Due,
+            Self::Marked(_) => Reason::Marked,
+            Self::Deleting(_) => Reason::Deleted,
+        }
+    }
+
     /// Whether this is the mark of a current or recent deletion.
     fn is_recent_deletion(self, now: Timestamp) -> bool {
         matches!(self, Self::Deleting(until) if until + DELETION_REMEMBERED_FOR > now)

@@ -37,6 +37,13 @@ pub struct StoredAsset {
     pub published: Timestamp,
 }
 
+impl StoredAsset {
+    /// Returns the asset's own name, and the related ones.
+    fn all_names(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.name).chain(&self.related).map(String::as_str)
+    }
+}
+
 /// Why an asset is kept or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -59,6 +66,7 @@ pub enum Reason {
 /// What protects assets from being deleted.
 #[derive(Clone, Copy, Debug)]
 pub struct Protection<'a> {
+    /// The hashes that the documents contain.
     pub used: &'a BTreeSet<ShortHash>,
     /// Prefixes of the object keys and image tags to keep.
     pub keep: &'a [String],
@@ -71,23 +79,23 @@ pub struct Protection<'a> {
 impl Protection<'_> {
     /// Returns why an asset stays, or `None` if nobody uses it.
     pub fn reason(&self, asset: &StoredAsset) -> Option<Reason> {
-        let names = || std::iter::once(&asset.name).chain(&asset.related);
-        let has_kept_prefix = |name: &String| {
-            let tag = name.rsplit_once(':').map_or("", |(_, tag)| tag);
-            self.keep.iter().any(|prefix| name.starts_with(prefix) || tag.starts_with(prefix))
-        };
-
-        if names().any(has_kept_prefix) {
+        if asset.all_names().any(|name| self.has_prefix_to_keep(name)) {
             Some(Reason::Kept)
-        } else if names().any(|name| hash_of(name).is_none()) {
+        } else if asset.all_names().any(|name| hash_of(name).is_none()) {
             Some(Reason::NoHash)
-        } else if names().filter_map(|name| hash_of(name)).any(|hash| self.used.contains(&hash)) {
+        } else if asset.all_names().filter_map(hash_of).any(|hash| self.used.contains(&hash)) {
             Some(Reason::InUse)
         } else if self.now.since(asset.published) < self.older_than {
             Some(Reason::Young)
         } else {
             None
         }
+    }
+
+    /// Whether the name of an asset, or the image tag in that name, begins with a prefix of `self.keep`.
+    fn has_prefix_to_keep(&self, name: &str) -> bool {
+        let tag = name.rsplit_once(':').map_or("", |(_, tag)| tag);
+        self.keep.iter().any(|prefix| name.starts_with(prefix) || tag.starts_with(prefix))
     }
 }
 

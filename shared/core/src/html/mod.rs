@@ -6,15 +6,19 @@ use crate::text::{escape, is_unprintable};
 /// What all pages look like.
 const STYLE: &str = include_str!("style.css");
 
-/// Fills in a page. `page` has the placeholder `{style}` and then those of `parts`, in their order.
+/// Replaces the placeholders of a page. `parts` has pairs of a placeholder and its HTML, such as `("{title}", "Plan")`.
+/// The page must have `{style}` first, and then the placeholders of `parts` in their order.
 pub(crate) fn fill(page: &str, parts: &[(&str, String)]) -> String {
-    let length = page.len() + STYLE.len() + parts.iter().map(|(_, part)| part.len()).sum::<usize>();
-    let mut out = String::with_capacity(length);
-    let mut rest = page;
+    let mut replacements = vec![("{style}", STYLE)];
+    replacements.extend(parts.iter().map(|(placeholder, part)| (*placeholder, part.as_str())));
+
+    let inserted_length: usize = replacements.iter().map(|(_, part)| part.len()).sum();
+    let mut out = String::with_capacity(page.len() + inserted_length);
+
     // The placeholders are replaced in one pass, because an inserted text may look like a placeholder.
-    let parts = parts.iter().map(|(place, part)| (*place, part.as_str()));
-    for (place, part) in [("{style}", STYLE)].into_iter().chain(parts) {
-        let Some((before, after)) = rest.split_once(place) else { continue };
+    let mut rest = page;
+    for (placeholder, part) in replacements {
+        let Some((before, after)) = rest.split_once(placeholder) else { continue };
         out.push_str(before);
         out.push_str(part);
         rest = after;

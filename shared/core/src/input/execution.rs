@@ -15,7 +15,7 @@ use super::fields::Field;
 use super::moves::MoveResources;
 use super::options::{Options, is_default};
 use super::triggers::RollbackTriggers;
-use super::{Form, check_fields, present};
+use super::{Form, check_fields, non_null_fields, split_path};
 use crate::error::{Code, Error, Result};
 use crate::input::pending::PendingOutputs;
 
@@ -36,32 +36,60 @@ pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<(T, Vec<S
         return Err(Error::new(Code::InvalidInput, format!("{} is not a JSON object", form.name)));
     }
     let warnings = check_fields(input, form)?;
+    let parsed = parse_field_by_field(input, form)?;
+    Ok((parsed, warnings))
+}
 
-    // The fields are copied one by one, and the copy is parsed after each, so that the first wrong field is known.
-    let mut copied_input = Value::Object(Map::new());
-    let mut parsed = None;
+/// Copies the known fields of an input one by one, and parses the copy after each. So the first failure tells which
+/// field is wrong.
+fn parse_field_by_field<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<T> {
     let fields = (form.fields)();
+    let mut copy = Value::Object(Map::new());
+    let mut last_parsed = None;
+
     for Field { path, expected } in &fields {
-        let (parent, name) = super::split_path(path);
-        let input_parent = if parent.is_empty() { input } else { &input[parent] };
-        let Some((_, value)) = present(input_parent).find(|(field_name, _)| *field_name == name) else {
-            continue;
-        };
+        let Some(value) = field_at(input, path) else { continue };
 
         // An object such as `options` begins empty, because its fields follow in later rounds.
-        let has_known_subfields =
-            value.is_object() && fields.iter().any(|other| super::split_path(&other.path).0 == path);
-        let copied_parent = if parent.is_empty() { &mut copied_input } else { &mut copied_input[parent] };
-        copied_parent[name] = if has_known_subfields { Value::Object(Map::new()) } else { value.clone() };
-        parsed = Some(T::deserialize(&copied_input).map_err(|_| form.wrong_field(path, expected))?);
+        if value.is_object() && has_subfields(&fields, path) {
+            set_field(&mut copy, path, Value::Object(Map::new()));
+        } else {
+            set_field(&mut copy, path, value.clone());
+        }
+
+        let parsed = T::deserialize(&copy).map_err(|_| form.wrong_field(path, expected))?;
+        last_parsed = Some(parsed);
     }
 
-    let parsed = match parsed {
-        Some(parsed) => parsed,
-        None => T::deserialize(&copied_input)
-            .map_err(|error| Error::new(Code::InternalError, error.to_string()))?,
-    };
-    Ok((parsed, warnings))
+    match last_parsed {
+        Some(parsed) => Ok(parsed),
+        // The input has no known field, so the copy is still empty.
+        None => T::deserialize(&copy).map_err(|error| Error::new(Code::InternalError, error.to_string())),
+    }
+}
+
+/// Returns the value at a path such as `options.dryRun`, unless it is absent or `null`.
+fn field_at<'i>(input: &'i Value, path: &str) -> Option<&'i Value> {
+    let (parent, name) = split_path(path);
+    let object = if parent.is_empty() { input } else { &input[parent] };
+    let (_, value) = non_null_fields(object).find(|(field_name, _)| *field_name == name)?;
+    Some(value)
+}
+
+fn set_field(input: &mut Value, path: &str, value: Value) {
+    let (parent, name) = split_path(path);
+    if parent.is_empty() {
+        input[name] = value;
+    } else {
+        input[parent][name] = value;
+    }
+}
+
+fn has_subfields(fields: &[Field], path: &str) -> bool {
+    fields.iter().any(|field| {
+        let (parent, _) = split_path(&field.path);
+        parent == path
+    })
 }
 
 /// The input of `cdkd-deploy`. It has no `Debug`, because a parameter may be a secret.

@@ -55,9 +55,11 @@ impl Expiry {
     ///
     /// An existing stack without an expiry does not get one, and an expiry never moves to an earlier time.
     pub fn applied(self, before: Option<Timestamp>, is_new: bool, now: Timestamp) -> Option<Timestamp> {
-        match self {
-            Self::After(span) if is_new || before.is_some() => before.max(Some(now + span)),
-            _ => None,
+        let Self::After(lifetime) = self else { return None };
+        match before {
+            Some(previous_expiry) => Some(previous_expiry.max(now + lifetime)),
+            None if is_new => Some(now + lifetime),
+            None => None,
         }
     }
 }

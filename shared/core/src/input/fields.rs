@@ -18,23 +18,27 @@ pub(super) struct Field {
 }
 
 /// Returns fields whose types are checked elsewhere.
-pub(super) fn named(paths: &[&str]) -> Vec<Field> {
+pub(super) fn untyped_fields(paths: &[&str]) -> Vec<Field> {
     paths.iter().map(|path| Field { path: (*path).to_owned(), expected: String::new() }).collect()
 }
 
 /// Returns the fields of a struct. An object comes before the fields in it.
 pub(super) fn fields_in<T: JsonSchema>() -> Vec<Field> {
     let settings = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
+    let schema = settings.into_generator().into_root_schema_for::<T>();
+
     let mut fields = Vec::new();
-    collect(settings.into_generator().into_root_schema_for::<T>().as_value(), "", &mut fields);
+    collect_fields(schema.as_value(), "", &mut fields);
+    // Every input may have this field, so no form lists it.
     fields.retain(|field| field.path != STARTED_BY);
     fields
 }
 
-fn collect(schema: &Value, prefix: &str, fields: &mut Vec<Field>) {
+/// Adds the fields of the object that `schema` describes. `prefix` is empty at the top level, and else like `options.`.
+fn collect_fields(schema: &Value, prefix: &str, fields: &mut Vec<Field>) {
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
         fields.push(Field { path: format!("{prefix}{name}"), expected: describe(property) });
-        collect(property, &format!("{prefix}{name}."), fields);
+        collect_fields(property, &format!("{prefix}{name}."), fields);
     }
 }
 
@@ -46,8 +50,10 @@ fn describe(schema: &Value) -> String {
     if let Some((last, others)) = variants(schema).split_last() {
         return format!("{} or {last}", others.join(", "));
     }
-    // The type of an optional field is a list with `null` at its end.
-    let words = match schema["type"].as_str().or(schema["type"][0].as_str()).unwrap_or_default() {
+
+    // The type of an optional field is a list, such as `["string", "null"]`.
+    let json_type = schema["type"].as_str().or(schema["type"][0].as_str()).unwrap_or_default();
+    let description = match json_type {
         "boolean" => "true or false",
         "integer" if schema["minimum"] == 1 => "a whole number above 0",
         "integer" => "a whole number that is not negative",
@@ -56,13 +62,15 @@ fn describe(schema: &Value) -> String {
         _ if schema["additionalProperties"]["type"] == "string" => "a map of strings",
         _ => "an object",
     };
-    words.to_owned()
+    description.to_owned()
 }
 
 /// Returns the values of an enum, each in backticks.
 fn variants(schema: &Value) -> Vec<String> {
     let mut names = Vec::new();
-    for value in schema["enum"].as_array().into_iter().flatten().chain([&schema["const"]]) {
+    // A schema has several values under `enum`, or a single one under `const`.
+    let listed_values = schema["enum"].as_array().into_iter().flatten();
+    for value in listed_values.chain([&schema["const"]]) {
         if let Some(name) = value.as_str() {
             names.push(format!("`{name}`"));
         }

@@ -2,7 +2,7 @@
 
 use super::Form;
 use super::execution::{DeployRequest, StartDestroy, StartDrift, StartScrub};
-use super::fields::{Field, fields_in, named};
+use super::fields::{Field, fields_in, untyped_fields};
 
 /// Describes the input of an operation that may change something.
 const fn form(name: &'static str, fields: fn() -> Vec<Field>) -> Form {
@@ -18,7 +18,7 @@ pub const DRIFT: Form = form("the input of `cdkd-drift`", fields_in::<StartDrift
 pub const SCRUB: Form = form("the input of `cdkd-scrub`", fields_in::<StartScrub>);
 
 pub const BOOTSTRAP: Form = form("the payload of `cdkd-bootstrap`", || {
-    named(&[
+    untyped_fields(&[
         "action",
         "region",
         "assets",
@@ -32,22 +32,28 @@ pub const BOOTSTRAP: Form = form("the payload of `cdkd-bootstrap`", || {
     ])
 });
 
-pub const COLLECT_GARBAGE: Form =
-    form("the payload of `cdkd-collect-garbage`", || named(&["region", "olderThan", "dryRun", "keep"]));
+pub const COLLECT_GARBAGE: Form = form("the payload of `cdkd-collect-garbage`", || {
+    untyped_fields(&["region", "olderThan", "dryRun", "keep"])
+});
 
-pub const REBUILD_INDEX: Form = form("the payload of `cdkd-rebuild-index`", || named(&["region", "all"]));
+pub const REBUILD_INDEX: Form =
+    form("the payload of `cdkd-rebuild-index`", || untyped_fields(&["region", "all"]));
 
 pub const SCAN: Form = Form {
     name: "the payload of `cdkd-strong-ref-scan`",
-    fields: || named(&["action", "format", "stack", "region", "exports"]),
+    fields: || untyped_fields(&["action", "format", "stack", "region", "exports"]),
     only_reads: true,
 };
 
-pub const UNLOCK: Form = form("the payload of `cdkd-save-state`", || named(&["action", "stack", "region"]));
+pub const UNLOCK: Form =
+    form("the payload of `cdkd-save-state`", || untyped_fields(&["action", "stack", "region"]));
 
-pub const RESTORE: Form =
-    form("the payload of the action `restore`", || named(&["action", "stack", "region", "accept", "dryRun"]));
+pub const RESTORE: Form = form("the payload of the action `restore`", || {
+    untyped_fields(&["action", "stack", "region", "accept", "dryRun"])
+});
 
-pub const SWEEP: Form = form("the payload of the action `sweep`", || named(&["action", "execution"]));
+pub const SWEEP: Form =
+    form("the payload of the action `sweep`", || untyped_fields(&["action", "execution"]));
 
-pub const NOTIFY: Form = form("the payload of the action `notify`", || named(&["action", "execution"]));
+pub const NOTIFY: Form =
+    form("the payload of the action `notify`", || untyped_fields(&["action", "execution"]));

@@ -55,18 +55,7 @@ pub fn check_fields(input: &Value, form: &Form) -> Result<Vec<String>> {
     check.check_known_object("", input);
     check.refused.truncate(MAX_NAMED_FIELDS);
     Error::all(check.refused)?;
-
-    let listed_paths = check.ignored.iter().take(MAX_NAMED_FIELDS);
-    let mut warnings: Vec<String> =
-        listed_paths.map(|path| format!("{}, which is ignored", form.unknown_field_message(path))).collect();
-    if check.ignored.len() > MAX_NAMED_FIELDS {
-        warnings.push(format!(
-            "{} has {} unknown fields in all, which are ignored",
-            form.name,
-            check.ignored.len()
-        ));
-    }
-    Ok(warnings)
+    Ok(form.warnings_about_ignored(&check.ignored))
 }
 
 /// Puts warnings before those that a response has. Without any, the response stays as it is.
@@ -94,6 +83,37 @@ impl Form {
             .detail("expected", expected)
     }
 
+    /// Returns a warning for each of the first ignored fields, and one with their number if there are more.
+    fn warnings_about_ignored(&self, paths: &[String]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for path in paths.iter().take(MAX_NAMED_FIELDS) {
+            warnings.push(format!("{}, which is ignored", self.unknown_field_message(path)));
+        }
+        if paths.len() > MAX_NAMED_FIELDS {
+            warnings.push(format!(
+                "{} has {} unknown fields in all, which are ignored",
+                self.name,
+                paths.len()
+            ));
+        }
+        warnings
+    }
+
+    /// Creates the error for an unknown field that resembles the known field `similar_field`.
+    fn misspelled_field(&self, path: &str, similar_field: &str) -> Error {
+        let belongs_at_top = path.contains('.') && !similar_field.contains('.');
+        let level_advice = if belongs_at_top { " It belongs at the top of the input" } else { "" };
+        Error::new(Code::InvalidInput, self.unknown_field_message(path))
+            .hint(format!("did you mean `{similar_field}`?{level_advice}"))
+    }
+
+    /// Creates the error for a field that asks for a dry run where there is none.
+    fn no_dry_run(&self, path: &str) -> Error {
+        let message =
+            format!("{}: this action has no dry run, so nothing was done", self.unknown_field_message(path));
+        Error::new(Code::InvalidInput, message).hint("leave the field out to make real changes")
+    }
+
     /// Returns the beginning of a message about an unknown field.
     fn unknown_field_message(&self, path: &str) -> String {
         let shown_path: String =
@@ -114,28 +134,14 @@ struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    /// Returns the path of the known field that a name resembles most, at any level of the input.
-    fn most_similar_field(&self, name: &str) -> Option<&'a str> {
-        let mut candidates = Vec::new();
-        for path in self.paths {
-            let (_, known_name) = split_path(path);
-            let Some(typos) = typos(name, known_name) else { continue };
-            // `startedAt` and `startedOn` are not misspellings of `startedBy`.
-            if path != STARTED_BY || typos < 2 {
-                candidates.push((typos, path.as_str()));
-            }
-        }
-        candidates.into_iter().min().map(|(_, path)| path)
-    }
-
     /// Checks an object whose fields the form lists.
     fn check_known_object(&mut self, parent: &str, object: &Value) {
-        for (name, value) in present(object) {
+        for (name, value) in non_null_fields(object) {
             let path = if parent.is_empty() { name.clone() } else { format!("{parent}.{name}") };
-            if !self.paths.iter().any(|known| split_path(known) == (parent, name.as_str())) {
+            if !self.is_known_field(parent, name) {
                 self.check_unknown_field(&path, name, value, self.most_similar_field(name));
                 self.ignored.push(path);
-            } else if self.paths.iter().any(|known| split_path(known).0 == path) {
+            } else if self.has_known_subfields(&path) {
                 self.check_known_object(&path, value);
             }
         }
@@ -143,19 +149,10 @@ impl<'a> Check<'a> {
 
     /// Applies the three rules to an unknown field. `similar_field` is the known field that it resembles, if any.
     fn check_unknown_field(&mut self, path: &str, name: &str, value: &Value, similar_field: Option<&str>) {
-        let wants_dry_run = typos(name, "dryRun").is_some() && *value != false;
-        let refusal = |why: &str| {
-            Error::new(Code::InvalidInput, format!("{}{why}", self.form.unknown_field_message(path)))
-        };
         if let Some(similar_field) = similar_field {
-            let belongs_at_top = path.contains('.') && !similar_field.contains('.');
-            let level_advice = if belongs_at_top { " It belongs at the top of the input" } else { "" };
-            self.refused.push(refusal("").hint(format!("did you mean `{similar_field}`?{level_advice}")));
-        } else if wants_dry_run && !self.form.only_reads && self.most_similar_field("dryRun").is_none() {
-            self.refused.push(
-                refusal(": this action has no dry run, so nothing was done")
-                    .hint("leave the field out to make real changes"),
-            );
+            self.refused.push(self.form.misspelled_field(path, similar_field));
+        } else if asks_for_dry_run(name, value) && self.always_acts_for_real() {
+            self.refused.push(self.form.no_dry_run(path));
         } else {
             self.search_unknown_value(path, value);
         }
@@ -163,29 +160,83 @@ impl<'a> Check<'a> {
 
     /// Looks for known fields that were put into the value of an unknown field by mistake.
     fn search_unknown_value(&mut self, parent: &str, unknown: &Value) {
-        for (position, item) in unknown.as_array().into_iter().flatten().enumerate() {
-            self.search_unknown_value(&format!("{parent}.{position}"), item);
+        if let Some(items) = unknown.as_array() {
+            for (position, item) in items.iter().enumerate() {
+                self.search_unknown_value(&format!("{parent}.{position}"), item);
+            }
         }
-        for (name, value) in present(unknown) {
-            // The caller's own data may have a `startedBy`, and may repeat a value that the input also has in the right field.
-            // The `fold` looks up the value of that right field in the input.
-            let is_misplaced = |similar_field: &&str| {
-                *similar_field != STARTED_BY
-                    && similar_field.split('.').fold(self.input, |object, name| &object[name]) != value
-            };
-            let similar_field = self.most_similar_field(name).filter(is_misplaced);
-            self.check_unknown_field(&format!("{parent}.{name}"), name, value, similar_field);
+        for (name, value) in non_null_fields(unknown) {
+            let misplaced_field = self.misplaced_field(name, value);
+            self.check_unknown_field(&format!("{parent}.{name}"), name, value, misplaced_field);
         }
+    }
+
+    /// Returns the known field that the caller has probably meant with a field inside of an unknown one.
+    fn misplaced_field(&self, name: &str, value: &Value) -> Option<&'a str> {
+        let similar_field = self.most_similar_field(name)?;
+
+        // The caller's own data may have a `startedBy`, and may repeat a value that the input also has in the right field.
+        let is_callers_data = similar_field == STARTED_BY || value_at(self.input, similar_field) == value;
+        if is_callers_data { None } else { Some(similar_field) }
+    }
+
+    /// Returns the path of the known field that a name resembles most, at any level of the input.
+    fn most_similar_field(&self, name: &str) -> Option<&'a str> {
+        let mut candidates = Vec::new();
+        for path in self.paths {
+            let (_, known_name) = split_path(path);
+            let Some(typos) = typos(name, known_name) else { continue };
+            // `startedAt` and `startedOn` are not misspellings of `startedBy`.
+            let is_another_word = path == STARTED_BY && typos >= 2;
+            if !is_another_word {
+                candidates.push((typos, path.as_str()));
+            }
+        }
+
+        let (_fewest_typos, path) = candidates.into_iter().min()?;
+        Some(path)
+    }
+
+    fn is_known_field(&self, parent: &str, name: &str) -> bool {
+        self.paths.iter().any(|known_path| split_path(known_path) == (parent, name))
+    }
+
+    fn has_known_subfields(&self, path: &str) -> bool {
+        self.paths.iter().any(|known_path| {
+            let (parent, _) = split_path(known_path);
+            parent == path
+        })
+    }
+
+    /// Whether the action may change something, and has no dry run.
+    fn always_acts_for_real(&self) -> bool {
+        !self.form.only_reads && self.most_similar_field("dryRun").is_none()
     }
 }
 
-/// Counts the typos in a name. A dot may separate words, as in `dry.run`, or follow a parent, as in `options.dryRun`.
-fn typos(name: &str, known: &str) -> Option<usize> {
-    spelling::typos(name, known).or_else(|| spelling::typos(split_path(name).1, known))
+fn asks_for_dry_run(name: &str, value: &Value) -> bool {
+    let resembles_dry_run = typos(name, "dryRun").is_some();
+    resembles_dry_run && *value != false
+}
+
+/// Returns the value at a path such as `options.dryRun`, or `null` if there is none.
+fn value_at<'i>(input: &'i Value, path: &str) -> &'i Value {
+    let mut value = input;
+    for name in path.split('.') {
+        value = &value[name];
+    }
+    value
+}
+
+/// Counts the typos in a name, or returns `None` if it is another word than `known_name`. A dot may separate words, as in
+/// `dry.run`, or follow a parent, as in `options.dryRun`.
+fn typos(name: &str, known_name: &str) -> Option<usize> {
+    let (_, after_last_dot) = split_path(name);
+    spelling::typos(name, known_name).or_else(|| spelling::typos(after_last_dot, known_name))
 }
 
 /// Returns the fields of an object that are not `null`.
-fn present(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+fn non_null_fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null())
 }
 

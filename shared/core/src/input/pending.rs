@@ -18,9 +18,9 @@ impl PendingOutputs {
         self.0.insert(format!("{account}/{stack}/{region}/{output}"));
     }
 
+    /// Whether the output is pending, by its own name or by the `*` of its stack.
     pub fn has(&self, account: &Account, stack: &RecordKey, output: &str) -> bool {
-        [output, "*"]
-            .iter()
-            .any(|name| self.0.contains(&format!("{account}/{}/{}/{name}", stack.stack, stack.region)))
+        let prefix = format!("{account}/{}/{}", stack.stack, stack.region);
+        self.0.contains(&format!("{prefix}/{output}")) || self.0.contains(&format!("{prefix}/*"))
     }
 }

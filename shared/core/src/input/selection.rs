@@ -19,8 +19,9 @@ pub struct Selection {
 
 impl Selection {
     pub fn has_stack(&self, key: &RecordKey) -> bool {
-        self.region.as_ref().is_none_or(|region| *region == key.region)
-            && (self.stacks.is_empty() || self.stacks.contains(&key.stack))
+        let matches_region = self.region.as_ref().is_none_or(|region| *region == key.region);
+        let matches_name = self.stacks.is_empty() || self.stacks.contains(&key.stack);
+        matches_region && matches_name
     }
 
     /// Refuses a name that none of the stacks has. A misspelt name would otherwise count as examined.
@@ -28,17 +29,24 @@ impl Selection {
     /// # Errors
     /// Returns `StackNotFound` for each such name.
     pub fn check_names<'s>(&self, stacks: impl Iterator<Item = &'s RecordKey>) -> Result<()> {
-        let known: BTreeSet<&str> = stacks.map(|key| key.stack.as_str()).collect();
-        let missing = self.stacks.iter().filter(|stack| !known.contains(stack.as_str()));
-        let errors = missing.map(|stack| {
-            let error = Error::new(Code::StackNotFound, format!("cdkd has no stack `{stack}`"));
-            error
-                .hint(format!(
-                    "{} lists the deployed stacks; for a nested stack, name its root stack",
-                    NextCommand::status()
-                ))
-                .suggest(stack.as_str(), known.iter().copied())
-        });
-        Error::all(errors.collect())
+        let deployed_names: BTreeSet<&str> = stacks.map(|key| key.stack.as_str()).collect();
+
+        let mut errors = Vec::new();
+        for stack in &self.stacks {
+            if !deployed_names.contains(stack.as_str()) {
+                errors.push(stack_not_found(stack, &deployed_names));
+            }
+        }
+        Error::all(errors)
     }
+}
+
+fn stack_not_found(stack: &StackName, deployed_names: &BTreeSet<&str>) -> Error {
+    let hint = format!(
+        "{} lists the deployed stacks; for a nested stack, name its root stack",
+        NextCommand::status()
+    );
+    Error::new(Code::StackNotFound, format!("cdkd has no stack `{stack}`"))
+        .hint(hint)
+        .suggest(stack.as_str(), deployed_names.iter().copied())
 }

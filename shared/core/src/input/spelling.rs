@@ -3,10 +3,12 @@
 /// Returns how many typos lie between two names, or `None` if they are different words. Case and separators do not
 /// count, and two letters that have changed places are one typo.
 pub(crate) fn typos(written: &str, known: &str) -> Option<usize> {
-    let written = letters(written);
-    let known = letters(known);
+    let written = normalize(written);
+    let known = normalize(known);
+
     // Names such as `isDryRun` leave no doubt, and no other field is as costly to ignore.
-    if known == "dryrun" && (written == "dry" || written.contains(&known)) {
+    let means_dry_run = written == "dry" || written.contains("dryrun");
+    if known == "dryrun" && means_dry_run {
         return Some(0);
     }
 
@@ -15,18 +17,24 @@ pub(crate) fn typos(written: &str, known: &str) -> Option<usize> {
         return None;
     }
 
-    // The longer a name is, the more typos are allowed. Another first letter often makes another word: `mail` is not `fail`, and
-    // `callback` is not `rollback`.
-    let begins_alike = written.chars().next() == known.chars().next();
-    let allowed = match known.len() {
-        0..=4 => usize::from(begins_alike || written.chars().all(|letter| known.contains(letter))),
-        5..=7 => 1,
-        _ => 1 + usize::from(begins_alike),
-    };
     let typos = strsim::osa_distance(&written, &known);
-    (typos <= allowed).then_some(typos)
+    (typos <= allowed_typos(&written, &known)).then_some(typos)
 }
 
-fn letters(name: &str) -> String {
+/// Returns how many typos `written` may have, and still stand for `known`. A longer name may have more.
+fn allowed_typos(written: &str, known: &str) -> usize {
+    // Another first letter often makes another word: `mail` is not `fail`, and `callback` is not `rollback`.
+    let has_same_first_letter = written.chars().next() == known.chars().next();
+    let has_no_new_letter = written.chars().all(|letter| known.contains(letter));
+
+    match known.len() {
+        0..=4 if !has_same_first_letter && !has_no_new_letter => 0,
+        8.. if has_same_first_letter => 2,
+        _ => 1,
+    }
+}
+
+/// Returns a name in lower case and without separators.
+fn normalize(name: &str) -> String {
     name.chars().filter(|letter| letter.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }

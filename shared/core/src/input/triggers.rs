@@ -10,8 +10,8 @@ use crate::arn::Arn;
 use crate::error::Result;
 use crate::name::Region;
 
-const MOST_ALARMS: usize = 5;
-const MOST_MINUTES: u32 = 180;
+const MAX_ALARMS: usize = 5;
+const MAX_MONITORING_MINUTES: u32 = 180;
 
 /// The alarms that a deploy watches, and how long it goes on doing so after its stacks are deployed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -25,14 +25,13 @@ pub struct RollbackTriggers {
 impl RollbackTriggers {
     /// Refuses what CloudFormation does not take.
     pub fn check(&self) -> Result<()> {
-        let wrong = |field: &str, form: &str| {
-            Err(forms::DEPLOY.wrong_field(&format!("rollbackTriggers.{field}"), form))
-        };
-        if self.alarm_arns.len() > MOST_ALARMS || self.alarm_arns.iter().any(|arn| alarm_of(arn).is_none()) {
-            return wrong("alarmArns", &format!("a list of at most {MOST_ALARMS} ARNs of CloudWatch alarms"));
+        if self.alarm_arns.len() > MAX_ALARMS || self.alarm_arns.iter().any(|arn| alarm_of(arn).is_none()) {
+            let expected = format!("a list of at most {MAX_ALARMS} ARNs of CloudWatch alarms");
+            return Err(forms::DEPLOY.wrong_field("rollbackTriggers.alarmArns", &expected));
         }
-        if self.monitoring_time_minutes > MOST_MINUTES {
-            return wrong("monitoringTimeMinutes", &format!("at most {MOST_MINUTES}"));
+        if self.monitoring_time_minutes > MAX_MONITORING_MINUTES {
+            let expected = format!("at most {MAX_MONITORING_MINUTES}");
+            return Err(forms::DEPLOY.wrong_field("rollbackTriggers.monitoringTimeMinutes", &expected));
         }
         Ok(())
     }

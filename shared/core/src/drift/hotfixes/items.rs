@@ -24,33 +24,48 @@ pub(super) struct WrittenItems<'u> {
 }
 
 impl PlannedUpdate<'_> {
-    /// Returns the items that the update writes in the property `list`, unless it sends the property as a whole. The items count
-    /// one by one in tags, in a *shared* list (to which other resources add items, such as the policies of a role), and in a list
-    /// that a direct call changes item by item.
+    /// Returns the items that the update writes in the property `list`, or `None` if it sends the property as a whole.
     pub(super) fn written_items<'u>(&self, schema: &TypeSchema, list: &'u str) -> Option<WrittenItems<'u>> {
-        let facts = facts(&schema.type_name);
-        let is_direct = self.step.provider == Some(ProviderKind::Service);
-        let has_tags = schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [list]);
-        let is_shared = facts.update.shared_lists.contains(&list);
-
-        if !(has_tags || is_shared || is_direct && is_updated_by_item(&schema.type_name, list)) {
+        if !self.writes_single_items(schema, list) {
             return None;
         }
 
         let before = items_of(&self.before[list]);
         let desired = items_of(&self.desired[list]);
         let mut items = [before.as_slice(), desired.as_slice()].concat();
+
         // Cloud Control gets all items of the template. The other providers write only those that differ from the record.
-        if !self.step.provider.is_some_and(ProviderKind::patches_live_model) {
+        let writes_unchanged_items = self.step.provider.is_some_and(ProviderKind::patches_live_model);
+        if !writes_unchanged_items {
             items.retain(|item| !before.contains(item) || !desired.contains(item));
         }
-        Some(WrittenItems { list, items, are_traffic_rules: is_shared && facts.has_traffic_rules() })
+
+        let are_traffic_rules = is_shared_list(schema, list) && facts(&schema.type_name).has_traffic_rules();
+        Some(WrittenItems { list, items, are_traffic_rules })
     }
+
+    /// Whether the update changes the property `list` item by item, and leaves the other items alone.
+    fn writes_single_items(&self, schema: &TypeSchema, list: &str) -> bool {
+        if is_tags_property(schema, list) || is_shared_list(schema, list) {
+            return true;
+        }
+        let is_direct_call = self.step.provider == Some(ProviderKind::Service);
+        is_direct_call && is_updated_by_item(&schema.type_name, list)
+    }
+}
+
+fn is_tags_property(schema: &TypeSchema, property: &str) -> bool {
+    schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [property])
+}
+
+/// Whether other resources add items to a list, as they do to the policies of a role.
+fn is_shared_list(schema: &TypeSchema, list: &str) -> bool {
+    facts(&schema.type_name).update.shared_lists.contains(&list)
 }
 
 impl WrittenItems<'_> {
     /// Removes the items from `properties` that the update does not write.
-    pub fn leave_out_others(&self, properties: &mut Value) {
+    pub fn remove_unwritten_items(&self, properties: &mut Value) {
         match properties.get_mut(self.list) {
             Some(Value::Array(items)) => items.retain(|item| self.contains(item)),
             Some(Value::Object(tags)) => tags.retain(|key, _| self.contains(&json!({ "Key": key }))),
@@ -58,6 +73,7 @@ impl WrittenItems<'_> {
         }
     }
 
+    /// Whether the update writes this item. An item that has one of the [`KEYS`] is recognized by that member alone.
     fn contains(&self, item: &Value) -> bool {
         let key = KEYS.into_iter().find(|key| item.get(key).is_some());
 

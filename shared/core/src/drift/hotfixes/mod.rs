@@ -22,19 +22,20 @@ use crate::provider::{self, ProviderKind};
 use crate::resource_types::{default_value, facts};
 use crate::run::plan::{Deployment, UpdateReads};
 use crate::schema::{self, TypeSchema, ValueType};
-use crate::secrets::dynamic_reference::HEAD;
+use crate::secrets::dynamic_reference::HEAD as REFERENCE_PREFIX;
 use crate::stack_plan::live::compare::{Difference, Differences, compare, locations_with_secrets};
 use crate::stack_plan::live::resource::{Resource, readable_resources};
 use crate::stack_plan::live::shown::HIDDEN;
 use crate::stack_plan::view::assets::is_new_code;
-use crate::stack_plan::view::differences::differences_as;
+use crate::stack_plan::view::differences::{Difference as PlannedChange, differences_as};
 use crate::stack_plan::view::hotfixes::{Hotfixes, Overwrite};
 use crate::stack_plan::{Operation, Step, kept_by_aws, patch};
 use crate::state::ResourceState;
 use crate::text::several;
 use crate::value::MASK;
 
-/// The update of a resource, or of one of its parts.
+/// The update of a resource, or of one of its *parts*. For example, an `AWS::IAM::Policy` has one part for each role to
+/// which it is attached.
 pub struct PlannedUpdate<'p> {
     pub step: &'p Step,
     pub state: &'p ResourceState,
@@ -42,6 +43,7 @@ pub struct PlannedUpdate<'p> {
     pub resource: Resource,
     /// The recorded properties, with references instead of secrets.
     before: Value,
+    /// The properties that the template wants.
     desired: Value,
     /// The names of the properties that the update sets or removes.
     sent: Vec<String>,
@@ -53,7 +55,7 @@ pub fn updates_to_read(deployment: &Deployment, reads: UpdateReads) -> Vec<Plann
     let mut updates = Vec::new();
 
     for step in &planned.plan().applies {
-        // Nobody knows yet what an open call of another run has changed.
+        // An open call is one that another run has sent, and whose outcome is not recorded. Nobody knows what it has changed.
         if !stack.open_calls.contains(&step.address) {
             updates.extend(PlannedUpdate::for_step(step, &stack.routing.account, &stack.key().region));
         }
@@ -71,8 +73,12 @@ pub fn updates_to_read(deployment: &Deployment, reads: UpdateReads) -> Vec<Plann
 pub fn secrets_to_hide(deployment: &Deployment) -> Option<StackSecrets> {
     let record = &deployment.stack.record;
     let gets_secrets = deployment.planned.plan().applies.iter().any(|step| has_secret(&step.desired));
+    if !gets_secrets && secrets_of(record).is_empty() {
+        return None;
+    }
 
-    (gets_secrets || !secrets_of(record).is_empty()).then(|| StackSecrets::new(record, None))
+    let redactor = None;
+    Some(StackSecrets::new(record, redactor))
 }
 
 /// Returns the notice about all the reads that have failed. `first` names one of them, with its reason.
@@ -98,36 +104,28 @@ impl<'p> PlannedUpdate<'p> {
             let Some(desired) = properties_of_part(step, &resource, &step.desired) else { continue };
             let sent = sent_properties(step, &resource, &before, &desired);
 
-            // A policy that is only attached to another role stays as it is in the others.
-            if resource.part.is_empty() || !sent.is_empty() {
-                resource.identifier = provider::located(&resource.identifier, account, region);
-                updates.push(Self { step, state, resource, before, desired, sent });
+            // If a policy is only attached to one more role, it stays as it is in its other roles.
+            let is_unchanged_part = !resource.part.is_empty() && sent.is_empty();
+            if is_unchanged_part {
+                continue;
             }
+
+            resource.identifier = provider::located(&resource.identifier, account, region);
+            updates.push(Self { step, state, resource, before, desired, sent });
         }
         updates
     }
 
     /// Whether the update does more than to deploy new code, or to pass on what that produces, such as a new version.
     fn changes_settings(&self) -> bool {
-        let type_name = &self.resource.type_name;
-        if self.state.changed_by_hand().next().is_some() {
+        let reverts_drift = self.state.changed_by_hand().next().is_some();
+        if reverts_drift {
             return true;
         }
 
-        for change in differences_as(ValueType::for_resource(type_name), &self.before, &self.desired) {
-            let is_code = is_new_code(&change)
-                || facts(type_name).request.not_sent_again.contains(&top_level_property(&change.path));
-            let passes_value_on = match (&change.before, &change.after) {
-                (Some(Value::String(before)), Some(Value::String(after))) => {
-                    Preview::parse(after).may_become(before)
-                }
-                _ => false,
-            };
-            if !is_code && !passes_value_on {
-                return true;
-            }
-        }
-        false
+        let type_name = &self.resource.type_name;
+        let changes = differences_as(ValueType::for_resource(type_name), &self.before, &self.desired);
+        changes.iter().any(|change| !changes_code(type_name, change) && !only_passes_value_on(change))
     }
 
     /// Adds what the update overwrites in the `live` model. There is no model if the resource does not exist.
@@ -142,22 +140,38 @@ impl<'p> PlannedUpdate<'p> {
         }
 
         let schema = schema::lookup(&self.resource.type_name).unwrap_or_default();
-        let sides = self.sides(&schema, live);
-        // `drift` is what somebody has changed since the deploy, and `changes` is what the update would change in AWS.
-        // A hotfix is in both. In each difference, `before` is the deployed or desired value, and `now` is the one in
-        // AWS.
-        let drift = all_differences(&schema, &sides.deployed, &sides.live);
-        let changes = all_differences(&schema, &sides.desired, &sides.live);
+        let sides = self.comparable_sides(&schema, live);
+        self.add_overwrites(&schema, &sides, secrets, hotfixes);
+
+        // A plan may not read secrets, so it can only name the values that contain one.
+        for name in self.sent.iter().filter(|name| sides.live.get(name.as_str()).is_some()) {
+            hotfixes.not_compared.extend(locations_with_secrets(&schema, &sides.deployed, name));
+        }
+    }
+
+    /// Adds the values that somebody has changed since the deploy, and that the update would change again.
+    fn add_overwrites(
+        &self,
+        schema: &TypeSchema,
+        sides: &Sides,
+        secrets: Option<&StackSecrets>,
+        hotfixes: &mut Hotfixes,
+    ) {
+        // In each difference, `before` is the deployed or desired value, and `now` is the one in AWS.
+        let drift = all_differences(schema, &sides.deployed, &sides.live);
+        let changes_by_update = all_differences(schema, &sides.desired, &sides.live);
 
         for drifted in drift {
             let property = top_level_property(&drifted.property);
-            if !self.sent.iter().any(|name| name == property)
-                || self.is_from_failed_update(&schema, property, &sides.live)
-            {
+            let is_sent = self.sent.iter().any(|name| name == property);
+            if !is_sent || self.is_from_failed_update(schema, property, &sides.live) {
                 continue;
             }
-            let Some(change) = changes.iter().find(|change| overwrites(change, &drifted)) else { continue };
+            let Some(change) = changes_by_update.iter().find(|change| overwrites(change, &drifted)) else {
+                continue;
+            };
 
+            // The update removes a value that neither the deployed nor the new template has.
             let removes = drifted.before.is_none() && change.before.is_none();
             let overwrite = Overwrite { removes, ..self.without_secrets(drifted, secrets) };
             // The parts of a policy may have drifted in the same way.
@@ -165,32 +179,26 @@ impl<'p> PlannedUpdate<'p> {
                 hotfixes.overwrites.push(overwrite);
             }
         }
-
-        for name in self.sent.iter().filter(|name| sides.live.get(name.as_str()).is_some()) {
-            hotfixes.not_compared.extend(locations_with_secrets(&schema, &sides.deployed, name));
-        }
     }
 
     /// Returns the three states of the resource in a form in which they can be compared.
-    fn sides(&self, schema: &TypeSchema, live: Value) -> Sides {
+    fn comparable_sides(&self, schema: &TypeSchema, live: Value) -> Sides {
         let mut sides =
             Sides { deployed: self.resource.deployed.clone(), desired: self.desired.clone(), live };
 
         for name in &self.sent {
             if let Some(written) = self.written_items(schema, name) {
                 for properties in [&mut sides.deployed, &mut sides.desired, &mut sides.live] {
-                    written.leave_out_others(properties);
+                    written.remove_unwritten_items(properties);
                 }
             }
 
             // A property that the update removes gets its default, so the comparison expects that value.
-            let default = default_value(&schema.type_name, name, &self.desired);
-            if let Some(default) = default.filter(|_| sides.live.get(name).is_some()) {
-                for properties in [&mut sides.deployed, &mut sides.desired] {
-                    if let Some(properties) = properties.as_object_mut() {
-                        properties.entry(name).or_insert_with(|| default.clone());
-                    }
-                }
+            if sides.live.get(name).is_some()
+                && let Some(default) = default_value(&schema.type_name, name, &self.desired)
+            {
+                insert_if_absent(&mut sides.deployed, name, &default);
+                insert_if_absent(&mut sides.desired, name, &default);
             }
         }
 
@@ -230,6 +238,25 @@ struct Sides {
     live: Value,
 }
 
+fn changes_code(type_name: &str, change: &PlannedChange) -> bool {
+    let property = top_level_property(&change.path);
+    is_new_code(change) || facts(type_name).request.not_sent_again.contains(&property)
+}
+
+/// Whether a text changes at most in the parts that are unknown until other resources are deployed.
+fn only_passes_value_on(change: &PlannedChange) -> bool {
+    match (&change.before, &change.after) {
+        (Some(Value::String(before)), Some(Value::String(after))) => Preview::parse(after).may_become(before),
+        _ => false,
+    }
+}
+
+fn insert_if_absent(properties: &mut Value, name: &str, value: &Value) {
+    if let Some(properties) = properties.as_object_mut() {
+        properties.entry(name).or_insert_with(|| value.clone());
+    }
+}
+
 /// Returns what the properties of a step's resource say about one of its parts, unless they lack that part.
 fn properties_of_part(step: &Step, resource: &Resource, properties: &Value) -> Option<Value> {
     let properties = without_attributes(&step.type_name, properties.clone());
@@ -241,19 +268,7 @@ fn properties_of_part(step: &Step, resource: &Resource, properties: &Value) -> O
 /// Returns the names of the properties that the update sets or removes.
 fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &Value) -> Vec<String> {
     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-
-    // Drift is *accepted* if a check has marked it for the next deploy to undo. Such a property is sent although the
-    // record agrees with the template, which may even leave it out.
-    let mut compared = before.clone();
-    if let Some(properties) = compared.as_object_mut() {
-        for name in step.why.iter().map(|path| top_level_property(path)) {
-            if desired.get(name).is_some() {
-                properties.shift_remove(name);
-            } else if resource.accepted.iter().any(|accepted| accepted == name) {
-                properties.entry(name).or_insert(Value::Null);
-            }
-        }
-    }
+    let compared = with_forced_differences(step, resource, before, desired);
 
     let kept = kept_by_aws(&schema, before, desired);
     let mut sent: Vec<String> =
@@ -262,12 +277,33 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
 
     // A direct call sends some properties only together, so a change of one overwrites all of them.
     let together = sent_together(&resource.type_name);
-    let sends_them = sent.iter().any(|name| together.contains(&name.as_str()));
-    if sends_them && step.provider == Some(ProviderKind::Service) {
+    let sends_one_of_them = sent.iter().any(|name| together.contains(&name.as_str()));
+    let is_direct_call = step.provider == Some(ProviderKind::Service);
+    if sends_one_of_them && is_direct_call {
         sent.retain(|name| !together.contains(&name.as_str()));
         sent.extend(together.iter().map(|name| (*name).to_owned()));
     }
     sent
+}
+
+/// Returns `before`, changed so that it differs from `desired` in the properties because of which the step is planned.
+///
+/// A drift check can mark a property for the next deploy to revert (`resource.accepted`). Such a property is sent although
+/// the record agrees with the template, which may even leave it out.
+fn with_forced_differences(step: &Step, resource: &Resource, before: &Value, desired: &Value) -> Value {
+    let mut compared = before.clone();
+    if let Some(properties) = compared.as_object_mut() {
+        for name in step.why.iter().map(|path| top_level_property(path)) {
+            if desired.get(name).is_some() {
+                // The patch then sets the property.
+                properties.shift_remove(name);
+            } else if resource.accepted.iter().any(|accepted| accepted == name) {
+                // The patch then removes the property.
+                properties.entry(name).or_insert(Value::Null);
+            }
+        }
+    }
+    compared
 }
 
 /// Compares like a drift check, but includes the values that AWS may change by itself, such as the size of a service
@@ -299,10 +335,19 @@ fn overwrites(change: &Difference, drifted: &Difference) -> bool {
     }
 
     // List items without keys all have the same path, so only their values tell them apart.
-    let is_missing_item = drifted.now.is_none()
-        && drifted.before.as_ref().is_some_and(Value::is_object)
-        && !drifted.property.ends_with(']');
-    change.now == drifted.now && (!is_missing_item || change.before == drifted.before)
+    if change.now != drifted.now {
+        return false;
+    }
+    if is_missing_item_without_key(drifted) {
+        return change.before == drifted.before;
+    }
+    true
+}
+
+/// Whether AWS lacks a deployed list item whose path does not end with a key, as `Tags[team]` does.
+fn is_missing_item_without_key(drifted: &Difference) -> bool {
+    let is_missing_object = drifted.now.is_none() && drifted.before.as_ref().is_some_and(Value::is_object);
+    is_missing_object && !drifted.property.ends_with(']')
 }
 
 fn is_within(inner: &str, outer: &str) -> bool {
@@ -315,5 +360,5 @@ fn top_level_property(path: &str) -> &str {
 }
 
 fn has_secret(stored: &Value) -> bool {
-    strings(stored).any(|text| text.contains(HEAD) || text.contains(MASK))
+    strings(stored).any(|text| text.contains(REFERENCE_PREFIX) || text.contains(MASK))
 }
