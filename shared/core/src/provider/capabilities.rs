@@ -138,11 +138,12 @@ impl ProviderKind {
 
     /// Whether the resource is certainly unchanged after a call has failed with this code.
     pub fn has_rolled_back(self, operation: Operation, code: &str) -> bool {
+        if self != Self::TemporaryStack {
+            return false;
+        }
         // CloudFormation rolls a failed update back, unless the code says otherwise. A delete has certainly changed
         // nothing only if its import has failed.
-        let is_as_before =
-            if operation == Operation::Delete { code == CANNOT_IMPORT } else { code != NOT_ROLLED_BACK };
-        self == Self::TemporaryStack && is_as_before
+        if operation == Operation::Delete { code == CANNOT_IMPORT } else { code != NOT_ROLLED_BACK }
     }
 
     /// Whether the identifier of a call names a CloudFormation stack, which rolls a failed update back by itself.

@@ -8,8 +8,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use super::single_resource_stack::is_needed;
-use super::{ProviderKind, States, WITH_OPTIONS, reading};
+use super::{ProviderKind, States, WITH_OPTIONS, reading, single_resource_stack};
 use crate::direct_calls::{self, Next, Operation, Task};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, PhysicalId, Region, ResourceType};
@@ -54,65 +53,80 @@ pub struct ProviderCall<'a> {
     pub state: Option<&'a ResourceState>,
 }
 
-/// Returns the provider that is responsible. The first case that applies decides.
+/// Returns the provider that is responsible.
 pub fn choose(subject: Subject<'_>) -> ProviderKind {
-    let (type_name, state) = match subject {
-        Subject::Type(type_name) => (type_name, None),
-        Subject::Planned { type_name, state, .. } => (type_name, state),
-        Subject::Existing(state) => (state.type_name(), Some(state)),
-        Subject::Call(_, call) if call.operation == Operation::Create => (call.type_name, None),
-        Subject::Call(_, call) => (call.type_name, call.state),
-    };
-
-    // A resource that CloudFormation manages stays with it, even if it is a custom resource.
-    let is_in_stack = state.is_some_and(|state| state.stack().is_some());
-    if schema::is_custom(type_name) && !is_in_stack {
-        return ProviderKind::Custom;
-    }
-
-    // `is_needed` says whether a type with these properties needs a single-resource stack.
-    let (needs_stack, usual_provider) = match subject {
-        // Another tool may have created the resource without a stack, although its type would get one.
-        Subject::Existing(_) => (false, ProviderKind::CloudControl),
-        Subject::Type(_) => (is_needed(type_name, &Value::Null), for_whole_resource(type_name)),
-        Subject::Planned { properties, .. } => {
-            (is_needed(type_name, properties), for_whole_resource(type_name))
+    match subject {
+        Subject::Type(type_name) => for_planned_resource(type_name, &Value::Null),
+        Subject::Planned { state: Some(state), .. } if is_in_stack(state) => {
+            ProviderKind::SingleResourceStack
         }
-        Subject::Call(routing, call) => {
-            let body = call.body.stored().unwrap_or_default();
-            let call = ProviderCall { state, ..call };
-            if call.is_delete_with_options(&body) || call.is_hidden_from_cloud_control() {
-                return ProviderKind::Service;
-            }
-
-            // A dry run of the direct call, without any response yet, shows whether the service's API can make this
-            // change.
-            let allows_service = routing.service_calls && !call.needs_live_model(&body);
-            let States { before, desired } = States::new(call.operation, body, state);
-            let read_task = reading(&routing.account, &routing.region, type_name, call.identifier, &desired);
-            let task = Task { operation: call.operation, before: &before, ..read_task };
-
-            let is_direct = allows_service && direct_calls::next(&task, &[]) != Next::ByCloudControl;
-            let provider = if is_direct { ProviderKind::Service } else { ProviderKind::CloudControl };
-            (is_needed(type_name, &desired), provider)
+        Subject::Planned { type_name, properties, .. } => for_planned_resource(type_name, properties),
+        Subject::Existing(state) => for_existing_resource(state),
+        // A create makes a new resource, so the recorded state says nothing about it.
+        Subject::Call(routing, call) if call.operation == Operation::Create => {
+            for_call(routing, ProviderCall { state: None, ..call })
         }
-    };
-
-    if needs_stack || is_in_stack {
-        ProviderKind::SingleResourceStack
-    } else if direct_calls::lacks_cloud_control(type_name) {
-        ProviderKind::Service
-    } else {
-        usual_provider
+        Subject::Call(routing, call) => for_call(routing, call),
     }
 }
 
-/// Returns the provider that a plan names for a type. Its single calls may still go directly to the service.
-fn for_whole_resource(type_name: &ResourceType) -> ProviderKind {
-    match type_name.as_str() {
-        NESTED => ProviderKind::Nested,
-        _ if schema::is_expanded(type_name) => ProviderKind::Expansion,
-        _ => ProviderKind::CloudControl,
+/// Whether CloudFormation manages the resource. It then stays with CloudFormation, even if it is a custom resource.
+fn is_in_stack(state: &ResourceState) -> bool {
+    state.stack().is_some()
+}
+
+/// Returns the provider that a plan names for a resource that has no stack yet. Its single calls may still go directly to the service.
+fn for_planned_resource(type_name: &ResourceType, properties: &Value) -> ProviderKind {
+    if schema::is_custom(type_name) {
+        ProviderKind::Custom
+    } else if single_resource_stack::is_needed(type_name, properties) {
+        ProviderKind::SingleResourceStack
+    } else if direct_calls::lacks_cloud_control(type_name) {
+        ProviderKind::Service
+    } else if type_name.as_str() == NESTED {
+        ProviderKind::Nested
+    } else if schema::is_expanded(type_name) {
+        ProviderKind::Expansion
+    } else {
+        ProviderKind::CloudControl
+    }
+}
+
+fn for_existing_resource(state: &ResourceState) -> ProviderKind {
+    // Only the record decides about a stack. Another tool may have created the resource without one, although its type would get one.
+    if is_in_stack(state) {
+        ProviderKind::SingleResourceStack
+    } else if schema::is_custom(state.type_name()) {
+        ProviderKind::Custom
+    } else if direct_calls::lacks_cloud_control(state.type_name()) {
+        ProviderKind::Service
+    } else {
+        ProviderKind::CloudControl
+    }
+}
+
+fn for_call(routing: &Routing, call: ProviderCall<'_>) -> ProviderKind {
+    let has_stack = call.state.is_some_and(is_in_stack);
+    if schema::is_custom(call.type_name) && !has_stack {
+        return ProviderKind::Custom;
+    }
+
+    let body = call.body.stored().unwrap_or_default();
+    if call.is_delete_with_options(&body) || call.is_hidden_from_cloud_control() {
+        return ProviderKind::Service;
+    }
+
+    let allows_service = routing.service_calls && !call.needs_live_model(&body);
+    let states = States::new(call.operation, body, call.state);
+    if has_stack || single_resource_stack::is_needed(call.type_name, &states.desired) {
+        return ProviderKind::SingleResourceStack;
+    }
+
+    let is_direct = allows_service && call.can_service_make_change(routing, &states);
+    if is_direct || direct_calls::lacks_cloud_control(call.type_name) {
+        ProviderKind::Service
+    } else {
+        ProviderKind::CloudControl
     }
 }
 
@@ -130,20 +144,32 @@ impl ProviderCall<'_> {
     /// Whether the call has to go through Cloud Control, because it sends secrets or changes values that the record
     /// lacks. Direct calls never get secrets, and work only from the record.
     fn needs_live_model(&self, body: &Value) -> bool {
-        let needs_more_than_record = || match self.state {
-            Some(state) => {
-                // A direct update may send recorded properties again, including their secrets. The exception is a type of which the
-                // service gets only a few common ("everyday") updates, because these send only the patch.
-                let may_send_secrets = !direct_calls::has_everyday_updates(self.type_name);
-                may_send_secrets && !state.lifted().secrets().is_empty() || state.may_deviate()
-            }
-            None => {
-                // A call for a part has no state, so the value that a `remove` takes away is not on record.
-                body.as_array().is_some_and(|patch| patch.iter().any(|operation| operation["op"] == "remove"))
-            }
+        if !self.body.secrets().is_empty() {
+            return true;
+        }
+        if self.operation != Operation::Update {
+            return false;
+        }
+        let Some(state) = self.state else {
+            // A call for a part has no state, so the value that a `remove` takes away is not on record.
+            return body
+                .as_array()
+                .is_some_and(|patch| patch.iter().any(|operation| operation["op"] == "remove"));
         };
 
-        !self.body.secrets().is_empty() || self.operation == Operation::Update && needs_more_than_record()
+        // A direct update may send recorded properties again, including their secrets. The exception is a type of which the
+        // service gets only a few common ("everyday") updates, because these send only the patch.
+        let sends_only_patch = direct_calls::has_everyday_updates(self.type_name);
+        let may_send_secrets = !sends_only_patch && !state.lifted().secrets().is_empty();
+        may_send_secrets || state.may_deviate()
+    }
+
+    /// Whether the service's API can make this change. A dry run of the direct call, without any response yet, shows that.
+    fn can_service_make_change(&self, routing: &Routing, states: &States) -> bool {
+        let read_task =
+            reading(&routing.account, &routing.region, self.type_name, self.identifier, &states.desired);
+        let task = Task { operation: self.operation, before: &states.before, ..read_task };
+        direct_calls::next(&task, &[]) != Next::ByCloudControl
     }
 }
 

@@ -62,9 +62,10 @@ pub fn written(node: &Node) -> Node {
     match node {
         Node::List(items) => Node::List(items.iter().map(written).collect()),
         Node::Map(map) => Node::Map(map.iter().map(|(key, item)| (key.clone(), written(item))).collect()),
-        scalar => {
-            scalar.scalar_text().map_or_else(|| scalar.clone(), |text| Node::Text(with_references(&text)))
-        }
+        scalar => match scalar.scalar_text() {
+            Some(text) => Node::Text(with_references(&text)),
+            None => scalar.clone(),
+        },
     }
 }
 
@@ -75,14 +76,17 @@ fn with_references(text: &Text) -> Text {
     let mut for_handler = Text::default();
     for piece in text.pieces() {
         for_handler.push(match piece {
-            // `Secret::own` is a secret in the account and region of the stack. `is_kept` says that it is in an attribute store.
-            Piece::Secret(secret) if *secret == Secret::own(secret.token.as_str()) && !is_kept(secret) => {
-                Piece::Plain(secret.token.clone())
-            }
+            Piece::Secret(secret) if can_handler_resolve(secret) => Piece::Plain(secret.token.clone()),
             other => other.clone(),
         });
     }
     for_handler
+}
+
+fn can_handler_resolve(secret: &Secret) -> bool {
+    let is_in_account_and_region_of_stack = *secret == Secret::own(secret.token.as_str());
+    let is_generated_by_handler = is_kept(secret);
+    is_in_account_and_region_of_stack && !is_generated_by_handler
 }
 
 /// Returns the `ServiceTimeout` of a custom resource in seconds.
@@ -92,13 +96,13 @@ fn with_references(text: &Text) -> Text {
 pub fn timeout(properties: &Value) -> Result<u64> {
     let Some(given) = properties.get("ServiceTimeout") else { return Ok(MAX_TIMEOUT_SECONDS) };
     let seconds = given.as_u64().or_else(|| given.as_str()?.trim().parse().ok());
-    seconds.filter(|seconds| (1..=MAX_TIMEOUT_SECONDS).contains(seconds)).ok_or_else(|| {
-        Error::new(
-            Code::InvalidTemplate,
-            format!("the custom resource has an invalid `ServiceTimeout`: {given}"),
-        )
-        .hint("give a number of seconds from 1 to 3600")
-    })
+    if let Some(seconds) = seconds
+        && (1..=MAX_TIMEOUT_SECONDS).contains(&seconds)
+    {
+        return Ok(seconds);
+    }
+    let message = format!("the custom resource has an invalid `ServiceTimeout`: {given}");
+    Err(Error::new(Code::InvalidTemplate, message).hint("give a number of seconds from 1 to 3600"))
 }
 
 /// Returns the `ServiceToken` of a custom resource, which names its handler.

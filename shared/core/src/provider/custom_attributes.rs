@@ -6,7 +6,7 @@
 //! [`Response::conceal`] does that for each response.
 //!
 //! For an attribute inside an object, `name` is its path with dots. The path of the whole response is empty, so a walk
-//! over all attributes starts with `""`. `named_in` tells whether a text is a reference to an attribute store already.
+//! over all attributes starts with `""`.
 
 use std::collections::BTreeSet;
 
@@ -34,8 +34,8 @@ pub const NO_ECHO: &str = "cdkd:noEcho";
 pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -> bool {
     // CDK's handler joins the path of a field with dots. The last part that is not a list index is the name of the field.
     let field = attribute.rsplit('.').find(|field| field.parse::<usize>().is_err()).unwrap_or_default();
-    names_credential(field) && !attribute.contains("Units.")
-        || returns_credential(properties, attribute, data)
+    let has_name_of_credential = names_credential(field) && !attribute.contains("Units.");
+    has_name_of_credential || returns_credential(properties, attribute, data)
 }
 
 /// Whether a recorded attribute refers to a known secret in an attribute store. A store also has values that are not known to be
@@ -43,6 +43,11 @@ pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -
 fn refers_to_known_secret(value: &Value) -> bool {
     json::strings(value)
         .any(|text| attribute_store::pieces(text).secrets().any(|secret| !is_kept_on_suspicion(secret)))
+}
+
+/// Whether a text has a reference to an attribute store.
+fn refers_to_store(text: &str) -> bool {
+    named_in(text).is_some()
 }
 
 /// Calls `edit` for each text in `value`, with the name that `Fn::GetAtt` would use for it. `name` is the name of
@@ -86,43 +91,52 @@ pub struct Response<'r> {
 impl Response<'_> {
     /// Moves the secrets in `data` to the `store`, and returns the data to record.
     pub fn conceal(&self, data: &Value, redactor: &Redactor, store: &mut AttributeStore) -> Value {
-        // With `NoEcho`, the whole response goes to the store, and the record gets a mask for each attribute.
         if data.get(NO_ECHO).is_some() {
-            store.keep_response(self.kept_response.call, self.execution, data);
-            let mut masked: Value = data
-                .as_object()
-                .into_iter()
-                .flat_map(Map::keys)
-                .map(|name| (redactor.text(name), MASK))
-                .collect();
-            masked[NO_ECHO] = json!(self.kept_response.to_string());
-            return masked;
+            return self.conceal_whole_response(data, redactor, store);
         }
 
-        // Otherwise the credentials are hidden first, and then the known secrets.
+        // First the attributes that look like credentials are hidden, and then the known secrets.
         let mut concealed = data.clone();
-        self.state.edit_credentials(&mut concealed, |name, text| {
-            if !self.may_stay_plain(name) {
-                *text = store.conceal_credential(text, &self.delimiters(name));
-            }
-        });
+        self.state.edit_credentials(&mut concealed, |name, text| self.conceal_text(name, text, store));
         let mut concealed = store.conceal_secrets(&concealed, redactor);
 
         // An attribute that was secret before stays secret. Its secret may not have been read this time, and a handler
         // may set `NoEcho` only once.
-        let previous_attributes = self.state.stored_attributes().unwrap_or(&Value::Null);
-        let had_no_echo = |value: &Value| value == MASK && self.state.attribute_store().is_some();
         edit_texts("", &mut concealed, &mut |name, text| {
-            let no_particular_type = "";
-            let was_hidden =
-                schema::attribute(no_particular_type, previous_attributes, name).is_some_and(|value| {
-                    had_no_echo(value) || value.is_string() && refers_to_known_secret(value)
-                });
-            if was_hidden && !self.may_stay_plain(name) && named_in(text).is_none() {
-                *text = store.conceal_credential(text, &self.delimiters(name));
+            if self.was_secret(name) && !refers_to_store(text) {
+                self.conceal_text(name, text, store);
             }
         });
         concealed
+    }
+
+    /// Moves a response with `NoEcho` to the `store`, and returns a mask for each of its attributes.
+    fn conceal_whole_response(&self, data: &Value, redactor: &Redactor, store: &mut AttributeStore) -> Value {
+        store.keep_response(self.kept_response.call, self.execution, data);
+        let names = data.as_object().into_iter().flat_map(Map::keys);
+        let mut masked: Value = names.map(|name| (redactor.text(name), MASK)).collect();
+        masked[NO_ECHO] = json!(self.kept_response.to_string());
+        masked
+    }
+
+    /// Moves a text of the attribute `name` to the `store` and leaves a reference, unless the attribute may stay plain.
+    fn conceal_text(&self, name: &str, text: &mut String, store: &mut AttributeStore) {
+        if !self.may_stay_plain(name) {
+            *text = store.conceal_credential(text, &self.delimiters(name));
+        }
+    }
+
+    /// Whether the attribute was recorded as a secret after the handler's previous response.
+    fn was_secret(&self, name: &str) -> bool {
+        let previous_attributes = self.state.stored_attributes().unwrap_or(&Value::Null);
+        let no_particular_type = "";
+        let Some(value) = schema::attribute(no_particular_type, previous_attributes, name) else {
+            return false;
+        };
+
+        let had_no_echo = value == MASK && self.state.attribute_store().is_some();
+        let was_known_secret = value.is_string() && refers_to_known_secret(value);
+        had_no_echo || was_known_secret
     }
 
     /// Whether the attribute may be recorded in plain text, for example because a template uses it in a name, which AWS shows to everybody.
@@ -150,25 +164,32 @@ impl ResourceState {
 
         let all_attributes = data.clone();
         edit_texts("", data, &mut |name, text| {
-            let is_plain = named_in(text).is_none() && !text.contains(MASK) && !is_no_credential(text);
-            let is_visible = || {
-                self.id().as_str() == text
-                    || json::strings(self.properties()).any(|property| property == text)
-            };
-            if is_plain
-                && !self.is_public(name)
-                && is_credential(self.properties(), name, &all_attributes)
-                && !is_visible()
-            {
+            if self.is_exposed_credential(name, text, &all_attributes) {
                 edit(name, text);
             }
         });
     }
 
+    /// Whether a text of the attribute `name` is a credential that still has to be hidden.
+    fn is_exposed_credential(&self, name: &str, text: &str, all_attributes: &Value) -> bool {
+        let is_hidden = refers_to_store(text) || text.contains(MASK);
+        if is_hidden || is_no_credential(text) {
+            return false;
+        }
+        if self.is_public(name) || !is_credential(self.properties(), name, all_attributes) {
+            return false;
+        }
+        let is_visible_anyway =
+            self.id().as_str() == text || json::strings(self.properties()).any(|property| property == text);
+        !is_visible_anyway
+    }
+
     /// Returns the names and the values of the credentials that an earlier version of cdkd has recorded as attributes.
     pub fn exposed_credentials(&self) -> Vec<(String, String)> {
         let mut exposed = Vec::new();
-        if let Some(attributes) = self.stored_attributes().filter(|_| schema::is_custom(self.type_name())) {
+        if schema::is_custom(self.type_name())
+            && let Some(attributes) = self.stored_attributes()
+        {
             // The copy is only visited, not changed.
             self.edit_credentials(&mut attributes.clone(), |name, text| {
                 exposed.push((name.to_owned(), text.clone()));
@@ -177,46 +198,48 @@ impl ResourceState {
         exposed
     }
 
-    /// Decides how to record the next value of an attribute that is read through CloudFormation, which does not say
-    /// whether the value is a secret. The recorded value is the guide. `IfVisible` is the cautious default, with which only the parts that
-    /// are visible elsewhere anyway are recorded in plain text.
+    /// Describes an attribute that is read through CloudFormation, which does not say whether the value is a secret. So the
+    /// recorded value decides how the next one is recorded.
     pub(crate) fn used_attribute(&self, logical_id: LogicalId, name: &str) -> UsedAttribute {
         let recorded = self.stored_attributes().and_then(|attributes| attributes.get(name));
-        let texts = || recorded.into_iter().flat_map(json::strings);
-
-        // An address (such as an ARN, a host or a URL) or an empty text was recorded in plain text only because it looked harmless. The
-        // next value may contain a password.
-        let has_harmless_form = texts().all(|text| text.is_empty() || is_address(text));
-
-        let visibility = match recorded {
-            Some(value) if refers_to_known_secret(value) => Visibility::Secret,
-            _ if is_credential(self.properties(), name, self.stored_attributes().unwrap_or(&Value::Null))
-                && !self.is_public(name) =>
-            {
-                Visibility::Secret
-            }
-            Some(_) if has_harmless_form => Visibility::IfVisible,
-            Some(_) if texts().all(|text| named_in(text).is_none()) && self.stack().is_some() => {
-                Visibility::Plain
-            }
-            _ => Visibility::IfVisible,
-        };
+        let texts = recorded.into_iter().flat_map(json::strings);
         UsedAttribute {
             logical_id,
             name: name.to_owned(),
-            visibility,
-            delimiters: texts().flat_map(attribute_store::delimiters_of).collect(),
+            visibility: self.visibility_of_next_value(name, recorded),
+            delimiters: texts.flat_map(attribute_store::delimiters_of).collect(),
             is_list: recorded.is_some_and(Value::is_array),
         }
+    }
+
+    /// Judges an attribute by its name and its recorded value. The cautious default is `IfVisible`, which records in plain text
+    /// only the parts that are visible elsewhere anyway.
+    fn visibility_of_next_value(&self, name: &str, recorded: Option<&Value>) -> Visibility {
+        if recorded.is_some_and(refers_to_known_secret) {
+            return Visibility::Secret;
+        }
+        let all_attributes = self.stored_attributes().unwrap_or(&Value::Null);
+        if is_credential(self.properties(), name, all_attributes) && !self.is_public(name) {
+            return Visibility::Secret;
+        }
+        let Some(recorded) = recorded else { return Visibility::IfVisible };
+
+        // An address (such as an ARN, a host or a URL) or an empty text was recorded in plain text only because it looked harmless. The
+        // next value may contain a password.
+        if json::strings(recorded).all(|text| text.is_empty() || is_address(text)) {
+            return Visibility::IfVisible;
+        }
+
+        let was_plain = !json::strings(recorded).any(refers_to_store);
+        if was_plain && self.stack().is_some() { Visibility::Plain } else { Visibility::IfVisible }
     }
 
     /// Sets the attributes from the concealed data of a response.
     pub(crate) fn set_response_data(&mut self, mut data: Map<String, Value>) {
         if let Some(Value::String(kept_response)) = data.shift_remove(NO_ECHO) {
+            let store = KeptResponse::parse(&kept_response).map(|kept| kept.store.to_owned());
             self.change_cdkd_metadata(|metadata| {
-                metadata
-                    .attribute_store
-                    .set(KeptResponse::parse(&kept_response).map(|kept| kept.store.to_owned()));
+                metadata.attribute_store.set(store);
                 metadata.answered.set(Some(kept_response));
             });
         }
@@ -239,18 +262,28 @@ impl ResourceState {
 
 /// Returns the JSON keys in the attributes that contain a value which is hidden only as a precaution.
 pub(crate) fn hidden_keys(state: &ResourceState) -> Vec<String> {
+    if !schema::is_custom(state.type_name()) {
+        return Vec::new();
+    }
+
     let mut keys = Vec::new();
-    let mut to_visit =
-        Vec::from_iter(state.stored_attributes().filter(|_| schema::is_custom(state.type_name())));
+    let mut to_visit = Vec::from_iter(state.stored_attributes());
     while let Some(value) = to_visit.pop() {
-        to_visit.extend(value.as_array().into_iter().flatten());
-        for (key, member) in value.as_object().into_iter().flatten() {
-            to_visit.push(member);
-            let key_pieces = attribute_store::pieces(key);
-            if key_pieces.secrets().next().is_some() && key_pieces.secrets().all(is_kept_on_suspicion) {
-                keys.push(key.clone());
+        match value {
+            Value::Array(items) => to_visit.extend(items),
+            Value::Object(members) => {
+                to_visit.extend(members.values());
+                keys.extend(members.keys().filter(|key| is_hidden_as_precaution(key)).cloned());
             }
+            _ => {}
         }
     }
     keys
+}
+
+/// Whether a text refers to values in an attribute store, none of which is known to be a credential.
+fn is_hidden_as_precaution(text: &str) -> bool {
+    let pieces = attribute_store::pieces(text);
+    let has_references = pieces.secrets().next().is_some();
+    has_references && pieces.secrets().all(is_kept_on_suspicion)
 }

@@ -98,51 +98,87 @@ fn last_lines(text: &str) -> Vec<String> {
 
 /// Returns what a custom resource's handler has logged for this call, or `None` if that cannot be read safely.
 async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Option<String> {
-    let mut function_arn = intent.body["ResourceProperties"]["ServiceToken"].as_str()?.to_owned();
-    let region = Arn::parse(&function_arn).filter(|arn| arn.service == "lambda")?.parsed_region()?;
-
-    // The provider framework of CDK passes the event on to a function of the app, whose log says more.
-    let mut log_groups = Vec::new();
-    let mut secrets_to_mask = secret_arns(&intent.body);
-    // At most two functions are read: the handler, and the function to which it passes the event.
-    for _ in 0..2 {
-        // The response is cdkd's own summary of `GetFunction`. `Secrets` has the ARNs of the secrets and SSM parameters in the function's
-        // environment, and `OnEventFunction` has its variable `USER_ON_EVENT_FUNCTION_ARN`.
-        let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function_arn }));
-        let configuration = &sources.ask(request, &region).await.unwrap_or_default()["Configuration"];
-        let name = Arn::parse(&function_arn).and_then(|arn| arn.resource_name()).unwrap_or(&function_arn);
-        let default_log_group = || format!("/aws/lambda/{name}");
-        log_groups.push(configuration["LogGroup"].as_str().map_or_else(default_log_group, str::to_owned));
-        secrets_to_mask.extend(secret_arns(&configuration["Secrets"]));
-
-        let Some(on_event_function) = configuration["OnEventFunction"].as_str() else { break };
-        on_event_function.clone_into(&mut function_arn);
-    }
+    let handler_arn = intent.body["ResourceProperties"]["ServiceToken"].as_str()?;
+    let region = Arn::parse(handler_arn).filter(|arn| arn.service == "lambda")?.parsed_region()?;
+    let functions = describe_functions(sources, &region, handler_arn).await;
 
     // A handler may log the secrets that it reads itself. If one cannot be read, it cannot be masked, and so no log is
     // shown.
+    let mut secrets_to_mask = secret_arns(&intent.body);
+    secrets_to_mask.extend(functions.secret_arns);
     for arn in secrets_to_mask {
         if !sources.learn(&arn).await {
             return None;
         }
     }
 
-    // The inner function's log is preferred. An invocation that has not ended is used only if nothing better appears.
+    wait_for_log(sources, &region, intent, &functions.log_groups, tries).await
+}
+
+/// The Lambda functions that handle a custom resource. With CDK's provider framework there are two: the *outer* one is the
+/// handler, and passes the event on to the *inner* one, which belongs to the app.
+#[derive(Default)]
+struct HandlerFunctions {
+    /// The log group of each function, the outer one first.
+    log_groups: Vec<String>,
+    /// The secrets and SSM parameters that the environments of the functions name.
+    secret_arns: IndexSet<String>,
+}
+
+async fn describe_functions(sources: &impl Sources, region: &Region, handler_arn: &str) -> HandlerFunctions {
+    const MAX_FUNCTIONS: usize = 2;
+
+    let mut functions = HandlerFunctions::default();
+    let mut function_arn = handler_arn.to_owned();
+    for _ in 0..MAX_FUNCTIONS {
+        // The response is cdkd's own summary of `GetFunction`. `Secrets` has the ARNs of the secrets and SSM parameters in the function's
+        // environment, and `OnEventFunction` has its variable `USER_ON_EVENT_FUNCTION_ARN`.
+        let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function_arn }));
+        let configuration = &sources.ask(request, region).await.unwrap_or_default()["Configuration"];
+        functions.log_groups.push(log_group(&function_arn, configuration));
+        functions.secret_arns.extend(secret_arns(&configuration["Secrets"]));
+
+        let Some(on_event_function) = configuration["OnEventFunction"].as_str() else { break };
+        on_event_function.clone_into(&mut function_arn);
+    }
+    functions
+}
+
+/// Returns the log group that a function has configured, or else Lambda's default.
+fn log_group(function_arn: &str, configuration: &Value) -> String {
+    if let Some(configured) = configuration["LogGroup"].as_str() {
+        return configured.to_owned();
+    }
+    let name = Arn::parse(function_arn).and_then(|arn| arn.resource_name()).unwrap_or(function_arn);
+    format!("/aws/lambda/{name}")
+}
+
+/// Reads the logs up to `tries` times, until one has a complete invocation for this call. The log of an invocation that has not
+/// ended is returned only if nothing better appears.
+async fn wait_for_log(
+    sources: &impl Sources,
+    region: &Region,
+    intent: &Intent,
+    log_groups: &[String],
+    tries: u32,
+) -> Option<String> {
     let mut unfinished_log = None;
     for attempt in 1..=tries {
+        // The inner function comes first, because its log says more.
         for group in log_groups.iter().rev() {
-            match own_invocation(&events(sources, &region, group, intent.at).await?, &intent.client_token) {
-                Some(Invocation { lines, has_ended: true }) if !lines.is_empty() => {
-                    return Some(lines.join("\n"));
+            let events = read_events(sources, region, group, intent.at).await?;
+            let Some(invocation) = own_invocation(&events, &intent.client_token) else { continue };
+
+            let is_outer_function = log_groups.first() == Some(group);
+            if !invocation.lines.is_empty() {
+                let log = invocation.lines.join("\n");
+                if invocation.has_ended {
+                    return Some(log);
                 }
-                Some(Invocation { lines, .. }) if !lines.is_empty() => {
-                    unfinished_log = Some(lines.join("\n"));
-                }
-                // The outer function has ended, so the logs will get no further lines.
-                Some(Invocation { has_ended: true, .. }) if log_groups.first() == Some(group) => {
-                    return unfinished_log;
-                }
-                _ => {}
+                unfinished_log = Some(log);
+            } else if invocation.has_ended && is_outer_function {
+                // The logs will get no further lines.
+                return unfinished_log;
             }
         }
         if attempt < tries {
@@ -156,20 +192,23 @@ async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Opt
 pub fn secret_arns(value: &Value) -> IndexSet<String> {
     let text = value.to_string();
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && !":/_+=.@-".contains(letter));
-    // The ARN of a secret has seven parts. What follows them, such as a JSON key, is dropped.
-    let secret_arn_in = |word: &str| {
-        let parts: Vec<&str> = word.get(word.find("arn:")?..)?.split(':').take(7).collect();
-        match parts.as_slice() {
-            [_, _, "secretsmanager", _, _, "secret", name] if !name.is_empty() => Some(parts.join(":")),
-            [_, _, "ssm", _, _, name] if name.starts_with("parameter/") => Some(parts.join(":")),
-            _ => None,
-        }
-    };
     words.filter_map(secret_arn_in).collect()
 }
 
+/// Returns the ARN of a secret or an SSM parameter if a word has one.
+fn secret_arn_in(word: &str) -> Option<String> {
+    let start = word.find("arn:")?;
+    // The ARN of a secret has seven parts. What follows them, such as a JSON key, is dropped.
+    let parts: Vec<&str> = word.get(start..)?.split(':').take(7).collect();
+    match parts.as_slice() {
+        [_, _, "secretsmanager", _, _, "secret", name] if !name.is_empty() => Some(parts.join(":")),
+        [_, _, "ssm", _, _, name] if name.starts_with("parameter/") => Some(parts.join(":")),
+        _ => None,
+    }
+}
+
 /// Reads the events of a log group from a time on. Returns `None` if that is refused.
-async fn events(
+async fn read_events(
     sources: &impl Sources,
     region: &Region,
     group: &str,
@@ -178,10 +217,8 @@ async fn events(
     let mut events = Vec::new();
     let mut input = json!({ "logGroupName": group, "startTime": since - CLOCK_SKEW });
     for _ in 0..MAX_PAGES {
-        let page = match sources
-            .ask(Service::Logs.idempotent("FilterLogEvents").with(input.clone()), region)
-            .await
-        {
+        let request = Service::Logs.idempotent("FilterLogEvents").with(input.clone());
+        let page = match sources.ask(request, region).await {
             // Lambda creates the group when the function logs for the first time.
             Err(code) if code == "ResourceNotFoundException" => break,
             page => page.ok()?,
@@ -200,63 +237,118 @@ struct Invocation {
     has_ended: bool,
 }
 
+impl Invocation {
+    fn mentions_call(&self, client_token: &str) -> bool {
+        // The id of a request to a handler is the beginning of the client token, with dashes.
+        let request_id = client_token.get(..32).unwrap_or(client_token);
+        self.lines.iter().any(|line| line.replace('-', "").contains(request_id))
+    }
+
+    fn logs_any_request(&self) -> bool {
+        self.lines.iter().any(|line| line.contains("LogicalResourceId"))
+    }
+}
+
 /// Picks the invocation that has handled a call: the one that mentions the request id, or else the only one. Other
 /// invocations may have logged secrets that this run cannot mask.
 fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
-    let mut invocations = IndexMap::<String, Invocation>::new();
-    // For each log stream: the id of the running invocation, and the lines that were logged before the next invocation
-    // started.
-    let mut streams = BTreeMap::<&str, (Option<String>, Vec<String>)>::new();
-    for event in events {
-        let (running_id, early_lines) =
-            streams.entry(event["logStreamName"].as_str().unwrap_or_default()).or_default();
-        let message = event["message"].as_str().unwrap_or_default().trim_end();
-        let structured: Value = serde_json::from_str(message).unwrap_or_default();
-
-        // Returns the request id if the event is a given line of Lambda itself, in the text or the JSON log format.
-        let request_id_of_platform_line = |text_prefix: &str, json_type: &str| {
-            let plain = message.strip_prefix(text_prefix).and_then(|rest| rest.split_whitespace().next());
-            plain.or(if structured["type"] == json_type {
-                structured["record"]["requestId"].as_str()
-            } else {
-                None
-            })
-        };
-
-        if let Some(id) = request_id_of_platform_line("START RequestId: ", "platform.start") {
-            // Lambda repeats an invocation under the same id.
-            invocations
-                .insert(id.to_owned(), Invocation { lines: std::mem::take(early_lines), has_ended: false });
-            *running_id = Some(id.to_owned());
-        } else if let Some(id) = request_id_of_platform_line("REPORT RequestId: ", "platform.report") {
-            if let Some(invocation) = invocations.get_mut(id) {
-                invocation.lines.extend(message.contains("Status: ").then(|| message.to_owned()));
-                invocation.has_ended = true;
-            }
-            *running_id = None;
-            *early_lines = Vec::new();
-        } else if !["END RequestId: ", "INIT_START "].iter().any(|start| message.starts_with(start)) {
-            let lines = running_id
-                .as_ref()
-                .and_then(|id| invocations.get_mut(id))
-                .map_or(early_lines, |invocation| &mut invocation.lines);
-            lines.push(message.to_owned());
-        }
+    let mut invocations = group_by_invocation(events);
+    if let Some(index) = invocations.iter().rposition(|invocation| invocation.mentions_call(client_token)) {
+        return Some(invocations.swap_remove(index));
     }
 
-    // The id of a request to a handler is the beginning of the client token, with dashes.
-    let handler_request_id = client_token.get(..32).unwrap_or(client_token);
-    let mentions_this_call = |invocation: &Invocation| {
-        invocation.lines.iter().any(|line| line.replace('-', "").contains(handler_request_id))
-    };
     // An invocation that logs a request without this call's id has handled another one.
-    let logs_some_request =
-        |invocation: &Invocation| invocation.lines.iter().any(|line| line.contains("LogicalResourceId"));
+    if invocations.len() == 1 && !invocations[0].logs_any_request() { invocations.pop() } else { None }
+}
 
-    let is_alone = invocations.len() == 1;
-    invocations
-        .into_values()
-        .rfind(|invocation| mentions_this_call(invocation) || is_alone && !logs_some_request(invocation))
+/// What is known about a log stream while its events are read. A stream has one invocation after the other.
+#[derive(Default)]
+struct LogStream {
+    /// The id of the invocation that has started and not yet ended.
+    running_id: Option<String>,
+    /// The lines that were logged before the next invocation started, such as those of a cold start.
+    early_lines: Vec<String>,
+}
+
+/// Splits the events of a log group into invocations, in the order in which these have started.
+fn group_by_invocation(events: &[Value]) -> Vec<Invocation> {
+    let mut invocations = IndexMap::<String, Invocation>::new();
+    let mut streams = BTreeMap::<&str, LogStream>::new();
+    for event in events {
+        let stream = streams.entry(event["logStreamName"].as_str().unwrap_or_default()).or_default();
+        let message = event["message"].as_str().unwrap_or_default().trim_end();
+
+        match LogLine::classify(message) {
+            LogLine::Start { id } => {
+                // Lambda repeats an invocation under the same id, and then the repeat replaces it.
+                let lines = std::mem::take(&mut stream.early_lines);
+                invocations.insert(id.clone(), Invocation { lines, has_ended: false });
+                stream.running_id = Some(id);
+            }
+            LogLine::Report { id } => {
+                if let Some(invocation) = invocations.get_mut(&id) {
+                    // A report has a status only if the invocation has failed, for example with a timeout.
+                    if message.contains("Status: ") {
+                        invocation.lines.push(message.to_owned());
+                    }
+                    invocation.has_ended = true;
+                }
+                *stream = LogStream::default();
+            }
+            LogLine::Noise => {}
+            LogLine::Output => match stream.running_id.as_ref().and_then(|id| invocations.get_mut(id)) {
+                Some(running) => running.lines.push(message.to_owned()),
+                None => stream.early_lines.push(message.to_owned()),
+            },
+        }
+    }
+    invocations.into_values().collect()
+}
+
+/// The kinds of lines in the log of a Lambda function.
+enum LogLine {
+    /// Lambda starts an invocation.
+    Start {
+        id: String,
+    },
+    /// Lambda reports that an invocation has ended.
+    Report {
+        id: String,
+    },
+    /// Another line of Lambda itself, which explains nothing.
+    Noise,
+    Output,
+}
+
+impl LogLine {
+    /// Reads a line in Lambda's text or JSON log format.
+    fn classify(message: &str) -> Self {
+        let structured: Value = serde_json::from_str(message).unwrap_or_default();
+        if let Some(id) = invocation_id(message, &structured, "START RequestId: ", "platform.start") {
+            Self::Start { id }
+        } else if let Some(id) = invocation_id(message, &structured, "REPORT RequestId: ", "platform.report")
+        {
+            Self::Report { id }
+        } else if message.starts_with("END RequestId: ") || message.starts_with("INIT_START ") {
+            Self::Noise
+        } else {
+            Self::Output
+        }
+    }
+}
+
+/// Returns the id in a line of Lambda itself that begins with `text_prefix`, or that has `json_type` in the JSON log format.
+fn invocation_id(message: &str, structured: &Value, text_prefix: &str, json_type: &str) -> Option<String> {
+    if let Some(rest) = message.strip_prefix(text_prefix)
+        && let Some(id) = rest.split_whitespace().next()
+    {
+        return Some(id.to_owned());
+    }
+    if structured["type"] == json_type {
+        structured["record"]["requestId"].as_str().map(str::to_owned)
+    } else {
+        None
+    }
 }
 
 /// Returns why the tasks of an ECS service have stopped that were started since the call.
@@ -267,10 +359,8 @@ async fn stop_reasons(
     identifier: Option<&PhysicalId>,
 ) -> Option<String> {
     // The identifier of a service is `<ARN>|<cluster>`. A failed create may have none.
-    let (service, cluster) = match identifier
-        .or(intent.identifier.as_ref())
-        .and_then(|identifier| identifier.split_once('|'))
-    {
+    let identifier = identifier.or(intent.identifier.as_ref());
+    let (service, cluster) = match identifier.and_then(|identifier| identifier.split_once('|')) {
         Some((arn, cluster)) => (arn.rsplit('/').next()?, cluster),
         None => (intent.body["ServiceName"].as_str()?, intent.body["Cluster"].as_str().unwrap_or("default")),
     };
@@ -286,29 +376,43 @@ async fn stop_reasons(
     let mut lines = IndexSet::new();
     for task in described["tasks"].as_array()? {
         // Older tasks were stopped to make room for the new ones.
-        let created_millis = task["createdAt"].as_f64().map(|seconds| seconds * 1000.0);
-        if created_millis
-            .zip(json!(intent.at - CLOCK_SKEW).as_f64())
-            .is_some_and(|(created_millis, since)| created_millis < since)
-        {
+        if is_created_before(task, intent.at - CLOCK_SKEW) {
             continue;
         }
 
-        lines.extend(task["stoppedReason"].as_str().map(|reason| format!("a task was stopped: {reason}")));
-        for container in task["containers"].as_array().into_iter().flatten() {
-            let code = container["exitCode"]
-                .as_i64()
-                .filter(|code| *code != 0)
-                .map(|code| format!("exit code {code}"));
-            let reasons: Vec<String> =
-                code.into_iter().chain(container["reason"].as_str().map(str::to_owned)).collect();
-            let name = container["name"].as_str().unwrap_or_default();
-            lines.extend(
-                (!reasons.is_empty()).then(|| format!("the container {name}: {}", reasons.join(", "))),
-            );
+        if let Some(reason) = task["stoppedReason"].as_str() {
+            lines.insert(format!("a task was stopped: {reason}"));
+        }
+        if let Some(containers) = task["containers"].as_array() {
+            lines.extend(containers.iter().filter_map(container_failure));
         }
     }
     Some(Vec::from_iter(lines).join("\n"))
+}
+
+fn is_created_before(task: &Value, time: Timestamp) -> bool {
+    // ECS counts in seconds, and the JSON form of a `Timestamp` in milliseconds.
+    let Some(created_seconds) = task["createdAt"].as_f64() else { return false };
+    json!(time).as_f64().is_some_and(|millis| created_seconds * 1000.0 < millis)
+}
+
+/// Returns a line that says why a container has failed, if it has.
+fn container_failure(container: &Value) -> Option<String> {
+    let mut reasons = Vec::new();
+    if let Some(code) = container["exitCode"].as_i64()
+        && code != 0
+    {
+        reasons.push(format!("exit code {code}"));
+    }
+    if let Some(reason) = container["reason"].as_str() {
+        reasons.push(reason.to_owned());
+    }
+    if reasons.is_empty() {
+        return None;
+    }
+
+    let name = container["name"].as_str().unwrap_or_default();
+    Some(format!("the container {name}: {}", reasons.join(", ")))
 }
 
 #[cfg(test)]

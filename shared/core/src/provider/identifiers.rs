@@ -17,12 +17,12 @@ use crate::value::MASK;
 /// Returns the type and identifier of each physical resource of a state. Most have one, but an `AWS::IAM::Policy` has
 /// one per role. In a record before version 7, a state does not say which API has created the resource, and so which form its id has.
 pub fn identifiers(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
-    let properties = state.properties();
-    let after_updates = |(type_name, identifier): (ResourceType, PhysicalId)| {
-        let identifier = schema::identifier_after_update(&type_name, identifier.into(), properties);
-        (type_name, identifier.into())
-    };
-    identifiers_on_record(state).into_iter().map(after_updates).collect()
+    let mut identifiers = Vec::new();
+    for (type_name, recorded) in identifiers_on_record(state) {
+        let current = schema::identifier_after_update(&type_name, recorded.into(), state.properties());
+        identifiers.push((type_name, current.into()));
+    }
+    identifiers
 }
 
 /// Returns the identifier of a resource that CloudFormation has created, from the physical id that `Ref` returns.
@@ -41,7 +41,6 @@ pub(crate) fn identifier_of_adopted(
 /// Returns the identifiers without regard to updates that have changed them since.
 fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
     let type_name = state.type_name();
-    let physical_id = state.id();
     let properties = state.properties();
 
     // A resource that consists of parts. If the record does not list them, they follow from the properties.
@@ -55,46 +54,54 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
         return state.cloud_control_parts();
     }
 
-    // A resource that only CloudFormation can manage is identified by its stack.
-    let stack = state.stack();
-    if stack.is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
-        let found_identifiers = match stack {
-            // A wait condition is deleted with the stack of its handle, and has no physical resource of its own.
-            Some(_) if single_resource_stack::is_in_stack_of_handle(state) => None,
-            Some(stack) => Some(vec![stack.to_owned()]),
-            // The command line tool has made the resource without a stack. Its identifiers are those that a direct delete needs.
-            None => deletes::identifiers(type_name, physical_id, properties),
-        };
-        return found_identifiers
-            .into_iter()
-            .flatten()
-            .map(|identifier| (type_name.to_owned(), identifier.into()))
-            .collect();
+    if state.stack().is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
+        let identifiers = identifiers_outside_cloud_control(state).into_iter();
+        return identifiers.map(|identifier| (type_name.to_owned(), identifier.into())).collect();
     }
+
+    match derived_identifier(state) {
+        Some(identifier) => vec![(type_name.to_owned(), identifier)],
+        None => state.cloud_control_parts(),
+    }
+}
+
+/// Returns the identifiers of a resource that only CloudFormation can manage. Normally that is the name of its stack.
+fn identifiers_outside_cloud_control(state: &ResourceState) -> Vec<String> {
+    match state.stack() {
+        // A wait condition is deleted with the stack of its handle, and has no physical resource of its own.
+        Some(_) if single_resource_stack::is_in_stack_of_handle(state) => Vec::new(),
+        Some(stack) => vec![stack.to_owned()],
+        // The command line tool has made the resource without a stack. Its identifiers are those that a direct delete needs.
+        None => deletes::identifiers(state.type_name(), state.id(), state.properties()).unwrap_or_default(),
+    }
+}
+
+/// Works out the identifier of a resource whose physical id may have another form. Returns `None` if the physical id is to be used.
+fn derived_identifier(state: &ResourceState) -> Option<PhysicalId> {
+    let type_name = state.type_name();
+    let physical_id = state.id();
+    // The model has the recorded properties and attributes.
+    let model = state.model();
 
     // The command line tool has not recorded the id of some security group rules, nor some ARNs.
-    let model = state.model();
     if model.get("Id").is_none()
-        && let Some(rule) = deletes::rule(type_name, physical_id, properties)
+        && let Some(rule) = deletes::rule(type_name, physical_id, state.properties())
     {
-        return vec![(type_name.to_owned(), rule.into())];
+        return Some(rule.into());
     }
     if let Some(arn) = unrecorded_arn(state, &model) {
-        return vec![(type_name.to_owned(), arn.into())];
+        return Some(arn.into());
     }
 
-    // For any other resource that Cloud Control has not created, the identifier comes from the tool's form of the id, from the recorded
-    // properties and attributes (`model`), or from these together with the physical id.
-    if !state.is_by_cloud_control()
-        && !facts(type_name).migration.physical_id_is_identifier
-        && let Some(schema) = schema::lookup(type_name)
-        && let Some(identifier) = tool_identifier(state)
-            .or_else(|| schema::identifier(&schema, &model).map(Into::into))
-            .or_else(|| schema::identifier_with(&schema, physical_id, &model).map(Into::into))
-    {
-        return vec![(type_name.to_owned(), identifier)];
+    if state.is_by_cloud_control() || facts(type_name).migration.physical_id_is_identifier {
+        return None;
     }
-    state.cloud_control_parts()
+
+    // The identifier comes from the tool's form of the id, from the model, or from the model together with the physical id.
+    let schema = schema::lookup(type_name)?;
+    tool_identifier(state)
+        .or_else(|| schema::identifier(&schema, &model).map(Into::into))
+        .or_else(|| schema::identifier_with(&schema, physical_id, &model).map(Into::into))
 }
 
 /// Returns the identifier for Cloud Control if the physical id of a resource state has a form that only the command
@@ -111,7 +118,8 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
             convert(&parts, Some(state.properties())).map(Into::into)
         }
         Some(ToolId::Unrelated) => {
-            schema::identifier(&*schema::lookup(type_name)?, &state.model()).map(Into::into)
+            let schema = schema::lookup(type_name)?;
+            schema::identifier(&schema, &state.model()).map(Into::into)
         }
         _ if parts.len() == 1 => None,
         _ => {
@@ -124,9 +132,12 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
 /// Returns the ARN that Cloud Control wants, if the command line tool has not recorded it.
 fn unrecorded_arn(state: &ResourceState, model: &Value) -> Option<String> {
     let id = state.id();
-    let (attribute, arn) =
-        facts(state.type_name()).migration.unrecorded_arn?(&id.split('|').collect::<Vec<_>>())?;
-    (model.get(attribute).is_none() && !id.starts_with("arn:")).then_some(arn)
+    let arn_from_id_parts = facts(state.type_name()).migration.unrecorded_arn?;
+    let id_parts: Vec<&str> = id.split('|').collect();
+    let (attribute, arn) = arn_from_id_parts(&id_parts)?;
+
+    let is_recorded = model.get(attribute).is_some() || id.starts_with("arn:");
+    if is_recorded { None } else { Some(arn) }
 }
 
 /// Fills in the region and the account of an ARN that was recorded with masks in their places, or as `arn:aws:appsync:*:*:…`.

@@ -47,7 +47,7 @@ pub trait Provider {
     /// Begins a create, an update or a delete. Under the same client token it takes effect only once.
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>>;
 
-    /// Says how far a call is that this provider has accepted.
+    /// Returns the status of a call that this provider has accepted.
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>>;
 
     /// Polls like [`Self::poll`], but also passes the call, for providers that need it to continue.
@@ -81,7 +81,7 @@ pub trait Provider {
         Box::pin(ready(Ok(None)))
     }
 
-    /// Returns the identifier of what a create with these properties would overwrite: see
+    /// Returns the identifier of the existing resource that a create with these properties would overwrite. See
     /// `direct_calls::has_existence_check`.
     fn find_existing<'a>(
         &'a self,
@@ -146,15 +146,24 @@ pub async fn call_service(
     // A task with a checkpoint continues a call of which an earlier poll has sent the first requests.
     let mut has_sent_change = task.checkpoint.is_some();
 
-    let (identifier, status, model) = loop {
+    loop {
         let (request, pauses_first) = match next_action(task, &responses) {
             Next::Ask(request) => (request, false),
             Next::AskLater(request) => (request, true),
-            Next::Done { identifier, model } => break (Some(identifier), Status::Success, Some(model)),
+            Next::Done { identifier, model } => {
+                return Ok(Progress {
+                    request_token: String::new(),
+                    status: Status::Success,
+                    identifier: Some(identifier.into()),
+                    model: Some(model),
+                    retry_after: None,
+                });
+            }
             Next::Wait { identifier, model, waiting } => {
+                // There is no further checkpoint once the wait has timed out.
                 let Some(checkpoint) = waiting.checkpoint(task.checkpoint, now()) else {
                     let message = waiting.timeout.message.to_owned();
-                    break (identifier, Status::Failed { code: NOT_STABILIZED.to_owned(), message }, None);
+                    return Ok(failed_progress(identifier.map(Into::into), NOT_STABILIZED, message));
                 };
                 return Ok(Progress {
                     request_token: checkpoint.to_string(),
@@ -169,7 +178,7 @@ pub async fn call_service(
                 return Err(refusal(code, &message));
             }
             Next::Failed { identifier, code, message } => {
-                break (identifier, Status::Failed { code: code.to_owned(), message }, None);
+                return Ok(failed_progress(identifier.map(Into::into), code, message));
             }
             Next::ByCloudControl => {
                 return Err(refusal(
@@ -181,16 +190,16 @@ pub async fn call_service(
         };
 
         let response = send_request(&request, pauses_first).await?;
-        // Any successful request other than a read counts as a change.
-        has_sent_change |= response.is_ok()
-            && !["Describe", "Get", "List"].iter().any(|verb| request.action.starts_with(verb));
+        has_sent_change |= response.is_ok() && !is_read(&request);
         responses.push(response);
-    };
-    Ok(Progress {
-        request_token: String::new(),
-        status,
-        identifier: identifier.map(Into::into),
-        model,
-        retry_after: None,
-    })
+    }
+}
+
+fn is_read(request: &ServiceRequest) -> bool {
+    ["Describe", "Get", "List"].iter().any(|verb| request.action.starts_with(verb))
+}
+
+fn failed_progress(identifier: Option<PhysicalId>, code: &str, message: String) -> Progress {
+    let status = Status::Failed { code: code.to_owned(), message };
+    Progress { request_token: String::new(), status, identifier, model: None, retry_after: None }
 }

@@ -76,7 +76,7 @@ pub struct Intent {
 
 impl Intent {
     /// Returns the resource state that goes on record if the call succeeds.
-    pub fn new_state(&self) -> Option<&crate::state::ResourceState> {
+    pub fn new_state(&self) -> Option<&ResourceState> {
         self.then
             .iter()
             .find_map(|change| if let Change::Put { state, .. } = change { Some(state) } else { None })
@@ -150,7 +150,9 @@ pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Val
         state.model().get("Id").is_none() && deletes::rule(type_name, state.id(), properties).is_some();
     let needs_service_api = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
 
-    if takes_snapshot || needs_service_api && state.stack().is_none() {
+    // CloudFormation deletes a resource that has a stack.
+    let is_direct_delete = needs_service_api && state.stack().is_none();
+    if takes_snapshot || is_direct_delete {
         json!({ WITH_SNAPSHOT: takes_snapshot, WITH_OPTIONS: options.as_object().cloned().unwrap_or_default() })
     } else {
         Value::Null

@@ -17,14 +17,45 @@ impl Address<'_> {
     /// Returns the secrets to mask in the model of this resource, and the texts that are public anyway. `record` is
     /// that of its stack.
     pub fn secret_flow(self, account: &Account, key: &RecordKey, record: &Record) -> SecretFlow {
-        // `states` collects the resource states whose secrets may be in the model. The first are those that the
-        // running call will record.
-        let changes = self.call.iter().flat_map(|call| &call.then);
-        let mut states: Vec<&ResourceState> =
-            changes.filter_map(Change::resource).map(|(_, state)| state).collect();
-        // The handler of a custom resource can read any secret by itself.
-        let reads_secrets = schema::is_custom(self.type_name);
+        let states = self.contributing_states(record);
+        let mut sent: Vec<Node> =
+            states.iter().flat_map(|state| [state.lifted(), state.last_sent()]).collect();
+        if let Some(call) = self.call
+            && let Ok(body) = Node::from_document(&call.body)
+        {
+            sent.push(body);
+        }
 
+        SecretFlow {
+            given: sent.iter().flat_map(Node::secrets).cloned().collect(),
+            // The handler of a custom resource can read any secret by itself.
+            reads_secrets: schema::is_custom(self.type_name),
+            visible: self.public_texts(account, key, record),
+            ..SecretFlow::default()
+        }
+    }
+
+    /// Returns the resource states whose secrets may be in the model of this resource.
+    fn contributing_states<'s>(&'s self, record: &'s Record) -> Vec<&'s ResourceState> {
+        let mut states = self.states_after_call();
+        states.extend(self.state);
+
+        // Other resources of the same service can write into this one, as policies do into a role.
+        if !facts(self.type_name).update.shared_lists.is_empty() {
+            let others = record.resource_states().map(|(_, state)| state);
+            states.extend(others.filter(|state| service(state.type_name()) == service(self.type_name)));
+        }
+        states
+    }
+
+    /// Returns the resource states that the running call will record.
+    fn states_after_call(&self) -> Vec<&ResourceState> {
+        let Some(call) = self.call else { return Vec::new() };
+        call.then.iter().filter_map(Change::resource).map(|(_, state)| state).collect()
+    }
+
+    /// Returns the texts that are visible anyway, so that they are not masked if a secret happens to contain them.
+    fn public_texts(&self, account: &Account, key: &RecordKey, record: &Record) -> KnownTexts {
         let mut visible = KnownTexts::default();
         for text in [
             account.as_str(),
@@ -35,29 +66,17 @@ impl Address<'_> {
         ] {
             visible.add(text);
         }
-        if reads_secrets {
-            record.resource_states().for_each(|(_, state)| visible.add(state.id()));
-            if let Some(desired) = states.first() {
+
+        // The response of a handler is searched for all secrets, and may repeat its properties or the ids of other resources.
+        if schema::is_custom(self.type_name) {
+            for (_, state) in record.resource_states() {
+                visible.add(state.id());
+            }
+            if let Some(desired) = self.states_after_call().first() {
                 visible.add_all(desired.properties());
             }
         }
-
-        states.extend(self.state);
-        // Other resources of the same service can write into this one, as policies do into a role.
-        if !facts(self.type_name).update.shared_lists.is_empty() {
-            let others = record.resource_states().map(|(_, state)| state);
-            states.extend(others.filter(|state| service(state.type_name()) == service(self.type_name)));
-        }
-
-        let mut sent: Vec<Node> =
-            states.iter().flat_map(|state| [state.lifted(), state.last_sent()]).collect();
-        sent.extend(self.call.and_then(|call| Node::from_document(&call.body).ok()));
-        SecretFlow {
-            given: sent.iter().flat_map(Node::secrets).cloned().collect(),
-            reads_secrets,
-            visible,
-            ..SecretFlow::default()
-        }
+        visible
     }
 }
 

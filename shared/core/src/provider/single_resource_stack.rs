@@ -6,8 +6,8 @@
 //! `Fn::GetAtt`. cdkd keeps resource attributes such as `UpdatePolicy` among the properties, and this module moves them
 //! back.
 //!
-//! So "attribute" has two meanings here. `without_attributes` is about resource attributes such as `UpdatePolicy`. `attributes` and
-//! `secret_attribute` are about the values of `Fn::GetAtt`. A `mark` is the value of the tag `cdkd:token`, which identifies one create.
+//! In this file, a *resource attribute* is a setting such as `UpdatePolicy`, and a plain *attribute* is a value of `Fn::GetAtt`.
+//! A *mark* is the value of the tag `cdkd:token`, which identifies one create.
 //!
 //! Sources: AWS CloudFormation User Guide, "Resource attribute reference", and API Reference, `CreateStack`, `Stack`.
 
@@ -103,23 +103,30 @@ pub fn with_condition(mut handle_template: Value, condition_template: &Value, ma
 
     for (logical_id, condition) in resources {
         let unique_logical_id = format!("{logical_id}{mark}");
-        for output in outputs.as_object_mut().into_iter().flat_map(Map::values_mut) {
-            match output["Value"].get_mut("Fn::GetAtt") {
-                Some(get_att_arguments) => get_att_arguments[0] = json!(unique_logical_id),
-                None => output["Value"]["Ref"] = json!(unique_logical_id),
-            }
-        }
+        point_outputs_at(&mut outputs, &unique_logical_id);
         added_resources.insert(unique_logical_id, condition.clone());
     }
 
-    for (section, additions) in [("Resources", Value::Object(added_resources)), ("Outputs", outputs)] {
-        if let (Some(entries), Value::Object(additions)) =
-            (handle_template[section].as_object_mut(), additions)
-        {
-            entries.extend(additions);
+    extend_section(&mut handle_template["Resources"], Value::Object(added_resources));
+    extend_section(&mut handle_template["Outputs"], outputs);
+    handle_template
+}
+
+/// Makes the `Fn::GetAtt` or `Ref` of each output refer to `logical_id`.
+fn point_outputs_at(outputs: &mut Value, logical_id: &str) {
+    let Some(outputs) = outputs.as_object_mut() else { return };
+    for output in outputs.values_mut() {
+        match output["Value"].get_mut("Fn::GetAtt") {
+            Some(get_att_arguments) => get_att_arguments[0] = json!(logical_id),
+            None => output["Value"]["Ref"] = json!(logical_id),
         }
     }
-    handle_template
+}
+
+fn extend_section(section: &mut Value, additions: Value) {
+    if let (Some(entries), Value::Object(additions)) = (section.as_object_mut(), additions) {
+        entries.extend(additions);
+    }
 }
 
 /// Returns the name of the output with what `Ref` returns.
@@ -138,7 +145,9 @@ pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId,
 /// Whether a resource has to [stay](crate::references::unadopted) in its CloudFormation stack during an adoption.
 /// CloudFormation cannot import it, so it could never be given back.
 pub(crate) fn is_unadoptable(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
-    is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
+    let exists_without_cloud_control =
+        is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties);
+    exists_without_cloud_control
         || direct_calls::lacks_cloud_control(type_name)
         || facts(type_name).migration.is_created_once
         || has_macro(properties)
@@ -172,17 +181,12 @@ fn id_in_stack(address: &ResourceAddress, state: &ResourceState) -> String {
 /// Records the logical id that a resource has in its single-resource stack, before the resource is renamed in the app.
 pub(crate) fn keep_id_in_stack(address: &ResourceAddress, state: &mut ResourceState) {
     if state.stack().is_some() {
-        let id = id_in_stack(address, state).clone();
+        let id = id_in_stack(address, state);
         state.change_cdkd_metadata(|metadata| metadata.id_in_stack.set(Some(id)));
     }
 }
 
-/// Returns the template of the single-resource stack. Its outputs have the values of `Ref` and `Fn::GetAtt`. If Cloud
-/// Control can read the attributes, only `Ref` is an output, because a stack fails if an output asks for an attribute
-/// that has no value yet.
-///
-/// Everybody who may describe the stack sees its outputs. So an attribute that is a secret is stored in Secrets Manager, and the
-/// output has the ARN of that secret.
+/// Returns the template of the single-resource stack.
 pub fn template(
     schema: &TypeSchema,
     stack: &StackName,
@@ -192,29 +196,8 @@ pub fn template(
 ) -> Value {
     let logical_id = id_in_stack(address, state);
 
-    let mut outputs = Map::new();
-    // The physical id of an API key contains the key, which no output may show.
-    if facts(&schema.type_name).identifier.parent_of_credential.is_none() {
-        let reference = json!({ "Value": { "Ref": logical_id } });
-        outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
-    }
-
-    let is_output =
-        |attribute: &str| !schema.provisionable() && has_get_att_attribute(schema, properties, attribute);
-    let mut resources = Map::new();
-    for (output_name, attribute) in attributes(schema).filter(|(_, attribute)| is_output(attribute)) {
-        let mut value = json!({ "Fn::GetAtt": [logical_id, attribute] });
-        if is_secret(&schema.type_name, &attribute) {
-            let secret_logical_id = format!("{logical_id}{output_name}");
-            let description = format!("{attribute} of {logical_id} in the stack {stack}");
-            let secret_properties = json!({ "Description": description, "SecretString": value });
-            let secret_resource =
-                json!({ "Type": "AWS::SecretsManager::Secret", "Properties": secret_properties });
-            resources.insert(secret_logical_id.clone(), secret_resource);
-            value = json!({ "Ref": secret_logical_id });
-        }
-        outputs.insert(output_name, json!({ "Value": value }));
-    }
+    let StackOutputs { by_name: outputs, secret_resources } =
+        build_outputs(schema, stack, &logical_id, properties);
 
     let mut template = json!({
         "Description": format!(
@@ -227,23 +210,77 @@ pub fn template(
     if let Some(policy) = state.update_replace_policy() {
         resource["UpdateReplacePolicy"] = json!(policy);
     }
-    // Resource attributes such as `UpdatePolicy` move from the properties to the resource, and a transform moves to
-    // the top of the template.
-    if cloudformation_only::is_needed(&schema.type_name, properties)
-        && let Some(properties) = resource["Properties"].as_object_mut()
-    {
-        properties.shift_remove(STACK_NAME);
-        let resource_attributes = ATTRIBUTES.map(|name| Some((name, properties.shift_remove(name)?)));
-        for (name, attribute) in resource_attributes.into_iter().flatten() {
-            let new_parent = if name == TRANSFORM { &mut template } else { &mut resource };
-            new_parent[name] = attribute;
-        }
+    if cloudformation_only::is_needed(&schema.type_name, properties) {
+        move_resource_attributes(&mut resource, &mut template);
     }
 
-    resources.insert(logical_id.clone(), resource);
+    let mut resources = secret_resources;
+    resources.insert(logical_id, resource);
     template["Resources"] = Value::Object(resources);
     template["Outputs"] = Value::Object(outputs);
     template
+}
+
+/// The outputs of a single-resource stack, with the secrets in Secrets Manager to which some of them refer.
+struct StackOutputs {
+    by_name: Map<String, Value>,
+    secret_resources: Map<String, Value>,
+}
+
+/// Returns the outputs with the values of `Ref` and `Fn::GetAtt`. If Cloud Control can read the attributes, only `Ref` is an output,
+/// because a stack fails if an output asks for an attribute that has no value yet.
+///
+/// Everybody who may describe the stack sees its outputs. So an attribute that is a secret is stored in Secrets Manager, and the
+/// output has the ARN of that secret.
+fn build_outputs(
+    schema: &TypeSchema,
+    stack: &StackName,
+    logical_id: &str,
+    properties: &Value,
+) -> StackOutputs {
+    let mut outputs = Map::new();
+    // The physical id of an API key contains the key, which no output may show.
+    if facts(&schema.type_name).identifier.parent_of_credential.is_none() {
+        let reference = json!({ "Value": { "Ref": logical_id } });
+        outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
+    }
+
+    let mut secret_resources = Map::new();
+    let can_cloud_control_read = schema.provisionable();
+    for (output_name, attribute) in attributes(schema) {
+        if can_cloud_control_read || !has_get_att_attribute(schema, properties, &attribute) {
+            continue;
+        }
+
+        let mut value = json!({ "Fn::GetAtt": [logical_id, attribute] });
+        if is_secret(&schema.type_name, &attribute) {
+            let secret_logical_id = format!("{logical_id}{output_name}");
+            let description = format!("{attribute} of {logical_id} in the stack {stack}");
+            let secret_properties = json!({ "Description": description, "SecretString": value });
+            let secret = json!({ "Type": "AWS::SecretsManager::Secret", "Properties": secret_properties });
+            secret_resources.insert(secret_logical_id.clone(), secret);
+            value = json!({ "Ref": secret_logical_id });
+        }
+        outputs.insert(output_name, json!({ "Value": value }));
+    }
+    StackOutputs { by_name: outputs, secret_resources }
+}
+
+/// Moves resource attributes such as `UpdatePolicy` from the properties to the resource, and a transform to the top of the template.
+fn move_resource_attributes(resource: &mut Value, template: &mut Value) {
+    remove_property(resource, STACK_NAME);
+    for name in ATTRIBUTES {
+        let Some(attribute) = remove_property(resource, name) else { continue };
+        if name == TRANSFORM {
+            template[name] = attribute;
+        } else {
+            resource[name] = attribute;
+        }
+    }
+}
+
+fn remove_property(resource: &mut Value, name: &str) -> Option<Value> {
+    resource["Properties"].as_object_mut()?.shift_remove(name)
 }
 
 /// Returns the ARN of the nested stack that CloudFormation has made of a resource. Its outputs are attributes of the resource.
@@ -285,9 +322,12 @@ fn is_resource_attribute(name: &str) -> bool {
 /// stack. Only the create-only properties and the resource attributes remain, so that the next plan is an update and no replacement.
 /// Returns `None` if the new one would have another identifier.
 pub fn deleted_by_hand(schema: &TypeSchema, mut properties: Value) -> Option<Value> {
+    if facts(&schema.type_name).cloudformation.is_made_again_with_new_id {
+        return None;
+    }
     let is_create_only = |name: &str| schema.create_only.iter().any(|path| path.top() == name);
     properties.as_object_mut()?.retain(|name, _| is_create_only(name) || is_resource_attribute(name));
-    (!facts(&schema.type_name).cloudformation.is_made_again_with_new_id).then_some(properties)
+    Some(properties)
 }
 
 /// Returns the properties with which a resource that somebody has deleted is made again under the same identifier.
@@ -303,14 +343,16 @@ pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &PhysicalI
 /// template stays the same. The result has the operations of `patch` that would change the resource, except those on resource
 /// attributes and on the settings of a macro, which only CloudFormation understands.
 pub fn rollback_patch(patch: &Value, live: &Value) -> Value {
-    let reverts_drift = |operation: &&Value| {
-        patched(operation).is_some_and(|name| {
-            let is_by_cloudformation =
-                is_resource_attribute(&name) || cloudformation_only::is_for_macro(&name);
-            !is_by_cloudformation && live.get(&name) != operation.get("value")
-        })
-    };
-    patch.as_array().into_iter().flatten().filter(reverts_drift).cloned().collect()
+    let operations = patch.as_array().into_iter().flatten();
+    operations.filter(|operation| reverts_drift(operation, live)).cloned().collect()
+}
+
+fn reverts_drift(operation: &Value, live: &Value) -> bool {
+    let Some(property) = patched(operation) else { return false };
+    if is_resource_attribute(&property) || cloudformation_only::is_for_macro(&property) {
+        return false;
+    }
+    live.get(&property) != operation.get("value")
 }
 
 /// A resource that CloudFormation imports.
@@ -364,7 +406,8 @@ fn attributes(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
 pub fn without_refused(mut template: Value, message: &str) -> Option<Value> {
     let (_, rest) = message.split_once("does not support attribute type ")?;
     let output_name = rest.split_whitespace().next()?.replace('.', "0");
-    template["Outputs"].as_object_mut()?.shift_remove(&output_name).map(|_| template)
+    template["Outputs"].as_object_mut()?.shift_remove(&output_name)?;
+    Some(template)
 }
 
 /// Whether a resource with these properties has an attribute.
@@ -374,11 +417,13 @@ fn has_get_att_attribute(schema: &TypeSchema, properties: &Value, attribute: &st
         .conditional_attributes
         .iter()
         .find(|(conditional_name, _)| attribute == *conditional_name);
-    // A conditional attribute exists only if a certain property has one of the listed values. If it is listed without
-    // a condition, it never exists.
-    conditional.is_none_or(|(_, condition)| {
-        condition.is_some_and(|(name, values)| values.iter().any(|value| properties[name] == **value))
-    })
+    match conditional {
+        None => true,
+        // An attribute that is listed without a condition never exists.
+        Some((_, None)) => false,
+        // Otherwise it exists only if a certain property has one of the listed values.
+        Some((_, Some((property, values)))) => values.iter().any(|value| properties[*property] == **value),
+    }
 }
 
 /// Whether an attribute is a secret that AWS has generated.
@@ -392,7 +437,8 @@ pub(crate) fn secret_attribute(state: &ResourceState, attribute: &str) -> Option
         return None;
     }
     // An adoption by an earlier version of cdkd has not learned the secret.
-    state.stored_attributes()?.get(attribute)?.as_str().filter(|text| *text != MASK).map(Secret::own)
+    let reference = state.stored_attributes()?.get(attribute)?.as_str()?;
+    if reference == MASK { None } else { Some(Secret::own(reference)) }
 }
 
 /// Reads the outputs of the stack. Returns the attributes, and under [`REFERENCE`] what `Ref` returns.
@@ -400,17 +446,20 @@ pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<St
     // A nested attribute such as `Endpoint.Address` is stored under that whole name, where `Fn::GetAtt` finds it too.
     let reference = reference_output(&schema.type_name).to_owned();
     let attributes = attributes(schema).chain([(reference, REFERENCE.to_owned())]);
-    let read_attribute = |(output, name): (String, String)| {
-        let value = outputs.get(&output)?;
-        let value = match value.as_str() {
-            Some(arn) if is_secret(&schema.type_name, &name) => {
+
+    let mut values = Map::new();
+    for (output_name, attribute) in attributes {
+        let Some(output) = outputs.get(&output_name) else { continue };
+        let value = match output.as_str() {
+            // The output has the ARN of the secret, and the record gets a dynamic reference to it.
+            Some(arn) if is_secret(&schema.type_name, &attribute) => {
                 json!(format!("{{{{resolve:secretsmanager:{arn}}}}}"))
             }
-            _ => value.clone(),
+            _ => output.clone(),
         };
-        Some((name, value))
-    };
-    attributes.filter_map(read_attribute).collect()
+        values.insert(attribute, value);
+    }
+    values
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! client token, and proves that this create has made the resource.
 //!
 //! A successful try goes through `try_to_send`, `on_accepted`, then `pause_before_poll` and `on_poll_response` in turns, then
-//! `on_request_ended`, `read_attributes` and `succeed`. A failed one ends in `fail`. The argument `tries` counts the
+//! `on_request_ended`, `collect_attributes` and `succeed`. A failed one ends in `fail`. The argument `tries` counts the
 //! earlier tries of the same request, so it begins with 0.
 //!
 //! `intent.then` has the changes of the record for a success, and `intent.otherwise` those for a failure that may have changed something.
@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::outcome::{completed, failed_update, put_states, tainted_resource, unanswered_create};
+use super::outcome::{completed, failed_update, put_states, tainted_resource, unanswered_create_note};
 use super::verdict::{
-    attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design,
+    attributes, attributes_of_identifier, failed_call, model_of_identifier, tolerated_refusal_warning,
     unknown_outcome_error,
 };
 use super::{MAX_TRIES, TimeBudget};
@@ -82,9 +82,9 @@ pub struct Carry {
 enum CarryState {
     Send,
     /// An earlier invocation has stored the request token, so the status can be polled.
-    Follow(AcceptedRequest),
+    ResumePolling(AcceptedRequest),
     /// An earlier invocation may have sent a delete, whose request token is not known.
-    Find,
+    FindDelete,
     /// AWS no longer remembers the request, so only the resource can tell its outcome.
     Inspect,
     /// The call is sent under its one client token until it is answered.
@@ -164,6 +164,17 @@ impl AcceptedRequest {
     }
 }
 
+/// A call that has failed or was refused.
+#[derive(Clone, Copy)]
+struct Failure<'a> {
+    code: &'a str,
+    message: &'a str,
+    /// The identifier in the response, if it has one.
+    reported_id: Option<&'a PhysicalId>,
+    /// Whether the call may have changed the resource although it has failed.
+    may_have_changed: bool,
+}
+
 impl Carry {
     /// Sends the call for the first time.
     pub fn send(budget: TimeBudget, intent: Intent) -> Self {
@@ -187,15 +198,103 @@ impl Carry {
         let first_try = Self::send(budget, open.intent.clone());
         match next_recovery_step(open, now) {
             RecoveryStep::Poll { request_token } => Self {
-                state: CarryState::Follow(AcceptedRequest::new(request_token, open.identifier.clone())),
+                state: CarryState::ResumePolling(AcceptedRequest::new(
+                    request_token,
+                    open.identifier.clone(),
+                )),
                 ..first_try
             },
             RecoveryStep::SendAgain => Self { may_have_arrived: true, ..first_try },
-            RecoveryStep::FindRequest => Self { state: CarryState::Find, ..first_try },
+            RecoveryStep::FindRequest => Self { state: CarryState::FindDelete, ..first_try },
             RecoveryStep::Inspect => Self { state: CarryState::Inspect, ..first_try },
         }
     }
+}
 
+impl Machine for Carry {
+    type Output = Carried;
+
+    fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
+        let state = self.state.clone();
+        // The states in which the machine begins have no reply to handle.
+        match state {
+            CarryState::Send => return self.try_to_send(0),
+            CarryState::ResumePolling(request) => return self.pause_before_poll(request),
+            CarryState::FindDelete => return self.find_delete(0),
+            CarryState::Inspect => return self.recover_forgotten_request(),
+            _ => {}
+        }
+
+        let reply = match all(replies) {
+            // A pause may come with another effect. One of their responses is enough.
+            Ok(mut replies) => replies.pop().unwrap_or(Reply::Done),
+            Err(error) => return Next::failed(error),
+        };
+
+        match (state, reply) {
+            (CarryState::Sending { .. }, Reply::ProviderResult(Ok(progress))) => self.on_accepted(progress),
+            (CarryState::Sending { tries }, Reply::ProviderResult(Err(refused))) => {
+                self.send_again_or_fail(now, *refused, tries)
+            }
+            (CarryState::PausingToSend { tries }, Reply::Done) => self.try_to_send(tries),
+            (CarryState::StoringToken(request), Reply::Done) => self.pause_before_poll(request),
+            (CarryState::PausingToPoll(_), Reply::Done) if self.is_out_of_time(now) => {
+                Next::End(Ok(Carried::Unfinished))
+            }
+            (CarryState::PausingToPoll(request), Reply::Done) => {
+                let poll = Effect::Poll { request_token: request.request_token.clone() };
+                self.enter_state(CarryState::Polling(request), poll)
+            }
+            (CarryState::Polling(request), Reply::ProviderResult(response)) => {
+                self.on_poll_response(now, request, response)
+            }
+            (CarryState::ReadingEarly(request), Reply::Model(response)) => {
+                self.on_early_model(request, response)
+            }
+            (CarryState::PuttingOnRecord(request), Reply::Done) => {
+                Self { is_on_record: true, ..self }.pause_before_poll(request)
+            }
+            (CarryState::Reading { identifier, tries }, Reply::Model(response)) => {
+                self.on_model(now, identifier, tries, response)
+            }
+            (CarryState::PausingToRead { identifier, tries }, Reply::Done) => {
+                self.read_model(identifier, tries)
+            }
+            (CarryState::FindingDelete { .. }, Reply::Found(Ok(Some(progress))))
+                if progress.status == Status::InProgress =>
+            {
+                self.on_accepted(progress)
+            }
+            // A delete that has ended may be that of an earlier resource with the same name. Only the
+            // resource itself can tell.
+            (CarryState::FindingDelete { .. }, Reply::Found(Ok(_))) => self.check_existence(0),
+            (CarryState::FindingDelete { tries }, Reply::Found(Err(refused))) => {
+                self.on_find_refused(now, *refused, tries)
+            }
+            (CarryState::PausingToFind { tries }, Reply::Done) => self.find_delete(tries),
+            (CarryState::CheckingExistence { .. }, Reply::Model(Ok(model))) => {
+                self.decide_from_model(model.as_ref())
+            }
+            (CarryState::CheckingExistence { tries }, Reply::Model(Err(refused))) => {
+                self.on_check_refused(now, *refused, tries)
+            }
+            (CarryState::PausingToCheck { tries }, Reply::Done) => self.check_existence(tries),
+            (CarryState::StoringFailure { error, leftover: Some(leftover) }, Reply::Done) => {
+                self.enter_state(CarryState::Discarding(error), Effect::Discard(*leftover))
+            }
+            (CarryState::StoringFailure { error, .. } | CarryState::Discarding(error), reply) => {
+                self.end_with_failure(error, &reply)
+            }
+            (CarryState::WarningOfRefusedDelete { identifier }, Reply::Done) => {
+                self.succeed_without_attributes(&identifier)
+            }
+            (CarryState::StoringOutcome(carried), Reply::Done) => Next::End(Ok(carried)),
+            _ => Next::failed(out_of_step()),
+        }
+    }
+}
+
+impl Carry {
     /// Enters a state, and requests the effect whose reply that state handles.
     fn enter_state(self, state: CarryState, effect: Effect) -> Next<Self> {
         Next::go(Self { state, ..self }, effect)
@@ -220,11 +319,17 @@ impl Carry {
         self.may_have_arrived |= refused.unknown && !refused.throttled;
 
         // Only a repeat with the same token finds what an earlier try has created, so a denied repeat is tried again.
-        let is_worth_retrying =
-            refused.is_retryable() || refused.code.contains("AccessDenied") && tries < MAX_RETRIES_IF_DENIED;
-        if !(self.may_have_arrived && is_worth_retrying) {
-            let may_have_changed = self.may_have_arrived;
-            return self.fail(None, &refused.code, &refused.message, may_have_changed);
+        let is_denial_to_retry = refused.code.contains("AccessDenied") && tries < MAX_RETRIES_IF_DENIED;
+        let is_worth_retrying = refused.is_retryable() || is_denial_to_retry;
+        let sends_again = self.may_have_arrived && is_worth_retrying;
+        if !sends_again {
+            let failure = Failure {
+                code: &refused.code,
+                message: &refused.message,
+                reported_id: None,
+                may_have_changed: self.may_have_arrived,
+            };
+            return self.fail(failure);
         }
 
         let tries = tries + 1;
@@ -235,10 +340,7 @@ impl Carry {
             return Next::failed(refused.error);
         }
 
-        self.enter_state(
-            CarryState::PausingToSend { tries },
-            Effect::Pause { duration: backoff(tries), jitter: true },
-        )
+        self.enter_state(CarryState::PausingToSend { tries }, pause_before_try(tries))
     }
 
     /// Notes that the provider has accepted the call, or has begun its next stage.
@@ -302,7 +404,7 @@ impl Carry {
             return self.end_as_not_sent();
         }
         self.intent.identifier = request.identifier.or(self.intent.identifier);
-        self.inspect()
+        self.recover_forgotten_request()
     }
 
     /// Handles the status of a request, and decides when to poll again.
@@ -325,21 +427,18 @@ impl Carry {
             if progress.request_token != request.request_token {
                 return self.on_accepted(progress);
             }
-            request.poll_pause = match progress.retry_after {
-                Some(next_poll) if next_poll >= now => next_poll.since(now),
-                _ => FIRST_POLL_PAUSE,
-            };
+            request.poll_pause = directed_poll_pause(now, progress.retry_after);
         } else {
             // `RetryAfter` estimates when the resource is complete. It may be usable sooner.
-            let retry_after = if self.may_be_used_early() { None } else { progress.retry_after };
-            let retry_after = retry_after
-                .map_or(Duration::ZERO, |completion| completion.since(now))
-                .min(LONGEST_RETRY_AFTER);
-            let longer_pause = Duration::from_millis(millis(request.poll_pause).unsigned_abs() * 3 / 2);
-            request.poll_pause = longer_pause.min(LONGEST_POLL_PAUSE).max(retry_after);
+            let estimated_completion = if self.may_be_used_early() { None } else { progress.retry_after };
+            request.poll_pause = longer_poll_pause(now, request.poll_pause, estimated_completion);
         }
 
-        // From time to time, the unfinished resource is read, to see whether others can use it already.
+        self.read_early_or_pause(now, request)
+    }
+
+    /// Waits for the next poll. From time to time, it first reads the unfinished resource, to see whether others can use it already.
+    fn read_early_or_pause(self, now: Timestamp, mut request: AcceptedRequest) -> Next<Self> {
         if let Some(identifier) = request.identifier.clone()
             && now >= request.next_early_read
             && self.may_be_used_early()
@@ -354,7 +453,8 @@ impl Carry {
 
     /// Continues a create or an update that AWS no longer remembers. An update is treated as having failed halfway, so the next
     /// plan resends everything that it may have changed. For a create, the resource is read if its identifier is known.
-    fn inspect(self) -> Next<Self> {
+    fn recover_forgotten_request(self) -> Next<Self> {
+        // cdkd cannot check a part, or a resource that CloudFormation or a handler manages.
         let is_readable =
             self.intent.part.is_empty() && !self.intent.provider.is_some_and(ProviderKind::is_opaque);
         match self.intent.operation {
@@ -362,8 +462,7 @@ impl Carry {
                 let message = "an earlier deploy started this update, and AWS no longer reports how it ended. The \
                  resource may be partly updated. The app needs no change: deploy again, which repeats \
                  the update";
-                let may_have_changed = true;
-                self.fail(None, "NotKnown", message, may_have_changed)
+                self.fail(Failure { code: "NotKnown", message, reported_id: None, may_have_changed: true })
             }
             Operation::Create if is_readable && self.intent.identifier.is_some() => self.check_existence(0),
             _ => Next::failed(unknown_outcome_error(&self.intent)),
@@ -374,7 +473,7 @@ impl Carry {
     fn decide_from_model(self, model: Option<&Value>) -> Next<Self> {
         let identifier = self.target_identifier();
         match (self.intent.operation, model) {
-            (Operation::Delete, None) => self.succeed(&identifier, None),
+            (Operation::Delete, None) => self.succeed_without_attributes(&identifier),
             (Operation::Delete, Some(_)) | (_, None) => self.end_as_not_sent(),
             (_, Some(model)) => match schema::lookup(&self.intent.type_name) {
                 Some(schema) if stack_plan::is_marked(&schema, model, mark(&self.intent.client_token)) => {
@@ -388,15 +487,15 @@ impl Carry {
     /// Whether dependent resources may use the resource before its create has ended. A replacement is never used early, because it
     /// would overwrite the recorded state of the old resource, which is still needed if the create fails.
     fn may_be_used_early(&self) -> bool {
-        // The generation counts replacements, so 0 is the first resource of its logical id.
-        let puts_first_generation =
-            |change: &Change| matches!(change, Change::Put { state, .. } if state.generation() == 0);
-        !self.is_on_record
-            && self.intent.operation == Operation::Create
-            && self.intent.part.is_empty()
-            && self.intent.then.iter().all(puts_first_generation)
-            && stack_plan::is_usable_early(&self.intent.type_name)
-            && !direct_calls::may_have_to_be_made_again(&self.intent.type_name, &self.intent.body)
+        let Intent { operation, part, then, type_name, body, .. } = &self.intent;
+        let creates_whole_resource = *operation == Operation::Create && part.is_empty();
+        if self.is_on_record || !creates_whole_resource {
+            return false;
+        }
+        if !then.iter().all(puts_first_generation) {
+            return false;
+        }
+        stack_plan::is_usable_early(type_name) && !direct_calls::may_have_to_be_made_again(type_name, body)
     }
 
     /// Handles the model of a resource that AWS is still creating, and records the resource so that dependent resources can start.
@@ -419,8 +518,7 @@ impl Carry {
         self.enter_state(CarryState::PuttingOnRecord(request), Effect::Append(entries))
     }
 
-    /// Returns the changes that record a resource which AWS is still creating, if its model has the mark of this create. It is recorded
-    /// as *stabilizing* if the call ends now and a scheduled job polls the request, and as *unfinished* if this call goes on polling.
+    /// Returns the changes that record a resource which AWS is still creating, or `None` if its model lacks the mark of this create.
     fn changes_for_early_use(&self, request: &AcceptedRequest, model: &Value) -> Option<Vec<Change>> {
         let schema = schema::lookup(&self.intent.type_name)?;
         let identifier = request.identifier.as_ref()?;
@@ -431,8 +529,10 @@ impl Carry {
         let mut changes = completed(&self.intent, identifier, Some(&attributes(&schema, model)));
         for state in put_states(&mut changes) {
             if self.wait == Wait::Usable {
+                // The call ends now, and a scheduled job goes on polling the request.
                 state.set_stabilizing(Some(&request.request_token));
             } else {
+                // This call goes on polling.
                 state.set_unfinished();
             }
         }
@@ -446,18 +546,19 @@ impl Carry {
                 .intent
                 .provider
                 .is_some_and(|provider| provider.has_rolled_back(self.intent.operation, code));
-            return self.fail(progress.identifier.as_ref(), code, message, !is_rolled_back);
+            let reported_id = progress.identifier.as_ref();
+            return self.fail(Failure { code, message, reported_id, may_have_changed: !is_rolled_back });
         }
 
         let identifier = progress.identifier.unwrap_or_else(|| self.target_identifier());
         if self.intent.operation == Operation::Delete || !self.intent.part.is_empty() {
-            return self.succeed(&identifier, None);
+            return self.succeed_without_attributes(&identifier);
         }
-        self.read_attributes(identifier, progress.model)
+        self.collect_attributes(identifier, progress.model)
     }
 
     /// Collects the attributes that `Fn::GetAtt` may ask for later, and reads the resource if the response lacks some.
-    fn read_attributes(self, identifier: PhysicalId, model: Option<Value>) -> Next<Self> {
+    fn collect_attributes(self, identifier: PhysicalId, model: Option<Value>) -> Next<Self> {
         let type_name = &self.intent.type_name;
         if self.intent.provider.is_some_and(ProviderKind::is_opaque) {
             // The response of the handler, or the stack, has all attributes.
@@ -471,7 +572,7 @@ impl Carry {
 
         // After an update of some types, the model in the response may still have the old attributes.
         if self.intent.operation == Operation::Update && stack_plan::has_to_be_read(type_name) {
-            return self.read(identifier, 0);
+            return self.read_model(identifier, 0);
         }
 
         // The read is skipped if the response has all attributes, or if they all follow from the identifier.
@@ -482,16 +583,17 @@ impl Carry {
         }
         match attributes_of_identifier(&schema, &identifier) {
             Some(attributes) => self.succeed(&identifier, Some(&attributes)),
-            None => self.read(identifier, 0),
+            None => self.read_model(identifier, 0),
         }
     }
 
-    fn read(self, identifier: PhysicalId, tries: u32) -> Next<Self> {
+    fn read_model(self, identifier: PhysicalId, tries: u32) -> Next<Self> {
         let read =
             Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier: identifier.clone() };
         self.enter_state(CarryState::Reading { identifier, tries }, read)
     }
 
+    /// Searches for the delete request that an earlier invocation may have sent.
     fn find_delete(self, tries: u32) -> Next<Self> {
         let find = Effect::FindDelete {
             type_name: self.intent.type_name.clone(),
@@ -501,12 +603,38 @@ impl Carry {
         self.enter_state(CarryState::FindingDelete { tries }, find)
     }
 
+    /// Repeats the search for the delete request if that may help, and fails otherwise.
+    fn on_find_refused(self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
+        if refused.is_retryable() && self.may_repeat_read(now, tries) {
+            let tries = tries + 1;
+            return self.enter_state(CarryState::PausingToFind { tries }, pause_before_try(tries));
+        }
+        Next::failed(refused.error)
+    }
+
+    /// Reads the resource of an open call, to learn the outcome of that call.
     fn check_existence(self, tries: u32) -> Next<Self> {
         let read = Effect::ReadModel {
             type_name: self.intent.type_name.clone(),
             identifier: self.target_identifier(),
         };
         self.enter_state(CarryState::CheckingExistence { tries }, read)
+    }
+
+    /// Handles a failed read of the resource of an open call. If the resource cannot be read at all, only a delete is safe to send again.
+    fn on_check_refused(self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
+        if refused.is_retryable() {
+            if self.may_repeat_read(now, tries) {
+                let tries = tries + 1;
+                return self.enter_state(CarryState::PausingToCheck { tries }, pause_before_try(tries));
+            }
+            return Next::failed(refused.error);
+        }
+
+        if self.intent.operation == Operation::Delete {
+            return self.end_as_not_sent();
+        }
+        Next::failed(unknown_outcome_error(&self.intent))
     }
 
     /// Handles the model of a resource after a create or an update. AWS may not find a new resource at once
@@ -524,30 +652,27 @@ impl Carry {
             Err(refused) => refused.is_retryable(),
         };
 
-        if let Some((tries, pause)) = self.retry_read(now, is_transient, tries) {
-            return self.enter_state(CarryState::PausingToRead { identifier, tries }, pause);
+        if is_transient && self.may_repeat_read(now, tries) {
+            let tries = tries + 1;
+            return self
+                .enter_state(CarryState::PausingToRead { identifier, tries }, pause_before_try(tries));
         }
 
         let model = response.ok().flatten();
         // The resource state keeps what it has if the resource cannot be read after an update.
         if model.is_none() && self.intent.operation == Operation::Update {
-            return self.succeed(&identifier, None);
+            return self.succeed_without_attributes(&identifier);
         }
         let Some(schema) = schema::lookup(&self.intent.type_name) else {
-            return self.succeed(&identifier, None);
+            return self.succeed_without_attributes(&identifier);
         };
 
         let model = model.unwrap_or_else(|| model_of_identifier(&schema, &identifier));
         self.succeed(&identifier, Some(&attributes(&schema, &model)))
     }
 
-    /// Returns the number of the next try and the pause before it, or `None` if the read is not repeated.
-    fn retry_read(&self, now: Timestamp, is_transient: bool, tries: u32) -> Option<(u32, Effect)> {
-        if !is_transient || tries >= MAX_READ_RETRIES || self.is_out_of_time(now) {
-            return None;
-        }
-        let tries = tries + 1;
-        Some((tries, Effect::Pause { duration: backoff(tries), jitter: true }))
+    fn may_repeat_read(&self, now: Timestamp, tries: u32) -> bool {
+        tries < MAX_READ_RETRIES && !self.is_out_of_time(now)
     }
 
     /// Ends a call that has succeeded. Without `attributes`, the resource state keeps the ones that it has.
@@ -555,6 +680,10 @@ impl Carry {
         let changes = completed(&self.intent, identifier, attributes);
         let outcome = Outcome::Done { identifier: identifier.to_owned() };
         self.end(Carried::Done, outcome, changes)
+    }
+
+    fn succeed_without_attributes(self, identifier: &PhysicalId) -> Next<Self> {
+        self.succeed(identifier, None)
     }
 
     /// Ends a call that has had no effect, or not all of it, so that its step is planned again.
@@ -578,156 +707,119 @@ impl Carry {
         entries
     }
 
-    /// Ends a call that has failed or was refused. `reported_id` is the identifier in the response, and `may_have_changed` says that
-    /// the call may have changed the resource anyway.
-    fn fail(
-        self,
-        reported_id: Option<&PhysicalId>,
-        code: &str,
-        message: &str,
-        may_have_changed: bool,
-    ) -> Next<Self> {
-        let Intent { operation, address, type_name, .. } = &self.intent;
-        if *operation == Operation::Delete {
+    /// Ends a call that has failed or was refused. A delete may still count as a success.
+    fn fail(self, failure: Failure<'_>) -> Next<Self> {
+        if self.intent.operation == Operation::Delete {
             let identifier = self.target_identifier();
             // A resource that does not exist counts as deleted (requirement P4).
-            if Fault::from_code(code) == Fault::NotFound {
-                return self.succeed(&identifier, None);
+            if Fault::from_code(failure.code) == Fault::NotFound {
+                return self.succeed_without_attributes(&identifier);
             }
-            if let Some(error) = stays_by_design(&self.intent, message) {
-                let warn = Effect::Warn { address: address.clone(), identifier: identifier.clone(), error };
+            if let Some(error) = tolerated_refusal_warning(&self.intent, failure.message) {
+                let address = self.intent.address.clone();
+                let warn = Effect::Warn { address, identifier: identifier.clone(), error };
                 return self.enter_state(CarryState::WarningOfRefusedDelete { identifier }, warn);
             }
         }
 
-        // A failed create may have left a resource. It is recorded as a pending delete before anything tries to delete
-        // it.
-        let leftover = if !self.is_on_record && (reported_id.is_some() || self.may_have_arrived) {
-            tainted_resource(&self.intent, reported_id, code)
-        } else {
-            None
-        };
+        let leftover = self.leftover_of_failure(failure);
+        let changes = self.changes_of_failure(failure, leftover.as_ref());
+        let error = self.error_of_failure(failure);
 
-        let mut changes: Vec<Change> = leftover.iter().cloned().map(Change::Later).collect();
-        changes.extend(unanswered_create(&self.intent, code));
-        if may_have_changed && !matches!(Fault::from_code(code), Fault::NotFound | Fault::NotUpdatable) {
-            changes.extend(failed_update(&self.intent, code));
+        let outcome = Outcome::Failed { code: failure.code.to_owned(), message: failure.message.to_owned() };
+        let entries = self.outcome_entries(outcome, changes);
+        self.enter_state(
+            CarryState::StoringFailure { error, leftover: leftover.map(Box::new) },
+            Effect::Append(entries),
+        )
+    }
+
+    /// Returns the resource that a failed create may have left, unless the record has it already.
+    fn leftover_of_failure(&self, failure: Failure<'_>) -> Option<PendingDelete> {
+        let may_exist = failure.reported_id.is_some() || self.may_have_arrived;
+        if self.is_on_record || !may_exist {
+            return None;
+        }
+        tainted_resource(&self.intent, failure.reported_id, failure.code)
+    }
+
+    /// Returns the changes that record what a failed call may have left or changed.
+    fn changes_of_failure(&self, failure: Failure<'_>, leftover: Option<&PendingDelete>) -> Vec<Change> {
+        let mut changes = Vec::new();
+        // The leftover is recorded as a pending delete before anything tries to delete it.
+        if let Some(leftover) = leftover {
+            changes.push(Change::Later(leftover.clone()));
+        }
+        changes.extend(unanswered_create_note(&self.intent, failure.code));
+
+        let code_rules_out_change =
+            matches!(Fault::from_code(failure.code), Fault::NotFound | Fault::NotUpdatable);
+        if failure.may_have_changed && !code_rules_out_change {
+            changes.extend(failed_update(&self.intent, failure.code));
             changes.extend(self.intent.otherwise.iter().cloned());
         }
+        changes
+    }
 
-        let mut error = failed_call(&self.budget.key, *operation, address, type_name, code, message);
+    /// Returns the error that the user sees.
+    fn error_of_failure(&self, failure: Failure<'_>) -> Error {
+        let Intent { operation, address, type_name, .. } = &self.intent;
+        let error =
+            failed_call(&self.budget.key, *operation, address, type_name, failure.code, failure.message);
 
         // The handler has reported a new physical id. Nothing proves that it has created that resource, so the resource is not deleted.
-        if let Some(new_physical_id) =
-            reported_id.filter(|reported_id| self.intent.identifier.as_ref() != Some(reported_id))
-            && *operation == Operation::Update
-            && schema::is_custom(type_name)
+        let updates_custom_resource = *operation == Operation::Update && schema::is_custom(type_name);
+        if updates_custom_resource
+            && let Some(new_physical_id) = failure.reported_id
+            && self.intent.identifier.as_ref() != Some(new_physical_id)
         {
             let message = format!(
                 "{}; its handler reported the new physical id `{new_physical_id}`, and may have left that \
                  resource in AWS; delete it yourself if it exists and nothing needs it",
                 error.message()
             );
-            error = error.with_message(message);
+            return error.with_message(message);
         }
+        error
+    }
 
-        let entries = self
-            .outcome_entries(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
-        self.enter_state(
-            CarryState::StoringFailure { error, leftover: leftover.map(Box::new) },
-            Effect::Append(entries),
-        )
+    /// Ends after a failure has been stored, and after the try to delete its leftover if it has one.
+    fn end_with_failure(&self, error: Error, reply: &Reply) -> Next<Self> {
+        // `Effect::Discard` replies with `false` if the leftover could not be deleted.
+        if self.is_on_record || *reply == Reply::Discarded(false) {
+            Next::End(Ok(Carried::FailedOnRecord(error)))
+        } else {
+            Next::End(Ok(Carried::Failed(error)))
+        }
     }
 }
 
-impl Machine for Carry {
-    type Output = Carried;
+fn pause_before_try(tries: u32) -> Effect {
+    Effect::Pause { duration: backoff(tries), jitter: true }
+}
 
-    fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        let state = self.state.clone();
-        // The states in which the machine begins have no reply to handle.
-        match state {
-            CarryState::Send => return self.try_to_send(0),
-            CarryState::Follow(request) => return self.pause_before_poll(request),
-            CarryState::Find => return self.find_delete(0),
-            CarryState::Inspect => return self.inspect(),
-            _ => {}
-        }
-
-        let reply = match all(replies) {
-            // A pause may come with another effect. One of their responses is enough.
-            Ok(mut replies) => replies.pop().unwrap_or(Reply::Done),
-            Err(error) => return Next::failed(error),
-        };
-
-        match (state, reply) {
-            (CarryState::Sending { .. }, Reply::ProviderResult(Ok(progress))) => self.on_accepted(progress),
-            (CarryState::Sending { tries }, Reply::ProviderResult(Err(refused))) => {
-                self.send_again_or_fail(now, *refused, tries)
-            }
-            (CarryState::PausingToSend { tries }, Reply::Done) => self.try_to_send(tries),
-            (CarryState::StoringToken(request), Reply::Done) => self.pause_before_poll(request),
-            (CarryState::PausingToPoll(_), Reply::Done) if self.is_out_of_time(now) => {
-                Next::End(Ok(Carried::Unfinished))
-            }
-            (CarryState::PausingToPoll(request), Reply::Done) => {
-                let poll = Effect::Poll { request_token: request.request_token.clone() };
-                self.enter_state(CarryState::Polling(request), poll)
-            }
-            (CarryState::Polling(request), Reply::ProviderResult(response)) => {
-                self.on_poll_response(now, request, response)
-            }
-            (CarryState::ReadingEarly(request), Reply::Model(response)) => {
-                self.on_early_model(request, response)
-            }
-            (CarryState::PuttingOnRecord(request), Reply::Done) => {
-                Self { is_on_record: true, ..self }.pause_before_poll(request)
-            }
-            (CarryState::Reading { identifier, tries }, Reply::Model(response)) => {
-                self.on_model(now, identifier, tries, response)
-            }
-            (CarryState::PausingToRead { identifier, tries }, Reply::Done) => self.read(identifier, tries),
-            (CarryState::FindingDelete { .. }, Reply::Found(Ok(Some(progress))))
-                if progress.status == Status::InProgress =>
-            {
-                self.on_accepted(progress)
-            }
-            // A delete that has ended may be that of an earlier resource with the same name. Only the
-            // resource itself can tell.
-            (CarryState::FindingDelete { .. }, Reply::Found(Ok(_))) => self.check_existence(0),
-            (CarryState::FindingDelete { tries }, Reply::Found(Err(refused))) => {
-                match self.retry_read(now, refused.is_retryable(), tries) {
-                    Some((tries, pause)) => self.enter_state(CarryState::PausingToFind { tries }, pause),
-                    None => Next::failed(refused.error),
-                }
-            }
-            (CarryState::PausingToFind { tries }, Reply::Done) => self.find_delete(tries),
-            (CarryState::CheckingExistence { .. }, Reply::Model(Ok(model))) => {
-                self.decide_from_model(model.as_ref())
-            }
-            (CarryState::CheckingExistence { tries }, Reply::Model(Err(refused))) => {
-                match self.retry_read(now, refused.is_retryable(), tries) {
-                    Some((tries, pause)) => self.enter_state(CarryState::PausingToCheck { tries }, pause),
-                    None if refused.is_retryable() => Next::failed(refused.error),
-                    None if self.intent.operation == Operation::Delete => self.end_as_not_sent(),
-                    None => Next::failed(unknown_outcome_error(&self.intent)),
-                }
-            }
-            (CarryState::PausingToCheck { tries }, Reply::Done) => self.check_existence(tries),
-            (CarryState::StoringFailure { error, leftover: Some(leftover) }, Reply::Done) => {
-                self.enter_state(CarryState::Discarding(error), Effect::Discard(*leftover))
-            }
-            (CarryState::StoringFailure { error, .. } | CarryState::Discarding(error), reply) => {
-                // `Effect::Discard` replies with `false` if the leftover could not be deleted.
-                let is_on_record = self.is_on_record || reply == Reply::Discarded(false);
-                let failure_variant = if is_on_record { Carried::FailedOnRecord } else { Carried::Failed };
-                Next::End(Ok(failure_variant(error)))
-            }
-            (CarryState::WarningOfRefusedDelete { identifier }, Reply::Done) => {
-                self.succeed(&identifier, None)
-            }
-            (CarryState::StoringOutcome(carried), Reply::Done) => Next::End(Ok(carried)),
-            _ => Next::failed(out_of_step()),
-        }
+/// Returns the pause until the time at which the provider wants the next poll.
+fn directed_poll_pause(now: Timestamp, next_poll: Option<Timestamp>) -> Duration {
+    match next_poll {
+        Some(next_poll) if next_poll >= now => next_poll.since(now),
+        _ => FIRST_POLL_PAUSE,
     }
+}
+
+/// Returns the pause that follows `last_pause`. It grows with each poll, or lasts until the completion that AWS has estimated.
+fn longer_poll_pause(
+    now: Timestamp,
+    last_pause: Duration,
+    estimated_completion: Option<Timestamp>,
+) -> Duration {
+    let grown_pause =
+        Duration::from_millis(millis(last_pause).unsigned_abs() * 3 / 2).min(LONGEST_POLL_PAUSE);
+    let Some(completion) = estimated_completion else { return grown_pause };
+    let until_completion = completion.since(now).min(LONGEST_RETRY_AFTER);
+    grown_pause.max(until_completion)
+}
+
+/// Whether a change records the first resource of its logical id. The generation counts its replacements.
+fn puts_first_generation(change: &Change) -> bool {
+    matches!(change, Change::Put { state, .. } if state.generation() == 0)
 }

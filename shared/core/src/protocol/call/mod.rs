@@ -196,7 +196,9 @@ pub enum End {
 pub struct Call {
     budget: TimeBudget,
     request: Request,
+    /// When the first try began.
     began: Option<Timestamp>,
+    /// How many tries have failed.
     tries: u32,
     state: CallState,
 }
@@ -221,7 +223,7 @@ impl Call {
         Self { budget, request, began: None, tries: 0, state: CallState::Starting }
     }
 
-    fn start(mut self) -> Next<Self> {
+    fn start_try(mut self) -> Next<Self> {
         let turn = Effect::WaitForTurn { type_name: self.request.type_name.clone() };
         self.state = CallState::WaitingForTurn;
         Next::go(self, turn)
@@ -238,10 +240,8 @@ impl Call {
         let mut then = request.then.clone();
 
         // A create tags its resource with a *mark*, derived from the client token. With it, a later run can prove who created it.
-        if request.operation == Operation::Create
-            && request.part.is_empty()
-            && let Some(schema) = schema::lookup(&request.type_name)
-        {
+        let creates_whole_resource = request.operation == Operation::Create && request.part.is_empty();
+        if creates_whole_resource && let Some(schema) = schema::lookup(&request.type_name) {
             let mark = mark(&token);
             // An update of the tags sends the mark again.
             for state in put_states(&mut then) {
@@ -256,9 +256,9 @@ impl Call {
         }
 
         if request.provider.responds_by_callback() {
-            // This records which call the attributes come from.
+            // The state of a custom resource records which call its attributes come from.
             for state in put_states(&mut then) {
-                state.change_cdkd_metadata(|own| own.answered.set(Some(token.clone())));
+                state.change_cdkd_metadata(|metadata| metadata.answered.set(Some(token.clone())));
             }
         }
 
@@ -285,7 +285,7 @@ impl Call {
     }
 
     /// Passes on what [`Carry`] asks for, or ends the try with its outcome.
-    fn follow_carry(self, now: Timestamp, next: Next<Carry>) -> Next<Self> {
+    fn after_carry_step(self, now: Timestamp, next: Next<Carry>) -> Next<Self> {
         match next {
             Next::Go(carry, effects) => {
                 Next::Go(Self { state: CallState::Carrying(Box::new(carry)), ..self }, effects)
@@ -300,15 +300,16 @@ impl Call {
     /// Tries a failed call again if that may help, and fails with its error otherwise.
     fn retry_or_fail(mut self, now: Timestamp, error: Error) -> Next<Self> {
         self.tries += 1;
-        let code = aws_code(&error);
+        let Some(duration) = self.pause_before_retry(now, &error) else { return Next::failed(error) };
 
+        self.state = CallState::Pausing;
+        Next::go(self, Effect::Pause { duration, jitter: true })
+    }
+
+    /// Returns how long to wait before the next try, or `None` if the failure is final. Each reason for a retry has its own limit.
+    fn pause_before_retry(&self, now: Timestamp, error: &Error) -> Option<Duration> {
         // If the resource itself is gone, it does not help to wait for what it depends on.
-        let is_in_message =
-            |arn: &PhysicalId| arn.starts_with("arn:") && error.message().contains(arn.as_str());
-        let is_gone = code == "NotFound"
-            && self.request.operation == Operation::Update
-            && self.request.identifier.as_ref().is_some_and(is_in_message);
-
+        let is_gone = self.is_updated_resource_gone(error);
         let call = FailedCall {
             is_delete: self.request.operation == Operation::Delete,
             has_new_permissions: self.request.has_new_permissions,
@@ -317,9 +318,7 @@ impl Call {
         };
 
         let elapsed = now.since(self.began.unwrap_or(now));
-        // The reason for the failure decides for how long the call is repeated, and how long the pause before the next
-        // try is.
-        let duration = match retry_reason(code, error.message(), call) {
+        let pause = match retry_reason(aws_code(error), error.message(), call) {
             RetryReason::Throttled if elapsed < THROTTLING.timeout => {
                 backoff(self.tries).min(THROTTLING.interval)
             }
@@ -331,23 +330,32 @@ impl Call {
             RetryReason::Conflict if elapsed < CONFLICT.timeout => {
                 backoff(self.tries - 1).min(CONFLICT.interval) / 2
             }
-            RetryReason::Propagating if elapsed < USUAL_IAM_PROPAGATION => self.request.permission_interval,
-            RetryReason::Propagating if elapsed < IAM_PROPAGATION.timeout => IAM_PROPAGATION.interval,
-            RetryReason::MayPropagate if elapsed < FOREIGN_IAM_PROPAGATION.timeout => {
+            RetryReason::IamPropagation if elapsed < USUAL_IAM_PROPAGATION => {
+                self.request.permission_interval
+            }
+            RetryReason::IamPropagation if elapsed < IAM_PROPAGATION.timeout => IAM_PROPAGATION.interval,
+            RetryReason::ForeignIamPropagation if elapsed < FOREIGN_IAM_PROPAGATION.timeout => {
                 FOREIGN_IAM_PROPAGATION.interval
             }
-            RetryReason::Inactive if elapsed < REACTIVATION.timeout => {
+            RetryReason::InactiveFunction if elapsed < REACTIVATION.timeout => {
                 backoff(self.tries).min(REACTIVATION.interval)
             }
-            RetryReason::NotKnownYet if elapsed < RESOURCE_PROPAGATION.timeout => {
+            RetryReason::ResourcePropagation if elapsed < RESOURCE_PROPAGATION.timeout => {
                 RESOURCE_PROPAGATION.interval
             }
             RetryReason::InUse if now < self.budget.in_use_until => IN_USE_INTERVAL,
-            _ => return Next::failed(error),
+            _ => return None,
         };
+        Some(pause)
+    }
 
-        self.state = CallState::Pausing;
-        Next::go(self, Effect::Pause { duration, jitter: true })
+    /// Whether an update has failed with `NotFound`, and the message names the ARN of the updated resource itself.
+    fn is_updated_resource_gone(&self, error: &Error) -> bool {
+        if self.request.operation != Operation::Update || aws_code(error) != "NotFound" {
+            return false;
+        }
+        let Some(identifier) = &self.request.identifier else { return false };
+        identifier.starts_with("arn:") && error.message().contains(identifier.as_str())
     }
 }
 
@@ -356,10 +364,10 @@ impl Machine for Call {
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         match self.state.clone() {
-            CallState::Starting => self.start(),
-            CallState::Carrying(carry) => self.follow_carry(now, carry.step(now, replies)),
+            CallState::Starting => self.start_try(),
+            CallState::Carrying(carry) => self.after_carry_step(now, carry.step(now, replies)),
             CallState::Pausing => match all(replies) {
-                Ok(_) => self.start(),
+                Ok(_) => self.start_try(),
                 Err(error) => Next::failed(error),
             },
             CallState::WaitingForTurn => match only(replies) {
@@ -382,7 +390,7 @@ impl Machine for Call {
             CallState::StoringIntent(intent) => match only(replies) {
                 Reply::Done => {
                     let carry = Carry::send(self.budget.clone(), *intent).until(self.request.wait);
-                    self.follow_carry(now, carry.step(now, Vec::new()))
+                    self.after_carry_step(now, carry.step(now, Vec::new()))
                 }
                 reply => Next::unexpected(reply),
             },
@@ -399,18 +407,29 @@ pub struct Recover {
     budget: TimeBudget,
     open: Open,
     carry: Option<Box<Carry>>,
-    may_fail: bool,
+    /// Whether an earlier invocation of this run has sent the call.
+    is_same_run: bool,
 }
 
 impl Recover {
     pub fn new(budget: TimeBudget, open: Open) -> Self {
-        Self { budget, open, carry: None, may_fail: false }
+        Self { budget, open, carry: None, is_same_run: false }
     }
 
     /// Continues a call of the same run, and fails if that call has failed permanently. Otherwise a call that outlasts an
     /// invocation and then always fails would be repeated forever.
     pub(crate) fn within_same_run(budget: TimeBudget, open: Open) -> Self {
-        Self { may_fail: true, ..Self::new(budget, open) }
+        Self { is_same_run: true, ..Self::new(budget, open) }
+    }
+
+    /// Whether the failure of the open call is passed on. Otherwise the step makes another call.
+    fn reports_failure(&self, now: Timestamp, error: &Error) -> bool {
+        if !self.is_same_run || self.is_denied_directly(error) {
+            return false;
+        }
+        let elapsed = now.since(self.open.intent.at);
+        let may_wait_for_users = now < self.budget.in_use_until;
+        is_final(error, &self.open.intent, elapsed, may_wait_for_users, &self.budget.acting_role)
     }
 
     /// Whether a direct call to a service was denied to cdkd's role before the service accepted it. Such a failure is not final,
@@ -447,6 +466,7 @@ fn is_final(
         acting_role,
     };
 
+    // The step sends such an update again, through a temporary CloudFormation stack.
     if falls_back(intent, code, error.message()) {
         return false;
     }
@@ -455,7 +475,7 @@ fn is_final(
         RetryReason::No => true,
         RetryReason::InUse => !may_wait_for_users,
         RetryReason::Throttled => elapsed >= THROTTLING.timeout,
-        RetryReason::Inactive => elapsed >= REACTIVATION.timeout,
+        RetryReason::InactiveFunction => elapsed >= REACTIVATION.timeout,
         _ => !may_be_propagating,
     }
 }
@@ -464,9 +484,6 @@ impl Machine for Recover {
     type Output = End;
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        let elapsed = now.since(self.open.intent.at);
-        let may_wait_for_users = now < self.budget.in_use_until;
-
         let carry = match self.carry.take() {
             Some(running) => *running,
             None => Carry::resume(self.budget.clone(), &self.open, now),
@@ -476,19 +493,12 @@ impl Machine for Recover {
             Next::Go(carry, effects) => Next::Go(Self { carry: Some(Box::new(carry)), ..self }, effects),
             Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
             Next::End(Ok(Carried::Failed(error) | Carried::FailedOnRecord(error)))
-                if self.may_fail
-                    && !self.is_denied_directly(&error)
-                    && is_final(
-                        &error,
-                        &self.open.intent,
-                        elapsed,
-                        may_wait_for_users,
-                        &self.budget.acting_role,
-                    ) =>
+                if self.reports_failure(now, &error) =>
             {
                 Next::failed(error)
             }
-            Next::End(end) => Next::End(end.map(|_| End::Done)),
+            Next::End(Ok(_)) => Next::End(Ok(End::Done)),
+            Next::End(Err(error)) => Next::failed(error),
         }
     }
 }

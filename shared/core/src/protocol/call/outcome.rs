@@ -35,11 +35,14 @@ pub fn completed(
     if let Some(new_state) = new_state
         && intent.part.is_empty()
     {
-        changes.retain(
-            |change| !matches!(change, Change::Later(pending) if state::is_same(&pending.state, &new_state)),
-        );
+        changes.retain(|change| !is_pending_delete_of(change, &new_state));
     }
     changes
+}
+
+/// Whether a change schedules the delete of the same physical resource that `resource` describes.
+fn is_pending_delete_of(change: &Change, resource: &ResourceState) -> bool {
+    matches!(change, Change::Later(pending) if state::is_same(&pending.state, resource))
 }
 
 /// Adds to a resource state the identifier and the attributes that a call has returned.
@@ -49,19 +52,10 @@ fn add_response(
     identifier: &PhysicalId,
     attributes: Option<&Map<String, Value>>,
 ) {
-    // CloudFormation has made the resource in a stack of its own. The identifier is that of the stack, and an output has the physical id.
     if let Some(attributes) = attributes
         && intent.provider.is_some_and(ProviderKind::has_own_stack)
     {
-        let mut attributes = attributes.clone();
-        let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
-
-        // The id of an API key is the secret key itself, so the stack does not output it. An update keeps the recorded id.
-        if facts(state.type_name()).identifier.parent_of_credential.is_none() {
-            state.set_physical_id(&reference.as_ref().and_then(Value::as_str).unwrap_or(identifier).into());
-            state.set_response_data(attributes);
-        }
-        state.set_stack(identifier);
+        add_stack_outputs(state, identifier, attributes.clone());
         return;
     }
 
@@ -79,6 +73,20 @@ fn add_response(
     if intent.operation == Operation::Create || schema::may_replace_on_update(&intent.type_name) {
         state.set_physical_id(&physical_id(state, identifier));
     }
+}
+
+/// Records the response for a resource that CloudFormation has made in a stack of its own. The call has returned the name of that
+/// stack and its outputs, one of which is the physical id.
+fn add_stack_outputs(state: &mut ResourceState, stack: &PhysicalId, mut outputs: Map<String, Value>) {
+    let reference = outputs.shift_remove(single_resource_stack::REFERENCE);
+
+    // The id of an API key is the secret key itself, so the stack does not output it. An update keeps the recorded id.
+    let is_id_secret = facts(state.type_name()).identifier.parent_of_credential.is_some();
+    if !is_id_secret {
+        state.set_physical_id(&reference.as_ref().and_then(Value::as_str).unwrap_or(stack).into());
+        state.set_response_data(outputs);
+    }
+    state.set_stack(stack);
 }
 
 /// Returns the resource states that these changes write to the record.
@@ -112,39 +120,33 @@ pub(crate) fn tainted_resource(
     reported_id: Option<&PhysicalId>,
     code: &str,
 ) -> Option<PendingDelete> {
-    let identifier =
-        reported_id.or(intent.identifier.as_ref()).filter(|identifier| !identifier.is_empty())?;
-
-    // A reported id normally proves that the call has made the resource. The exceptions are Cloud Control, which also reports the id
-    // of a duplicate, and a service that could not tell who owns the resource.
-    let is_proven_by_reported_id = reported_id.is_some()
-        && code != crate::direct_calls::UNKNOWN_OWNER
-        && !intent.provider.is_some_and(ProviderKind::refuses_duplicates);
-    let has_collided = Fault::from_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
-    if intent.operation != Operation::Create || has_collided && !is_proven_by_reported_id {
+    let identifier = reported_id.or(intent.identifier.as_ref())?;
+    if intent.operation != Operation::Create || identifier.is_empty() {
         return None;
     }
 
-    let state = intent.then.iter().find_map(|change| match change {
-        Change::Put { state, .. } if intent.part.is_empty() => Some(state.clone()),
-        _ => None,
-    });
-    // The call for a part has no state of its own. The physical id is set below.
-    let mut state = state.unwrap_or_else(|| ResourceState::new(&intent.type_name, ""));
+    let is_proven_by_reported_id = reported_id.is_some() && reports_only_own_ids(intent, code);
+    let has_collided = Fault::from_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
+    if has_collided && !is_proven_by_reported_id {
+        return None;
+    }
+
+    let mut state = match intent.new_state() {
+        Some(state) if intent.part.is_empty() => state.clone(),
+        // The call for a part has no state of its own. The physical id is set below.
+        _ => ResourceState::new(&intent.type_name, ""),
+    };
     if !schema::is_custom(&intent.type_name) {
         // The attributes are unknown, so the identifier could not be derived from another form of the physical id.
         state.set_provisioned_by(ProvisionedBy::CloudControl);
     }
     state.set_physical_id(identifier);
 
-    // A name that was unused before the call, or a name that AWS has generated, also proves that the call has made the resource.
-    let is_proven = is_proven_by_reported_id
-        || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name.as_str()))
-        || schema::lookup(&intent.type_name)
-            .is_some_and(|schema| is_generated(&schema, identifier, state.properties()));
+    let is_proven = is_proven_by_reported_id || has_new_name(intent, identifier, &state);
     let taint = if is_proven { Taint::Proven } else { Taint::Unproven };
     taint.note(&mut state);
 
+    // AWS may still be creating the resource, so its delete has to expect conflicts.
     if code == CANCELLED && intent.provider.is_some_and(ProviderKind::goes_on_with_creates) {
         state.note_given_up_request(intent.at, None);
     }
@@ -155,6 +157,24 @@ pub(crate) fn tainted_resource(
     Some(PendingDelete::new(&intent.address, state))
 }
 
+/// Whether an id in the response to a failed create proves that this create has made the resource. The exceptions are Cloud Control,
+/// which also reports the id of a duplicate, and a service that could not tell who owns the resource.
+fn reports_only_own_ids(intent: &Intent, code: &str) -> bool {
+    code != crate::direct_calls::UNKNOWN_OWNER
+        && !intent.provider.is_some_and(ProviderKind::refuses_duplicates)
+}
+
+/// Whether the resource has a name that was unused before the call, or that AWS has generated. Either proves that the call has made it.
+fn has_new_name(intent: &Intent, identifier: &PhysicalId, state: &ResourceState) -> bool {
+    if let Some(unused_name) = &intent.unused_name
+        && identifier.contains(unused_name.as_str())
+    {
+        return true;
+    }
+    schema::lookup(&intent.type_name)
+        .is_some_and(|schema| is_generated(&schema, identifier, state.properties()))
+}
+
 /// Whether a call has failed because cdkd stopped waiting for the handler of a custom resource, which may still be running.
 fn is_unanswered(intent: &Intent, code: &str) -> bool {
     [CANCELLED, HANDLER_SILENT].contains(&code)
@@ -162,7 +182,7 @@ fn is_unanswered(intent: &Intent, code: &str) -> bool {
 }
 
 /// Returns the note that the handler of a custom resource may still create something.
-pub(super) fn unanswered_create(intent: &Intent, code: &str) -> Option<Change> {
+pub(super) fn unanswered_create_note(intent: &Intent, code: &str) -> Option<Change> {
     let is_unanswered_create = intent.operation == Operation::Create && is_unanswered(intent, code);
     is_unanswered_create.then(|| Change::UnansweredCreate { address: intent.address.clone() })
 }
@@ -171,7 +191,8 @@ pub(super) fn unanswered_create(intent: &Intent, code: &str) -> Option<Change> {
 /// would not reset these properties. There is no note if CloudFormation has rolled back the update.
 pub(crate) fn failed_update(intent: &Intent, code: &str) -> Vec<Change> {
     let is_rolled_back = intent.provider.is_some_and(ProviderKind::has_own_stack) && code != NOT_ROLLED_BACK;
-    if intent.operation != Operation::Update || !intent.part.is_empty() || is_rolled_back {
+    let updates_whole_resource = intent.operation == Operation::Update && intent.part.is_empty();
+    if !updates_whole_resource || is_rolled_back {
         return Vec::new();
     }
 

@@ -35,6 +35,7 @@ pub fn attributes(schema: &TypeSchema, model: &Value) -> Map<String, Value> {
             recorded.entry(name.to_owned()).or_insert_with(|| value.clone());
         }
     }
+
     for name in schema::minted_secrets(&schema.type_name) {
         if let Some(value) = recorded.get_mut(*name) {
             *value = json!("***");
@@ -60,12 +61,12 @@ pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &PhysicalId) 
 }
 
 /// Returns a warning if AWS refuses a delete for an expected reason that needs no action. The resource is then treated as deleted.
-pub(super) fn stays_by_design(intent: &Intent, message: &str) -> Option<Error> {
-    let expected_refusal = facts(&intent.type_name)
-        .delete
-        .stays_by_design
-        .filter(|expected_refusal| message.contains(expected_refusal.refusal))?;
-    Some(Error::new(Code::ProvisioningFailed, (expected_refusal.warning)(&intent.address)))
+pub(super) fn tolerated_refusal_warning(intent: &Intent, message: &str) -> Option<Error> {
+    let tolerated = facts(&intent.type_name).delete.stays_by_design?;
+    if !message.contains(tolerated.refusal) {
+        return None;
+    }
+    Some(Error::new(Code::ProvisioningFailed, (tolerated.warning)(&intent.address)))
 }
 
 /// Why a failed call is worth retrying, or `No` if it is not.
@@ -77,13 +78,13 @@ pub(super) enum RetryReason {
     /// Another resource of the same function or API is being changed.
     Conflict,
     /// A role or policy of this run is not visible everywhere yet.
-    Propagating,
+    IamPropagation,
     /// A role or policy that somebody else may have made a moment ago is not visible everywhere yet.
-    MayPropagate,
+    ForeignIamPropagation,
     /// Lambda is reactivating a function that nobody has invoked for a long time.
-    Inactive,
+    InactiveFunction,
     /// A resource that this run has created is not known to all services yet.
-    NotKnownYet,
+    ResourcePropagation,
     /// Something still uses the resource that is to be deleted, such as the network interfaces of a function.
     InUse,
     No,
@@ -181,11 +182,11 @@ pub fn is_refused_as_too_many(code: &str, message: &str) -> bool {
     let is_handler_error_code =
         ["GeneralServiceException", "InvalidRequest", "ServiceInternalError", "ServiceLimitExceeded"]
             .contains(&code);
-    is_throttled(code)
-        || is_handler_error_code && THROTTLING_PHRASES.iter().any(|phrase| message.contains(phrase))
+    let is_throttled_handler = is_handler_error_code && contains_any(&message, THROTTLING_PHRASES);
+    is_throttled(code) || is_throttled_handler
 }
 
-/// Decides whether a failed call is tried again, by the error code of the call or of its request.
+/// Decides whether a failed call is tried again, by its error code and message. The first case that applies decides.
 pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> RetryReason {
     let message = message.to_lowercase();
     match code {
@@ -199,24 +200,18 @@ pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> R
         // S3 is strongly consistent, so a missing object will not appear later.
         _ if message.contains("s3 error code: nosuchkey") => RetryReason::No,
         "GeneralServiceException" | "InvalidRequest" | "NotFound"
-            if call.has_new_dependencies
-                && NOT_FOUND_PHRASES.iter().any(|phrase| message.contains(phrase)) =>
+            if call.has_new_dependencies && contains_any(&message, NOT_FOUND_PHRASES) =>
         {
-            RetryReason::NotKnownYet
+            RetryReason::ResourcePropagation
         }
         "AlreadyExists" | "NotFound" => RetryReason::No,
-        _ if is_inactive_function(code) => RetryReason::Inactive,
-        _ if call.is_delete
-            && (IN_USE_PHRASES.iter().any(|phrase| message.contains(phrase))
-                || message.contains("certificate") && message.contains("is in use")) =>
-        {
-            RetryReason::InUse
-        }
+        _ if is_inactive_function(code) => RetryReason::InactiveFunction,
+        _ if call.is_delete && says_in_use(&message) => RetryReason::InUse,
         // Some handlers report a resource that exists already with this code.
         "ResourceConflict" | "ResourceConflictException" if !message.contains("already exist") => {
             RetryReason::Conflict
         }
-        _ if CONFLICT_PHRASES.iter().any(|phrase| message.contains(phrase)) => RetryReason::Conflict,
+        _ if contains_any(&message, CONFLICT_PHRASES) => RetryReason::Conflict,
         "InvalidRequest"
         | "AccessDenied"
         | "AccessDeniedException"
@@ -224,25 +219,35 @@ pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> R
         | "InvalidCredentials"
             if call.has_new_permissions && lacks_permissions(&message, call.acting_role) =>
         {
-            RetryReason::Propagating
+            RetryReason::IamPropagation
         }
         // Lambda has accepted a function, and could not use its new role afterwards (terraform-provider-aws issue 29828).
         NOT_STABILIZED if call.has_new_permissions && message.contains("insufficientrolepermissions") => {
-            RetryReason::Propagating
+            RetryReason::IamPropagation
         }
         "InvalidRequest" | "AccessDenied" | "GeneralServiceException"
-            if UNSEEN_ROLE_PHRASES.iter().any(|phrase| message.contains(phrase)) =>
+            if contains_any(&message, UNSEEN_ROLE_PHRASES) =>
         {
-            RetryReason::MayPropagate
+            RetryReason::ForeignIamPropagation
         }
         _ => RetryReason::No,
     }
 }
 
+fn contains_any(message: &str, phrases: &[&str]) -> bool {
+    phrases.iter().any(|phrase| message.contains(phrase))
+}
+
+/// Whether a message in lower case says that something still uses the resource.
+fn says_in_use(message: &str) -> bool {
+    let is_certificate_in_use = message.contains("certificate") && message.contains("is in use");
+    is_certificate_in_use || contains_any(message, IN_USE_PHRASES)
+}
+
 /// Whether a message reports missing permissions that may still be propagating. The permissions of the role with which Cloud
 /// Control acts do not change during a run, so waiting for those would not help.
 fn lacks_permissions(message: &str, acting_role: &str) -> bool {
-    !names_caller(message, acting_role) && PERMISSION_WORDS.iter().any(|word| message.contains(word))
+    !names_caller(message, acting_role) && contains_any(message, PERMISSION_WORDS)
 }
 
 /// Whether access was denied to the calling role itself, and not to a role that the service tried to use.
@@ -265,6 +270,45 @@ pub(crate) fn failed_call(
     message: &str,
 ) -> Error {
     let (path, logical_id) = address.parts();
+    let hint = hint_for_failure(key, operation, address, code, message);
+
+    // The error names a nested stack by its record (requirement E8).
+    let nested_stack = if path.is_empty() { None } else { Some(path.record_key(key).stack) };
+    let of_nested_stack = match &nested_stack {
+        Some(stack) => format!(" of nested stack `{stack}`"),
+        None => String::new(),
+    };
+
+    // The message of a direct service call begins with the error code, which must not appear twice.
+    let message = message.strip_prefix(&format!("{code}: ")).unwrap_or(message);
+    let error = Error::new(
+        Code::ProvisioningFailed,
+        format!(
+            "could not {} `{logical_id}`{of_nested_stack} ({}): {code}: {message}",
+            operation.name(),
+            type_name
+        ),
+    )
+    .hint(hint)
+    .detail("logicalId", logical_id)
+    .detail("type", type_name)
+    .detail("operation", operation.name())
+    .detail("awsCode", code);
+    match nested_stack {
+        Some(stack) => error.detail("nestedStack", stack.as_str()),
+        None => error,
+    }
+}
+
+/// Returns what the user can do about a failed call.
+fn hint_for_failure(
+    key: &RecordKey,
+    operation: Operation,
+    address: &ResourceAddress,
+    code: &str,
+    message: &str,
+) -> String {
+    let (_, logical_id) = address.parts();
     let stack = key.stack.root();
     let destroy_but_retain = NextCommand::destroy([key]).retaining(&logical_id);
 
@@ -319,31 +363,7 @@ pub(crate) fn failed_call(
         }
         _ => "correct the cause that the message above names, and try again",
     };
-
-    // The error names a nested stack by its record (requirement E8).
-    let nested_stack = (!path.is_empty()).then(|| path.record_key(key).stack);
-    let of_nested_stack =
-        nested_stack.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
-
-    // The message of a direct service call begins with the error code, which must not appear twice.
-    let message = message.strip_prefix(&format!("{code}: ")).unwrap_or(message);
-    let error = Error::new(
-        Code::ProvisioningFailed,
-        format!(
-            "could not {} `{logical_id}`{of_nested_stack} ({}): {code}: {message}",
-            operation.name(),
-            type_name
-        ),
-    )
-    .hint(hint)
-    .detail("logicalId", logical_id)
-    .detail("type", type_name)
-    .detail("operation", operation.name())
-    .detail("awsCode", code);
-    match nested_stack {
-        Some(stack) => error.detail("nestedStack", stack.as_str()),
-        None => error,
-    }
+    hint.to_owned()
 }
 
 /// Returns the error for an interrupted call whose outcome can no longer be determined.
@@ -399,7 +419,7 @@ mod tests {
         for (code, message, is_denied) in table {
             assert_eq!(is_denied_to(call.acting_role, code, message), is_denied, "{message}");
             assert_eq!(
-                retry_reason(code, message, call) == RetryReason::Propagating,
+                retry_reason(code, message, call) == RetryReason::IamPropagation,
                 !is_denied,
                 "{message}"
             );
@@ -476,7 +496,7 @@ mod tests {
             ("HandlerFailed", "access denied", false),
         ];
         for (code, message, waits) in table {
-            let expected = if waits { RetryReason::Propagating } else { RetryReason::No };
+            let expected = if waits { RetryReason::IamPropagation } else { RetryReason::No };
             assert_eq!(retry_reason(code, message, call), expected, "{message}");
         }
     }
@@ -487,15 +507,15 @@ mod tests {
             (
                 "InvalidRequest",
                 "The role defined for the function cannot be assumed by Lambda.",
-                RetryReason::MayPropagate,
+                RetryReason::ForeignIamPropagation,
             ),
-            ("GeneralServiceException", "Invalid principal in policy", RetryReason::MayPropagate),
+            ("GeneralServiceException", "Invalid principal in policy", RetryReason::ForeignIamPropagation),
             ("InvalidRequest", "The policy has a syntax error", RetryReason::No),
             ("HandlerFailed", "the role cannot be assumed", RetryReason::No),
             (
                 "CodeArtifactUserPendingException",
                 "Lambda is initializing your function.",
-                RetryReason::Inactive,
+                RetryReason::InactiveFunction,
             ),
         ] {
             assert_eq!(retry_reason(code, message, FailedCall::default()), expected, "{message}");
@@ -524,7 +544,7 @@ mod tests {
             ("AlreadyExists", "", false),
         ];
         for (code, message, waits) in table {
-            let expected = if waits { RetryReason::NotKnownYet } else { RetryReason::No };
+            let expected = if waits { RetryReason::ResourcePropagation } else { RetryReason::No };
             assert_eq!(retry_reason(code, message, call), expected, "{message}");
             assert_eq!(retry_reason(code, message, FailedCall::default()), RetryReason::No, "{message}");
         }
