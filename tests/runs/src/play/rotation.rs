@@ -1,7 +1,7 @@
 //! Rotates the password, and checks that a revert of the drift delivers it. The checker knows only one password, so a history ends
 //! with this, and the resources are compared with themselves.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
@@ -11,17 +11,20 @@ use crate::aws::cloud::{PARAMETER, QUEUE};
 use crate::aws::faults::{Fault, Faults};
 use crate::aws::{ROTATED_SUFFIX, SECRET, region_of};
 use crate::check::{Invariant, Violation};
+use crate::history::Redeploy;
 use crate::run::{Command, Intent, Run};
 
 impl Player<'_> {
     /// The `faults` hit the first revert of each stack. The same command has to work after them.
     pub(super) async fn rotate_secret(&mut self, faults: &[Fault]) -> Result<(), Violation> {
         Box::pin(self.deploy_without_faults()).await?;
+        let refusals = Box::pin(self.redeploy_stacks_with_password()).await?;
+
         self.account.tell(|| "---- the password is rotated".to_owned());
         self.account.is_rotated.set(true);
         let queues = self.serials_of_queues();
 
-        for stack in self.those(&STACKS, |seen| seen.was_deployed && !seen.is_in_cloudformation) {
+        for stack in self.deployed_stacks() {
             let has_old_password = !self.with_old_password(stack).is_empty();
             let check = self.check_for_drift(stack, "fail").await;
             let is_found = check.failure.as_ref().is_some_and(|failure| failure.code == "DriftFound");
@@ -36,8 +39,7 @@ impl Player<'_> {
             self.revert(stack).await;
             self.account.faults.take();
             let end = match self.revert(stack).await.failure {
-                // The app of this stack is refused for a lasting reason, which the checker has confirmed.
-                Some(failure) if failure.code == "RevisionMismatch" => "refused",
+                Some(failure) if refusals.get(&stack) == Some(&failure.code) => "refused",
                 Some(failure) => {
                     return Err(violation(
                         &format!("a revert fails with {}", failure.code),
@@ -62,6 +64,34 @@ impl Player<'_> {
             }
             None => Ok(()),
         }
+    }
+
+    /// A revert deploys a stack again, so it also finishes the work of earlier runs, and is refused for the same reasons as any
+    /// redeploy. This lets the checker judge both before the rotation. Returns the codes of the refusals that it has confirmed.
+    async fn redeploy_stacks_with_password(&mut self) -> Result<BTreeMap<StackName, String>, Violation> {
+        let mut refusals = BTreeMap::new();
+        for stack in self.deployed_stacks() {
+            if self.with_old_password(stack).is_empty() {
+                continue;
+            }
+
+            // The first redeploy may only find out what a run that died has left to delete. The second one then deletes it.
+            let count = if self.checker.is_plain(stack) { 1 } else { 2 };
+            for _ in 0..count {
+                let redeploy = Redeploy { stacks: vec![stack], ..Redeploy::default() };
+                let Some(intent) = self.redeploy(&redeploy) else { break };
+                let (run, _) = Box::pin(self.run(intent, None, &[])).await?;
+                if let Some(failure) = run.failure {
+                    refusals.insert(stack, failure.code);
+                    break;
+                }
+            }
+        }
+        Ok(refusals)
+    }
+
+    fn deployed_stacks(&self) -> BTreeSet<StackName> {
+        self.those(&STACKS, |seen| seen.was_deployed && !seen.is_in_cloudformation)
     }
 
     async fn check_for_drift(&self, stack: StackName, flag: &str) -> Run {
