@@ -14,6 +14,7 @@ use crate::run::{Command, Intent};
 /// The edits of a queue change this property, and no template has this value.
 const DEPLOYED_PROPERTY: &str = "KmsMasterKeyId";
 const BY_HAND: &str = "by-hand";
+const REFERENCE_START: &str = "{{resolve:";
 const NOT_SHOWN: &str = "(not shown)";
 /// No template has this one, so no update overwrites it.
 const OTHER_PROPERTY: &str = "ReceiveMessageWaitTimeSeconds";
@@ -37,13 +38,11 @@ impl Player<'_> {
         }
 
         for step in STACKS.into_iter().flat_map(|stack| steps_of(&plan.plans, stack)) {
-            let mut changes = step["properties"].as_array().into_iter().flatten();
-            let is_overwritten = step["operation"] == "update"
-                && before.contains_key(text(step, "identifier"))
-                && changes.any(|change| change["path"] == DEPLOYED_PROPERTY);
+            let is_overwritten =
+                before.get(text(step, "identifier")).is_some_and(|queue| overwrites(step, queue));
 
             let mut expected = Value::Null;
-            if is_overwritten {
+            if is_overwritten && !is_named_as_not_compared(step) {
                 // In a stack with secrets, a text that somebody has typed may be one of them.
                 let is_hidden = step["overwrites"][0]["live"] == NOT_SHOWN;
                 let live = if is_hidden { NOT_SHOWN } else { BY_HAND };
@@ -71,4 +70,27 @@ impl Player<'_> {
         }
         before
     }
+}
+
+/// Whether a step of a plan writes the property that the hotfix has changed. `queue` has the properties before the hotfix.
+fn overwrites(step: &Value, queue: &Value) -> bool {
+    if step["operation"] != "update" {
+        return false;
+    }
+
+    let Some(changes) = step["properties"].as_array() else {
+        // An export of CloudFormation passes a dynamic reference on as text. After the adoption of its stack, the same text stands for
+        // the secret, so the plan has an update without a visible difference.
+        return text(queue, DEPLOYED_PROPERTY).contains(REFERENCE_START);
+    };
+    changes.iter().any(|change| change["path"] == DEPLOYED_PROPERTY)
+}
+
+/// A plan reads no secrets, so it cannot tell whether a property with one has been changed by hand. It has to say so.
+fn is_named_as_not_compared(step: &Value) -> bool {
+    let mut changes = step["properties"].as_array().into_iter().flatten();
+    let had_secret = changes.any(|change| {
+        change["path"] == DEPLOYED_PROPERTY && text(change, "before").contains(REFERENCE_START)
+    });
+    had_secret && step["notCompared"] == json!([DEPLOYED_PROPERTY])
 }
