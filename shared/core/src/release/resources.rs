@@ -188,7 +188,8 @@ impl Imports<'_> {
                 self.key
             );
             self.obstacles.push(Error::new(Code::CannotRelease, message).hint(
-                "pass the secret as a dynamic reference to Secrets Manager in this account and region, deploy, and release again",
+                "write a dynamic reference to Secrets Manager of this account and region into this stack itself, instead of \
+                 importing the secret or reading it from an attribute. Then deploy, and release again",
             ));
         } else if schema.required.iter().any(|required| required == name) {
             edit_strings(&mut properties[name], &mut |text| {
