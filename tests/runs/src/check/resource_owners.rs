@@ -73,6 +73,18 @@ impl Checker {
                     owners.extend(&intent.stacks);
                 }
 
+                // A deploy may reverse an unfinished move without being asked to, even if the old stack was destroyed meanwhile.
+                for stack in &intent.stacks {
+                    let had_resource =
+                        self.former_owners.get(&resource.serial).is_some_and(|former| former.contains(stack));
+                    let is_partner = |owner: &StackName| {
+                        intent.stacks.contains(owner) && self.view.are_partners(*owner, *stack)
+                    };
+                    if had_resource && owners.iter().any(is_partner) {
+                        owners.insert(*stack);
+                    }
+                }
+
                 // A run may reuse what its stacks have left in AWS.
                 let was_own = self
                     .former_owners
