@@ -761,6 +761,22 @@ impl<'a> PlannedStacks<'a> {
                 || checker.known(*name).imports.keys().any(stays)
                 || proxies_nested
                 || is_retired
+                || self.has_queue_with_imported_secret(*name, stack)
         })
+    }
+
+    /// The import into CloudFormation writes the properties of a queue, and nothing shows that CloudFormation resolves a dynamic
+    /// reference which comes from an export. A release must not risk writing the reference in place of the secret.
+    fn has_queue_with_imported_secret(&self, name: StackName, stack: &Stack) -> bool {
+        let before = self.scene.before;
+        for (slot, resource) in &stack.resources {
+            let Source::Import(export) = &resource.value else { continue };
+            let is_live = before.stack(name).ids.contains_key(&resource.path(*slot));
+            let is_secret = before.values_of(export).any(|value| value.contains("{{resolve:"));
+            if resource.kind == Kind::Queue && is_live && is_secret {
+                return true;
+            }
+        }
+        false
     }
 }
