@@ -96,10 +96,8 @@ impl EntryKey {
     }
 
     fn parse(name: &str) -> Option<Self> {
-        let [at, occasion, before, run] = name.strip_suffix(".json")?.splitn(4, '~').collect::<Vec<_>>()[..]
-        else {
-            return None;
-        };
+        let fields: Vec<&str> = name.strip_suffix(".json")?.splitn(4, '~').collect();
+        let [at, occasion, before, run] = fields[..] else { return None };
         let before = match before {
             "new" => Before::New,
             "other" => Before::Other,
@@ -147,13 +145,17 @@ pub fn from_object_keys<'p>(object_keys: impl IntoIterator<Item = &'p str>, pref
     let mut histories = Histories::new();
     // Sorting the keys puts the entries of a stack in the order of their times.
     for object_key in object_keys.into_iter().collect::<BTreeSet<_>>() {
-        let Some((stack, name)) = owner(object_key, prefix).filter(|(_, name)| *name != FAILURE_MARKER_NAME)
-        else {
+        let Some((stack, name)) = owner(object_key, prefix) else { continue };
+        if name == FAILURE_MARKER_NAME {
             continue;
-        };
+        }
+
         let history = histories.entry(stack).or_default();
-        history.is_trimmed |= name == TRIMMED_MARKER_NAME;
-        history.entries.extend(EntryKey::parse(name));
+        if name == TRIMMED_MARKER_NAME {
+            history.is_trimmed = true;
+        } else if let Some(entry) = EntryKey::parse(name) {
+            history.entries.push(entry);
+        }
     }
     histories
 }

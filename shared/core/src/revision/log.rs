@@ -41,7 +41,7 @@ impl RollbackPoint {
         format!("{}{}", self.run, if self.is_before { BEFORE } else { "" })
     }
 
-    /// Whether the run of this point has written a history entry.
+    /// Whether `entry` was written by the run of this point.
     pub fn is_of(&self, entry: &EntryKey) -> bool {
         entry.run == self.run && entry.time() == self.at
     }
@@ -50,7 +50,11 @@ impl RollbackPoint {
 /// Returns the *owner* of a run, a digest that identifies its app in object keys. An app without a name is identified by whoever
 /// started the run.
 pub fn owner_of(app: Option<&str>, started_by: &str) -> String {
-    digest(&app.map_or_else(|| format!("by {started_by}"), |name| format!("app {name}")).into())
+    let owner = match app {
+        Some(name) => format!("app {name}"),
+        None => format!("by {started_by}"),
+    };
+    digest(&owner.into())
 }
 
 /// The fields that are encoded in the object key of a summary.
@@ -154,6 +158,31 @@ pub struct LoggedRun {
 }
 
 impl LoggedRun {
+    /// Reads the key of a summary. That key does not say which stacks the run has changed.
+    fn from_summary_key(object_key: &str, prefix: &str) -> Option<Self> {
+        let LogKey { at, kind, owner, run } = LogKey::parse(object_key, prefix)?;
+        Some(Self {
+            name: run,
+            at,
+            kind,
+            owner: Some(owner),
+            object_key: object_key.to_owned(),
+            changed: BTreeSet::new(),
+        })
+    }
+
+    /// Describes a run that has no summary, from its entry in the history of `stack`.
+    fn from_entry(entry: &EntryKey, stack: &RecordKey, prefix: &str) -> Self {
+        Self {
+            name: entry.run.clone(),
+            at: entry.time(),
+            kind: entry.occasion,
+            owner: None,
+            object_key: entry.object_key(stack, prefix),
+            changed: BTreeSet::new(),
+        }
+    }
+
     /// Whether the run is a deploy or an adoption, and so can be the subject of a rollback. A rollback itself cannot, so that repeating
     /// it changes nothing.
     pub const fn is_deploy(&self) -> bool {
@@ -183,45 +212,21 @@ impl Log {
     pub fn from_object_keys<'p>(object_keys: impl Iterator<Item = &'p str> + Clone, prefix: &str) -> Self {
         let histories = history::from_object_keys(object_keys.clone(), prefix);
 
-        let mut runs = BTreeMap::new();
+        let mut runs = RunsByTimeAndName::new();
         let mut completions = BTreeMap::new();
         let mut confirmations = Vec::new();
         for object_key in object_keys {
-            confirmations.extend(Confirmation::parse(object_key, prefix));
+            if let Some(confirmation) = Confirmation::parse(object_key, prefix) {
+                confirmations.push(confirmation);
+            }
             if let Some((at, run)) = parse_completion_marker(object_key, prefix) {
                 completions.insert((run.to_owned(), at), object_key.to_owned());
             }
-            let Some(LogKey { at, kind, owner, run }) = LogKey::parse(object_key, prefix) else {
-                continue;
-            };
-            let logged = LoggedRun {
-                name: run.clone(),
-                at,
-                kind,
-                owner: Some(owner),
-                object_key: object_key.to_owned(),
-                changed: BTreeSet::new(),
-            };
-            runs.insert((at, run), logged);
-        }
-
-        // The histories say which stacks each run has changed, and add the runs that have no summary.
-        for (stack, history) in &histories {
-            for entry in history.entries.iter().filter(|entry| entry.occasion != RunKind::Follow) {
-                let run_from_entry = || LoggedRun {
-                    name: entry.run.clone(),
-                    at: entry.time(),
-                    kind: entry.occasion,
-                    owner: None,
-                    object_key: entry.object_key(stack, prefix),
-                    changed: BTreeSet::new(),
-                };
-                runs.entry((entry.time(), entry.run.clone()))
-                    .or_insert_with(run_from_entry)
-                    .changed
-                    .insert(stack.clone());
+            if let Some(run) = LoggedRun::from_summary_key(object_key, prefix) {
+                runs.insert((run.at, run.name.clone()), run);
             }
         }
+        add_changed_stacks(&mut runs, &histories, prefix);
 
         confirmations.sort_by_key(|confirmation| confirmation.run.at);
         Self { runs: runs.into_values().rev().collect(), histories, completions, confirmations }
@@ -245,13 +250,14 @@ impl Log {
     fn needless_confirmations(&self) -> Vec<&str> {
         let incomplete_run_times: BTreeSet<Timestamp> =
             self.runs.iter().filter(|run| !self.is_marked_complete(run)).map(|run| run.at).collect();
-        let mut last_confirmed_at = BTreeMap::new();
+        let mut last_confirmed_at: BTreeMap<&String, Timestamp> = BTreeMap::new();
 
         let mut needless = Vec::new();
         for Confirmation { run, digest_of_stacks } in &self.confirmations {
-            // `insert` returns the time of the previous confirmation of the same stacks.
             let previous_confirmation_at =
-                last_confirmed_at.insert(digest_of_stacks, run.at).unwrap_or(Timestamp::MIN);
+                last_confirmed_at.get(digest_of_stacks).copied().unwrap_or(Timestamp::MIN);
+            last_confirmed_at.insert(digest_of_stacks, run.at);
+
             if incomplete_run_times.range(previous_confirmation_at..run.at).next().is_none() {
                 needless.push(run.object_key.as_str());
             }
@@ -262,10 +268,8 @@ impl Log {
     /// Whether a run has written its [`completion_marker`].
     pub(crate) fn is_marked_complete(&self, run: &LoggedRun) -> bool {
         // Names of runs can repeat, so the marker must not be older than the run.
-        self.completions
-            .range((run.name.clone(), run.at)..(run.name.clone(), Timestamp::MAX))
-            .next()
-            .is_some()
+        let since_run = (run.name.clone(), run.at)..(run.name.clone(), Timestamp::MAX);
+        self.completions.range(since_run).next().is_some()
     }
 
     /// Returns the run that has written a history entry. A run without a summary that only redeployed consumers is not in the log.
@@ -296,60 +300,128 @@ impl Log {
 
     /// Returns the objects that no rollback can need any more. `is_deployed` says whether a stack has a state record.
     pub fn obsolete(&self, is_deployed: impl Fn(&RecordKey) -> bool, now: Timestamp) -> Obsolete<'_> {
-        // For each owner, the time of its oldest run that has changed a stack which still exists.
-        let mut oldest_target_times = BTreeMap::new();
-        for run in self.runs.iter().filter(|run| run.changed.iter().any(&is_deployed)) {
-            // The newest run comes first, so the oldest one is inserted last and stays.
-            oldest_target_times.insert(&run.owner, run.at);
-        }
+        let targets = RollbackTargets::find(&self.runs, &is_deployed);
+        let histories = self.obsolete_histories(&is_deployed, &targets, now);
 
-        // A rollback can go back to that run, and to every later run of the same owner.
-        let is_rollback_target = |run: &LoggedRun| {
-            oldest_target_times.get(&run.owner).is_some_and(|oldest_target_at| *oldest_target_at <= run.at)
-        };
-        // Runs from before the log have no owner, so they may belong to any app.
-        let follows_ownerless_target = |run: &LoggedRun| {
-            oldest_target_times.get(&None).is_some_and(|oldest_target_at| *oldest_target_at <= run.at)
-        };
-        let is_kept = |run: &LoggedRun| {
-            is_rollback_target(run)
-                || now.since(run.at) < MIN_SUMMARY_RETENTION && follows_ownerless_target(run)
-        };
+        let mut summaries = self.obsolete_summaries(&targets, &self.horizons(&is_deployed), now);
+        summaries.extend(self.obsolete_completion_markers(now));
+        summaries.extend(self.needless_confirmations());
+        Obsolete { histories, summaries }
+    }
 
-        // The history of a destroyed stack goes once its last run is of no use any more.
-        let mut obsolete = Obsolete::default();
-        for (stack, history) in self.histories.iter().filter(|(stack, _)| !is_deployed(stack)) {
-            // A first deploy writes its entry before its record.
-            let is_in_use = |last_entry: &EntryKey| {
-                now.since(last_entry.time()) < DAY || self.run_of(last_entry).is_some_and(is_kept)
-            };
-            if !history.entries.last().is_some_and(is_in_use) {
-                obsolete.histories.push(stack);
+    /// Returns the destroyed stacks whose last history entry is of no use any more.
+    fn obsolete_histories(
+        &self,
+        is_deployed: impl Fn(&RecordKey) -> bool,
+        targets: &RollbackTargets<'_>,
+        now: Timestamp,
+    ) -> Vec<&RecordKey> {
+        let mut stacks = Vec::new();
+        for (stack, history) in &self.histories {
+            if is_deployed(stack) {
+                continue;
+            }
+            let is_needed =
+                history.entries.last().is_some_and(|entry| self.is_entry_needed(entry, targets, now));
+            if !is_needed {
+                stacks.push(stack);
             }
         }
+        stacks
+    }
 
-        // The summary of a run stays at least as long as any history has an entry of that run. `changed` is filled from these entries,
-        // so it is empty once they are deleted. A run without an owner has no summary.
-        let horizons = self.horizons(&is_deployed);
-        for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
-            if now.since(run.at) >= MIN_SUMMARY_RETENTION
-                && (!is_rollback_target(run) || horizons.are_past(run))
-            {
-                obsolete.summaries.push(&run.object_key);
-            }
+    /// Whether the last history entry of a stack without a record must stay.
+    fn is_entry_needed(&self, entry: &EntryKey, targets: &RollbackTargets<'_>, now: Timestamp) -> bool {
+        // A first deploy writes its entry before its record.
+        if now.since(entry.time()) < DAY {
+            return true;
         }
 
-        // A completion marker goes after its run has left the log.
+        let Some(run) = self.run_of(entry) else { return false };
+        if targets.contains(run) {
+            return true;
+        }
+        now.since(run.at) < MIN_SUMMARY_RETENTION && targets.has_ownerless_target_before(run)
+    }
+
+    /// Returns the keys of the old summaries to which no rollback can go back.
+    fn obsolete_summaries(
+        &self,
+        targets: &RollbackTargets<'_>,
+        horizons: &Horizons<'_>,
+        now: Timestamp,
+    ) -> Vec<&str> {
+        let mut object_keys = Vec::new();
+        for run in &self.runs {
+            let has_summary = run.owner.is_some();
+            // `changed` is filled from the history entries of the run, so it is empty once they are deleted.
+            let is_in_a_history = !run.changed.is_empty();
+            if !has_summary || is_in_a_history {
+                continue;
+            }
+
+            let is_old = now.since(run.at) >= MIN_SUMMARY_RETENTION;
+            let can_be_returned_to = targets.contains(run) && !horizons.are_past(run);
+            if is_old && !can_be_returned_to {
+                object_keys.push(run.object_key.as_str());
+            }
+        }
+        object_keys
+    }
+
+    /// Returns the keys of the completion markers whose runs have left the log.
+    fn obsolete_completion_markers(&self, now: Timestamp) -> Vec<&str> {
         let logged_run_names: BTreeSet<&String> = self.runs.iter().map(|run| &run.name).collect();
+
+        let mut object_keys = Vec::new();
         for ((run_name, at), object_key) in &self.completions {
             // A listing of several pages may show the marker of a new run without its summary.
             if !logged_run_names.contains(run_name) && now.since(*at) >= DAY {
-                obsolete.summaries.push(object_key);
+                object_keys.push(object_key.as_str());
             }
         }
+        object_keys
+    }
+}
 
-        obsolete.summaries.extend(self.needless_confirmations());
-        obsolete
+type RunsByTimeAndName = BTreeMap<(Timestamp, String), LoggedRun>;
+
+/// Notes in each run which stacks it has changed according to the histories. A run without a summary is added to `runs`.
+fn add_changed_stacks(runs: &mut RunsByTimeAndName, histories: &Histories, prefix: &str) {
+    for (stack, history) in histories {
+        for entry in history.entries.iter().filter(|entry| entry.occasion != RunKind::Follow) {
+            let time_and_name = (entry.time(), entry.run.clone());
+            let run =
+                runs.entry(time_and_name).or_insert_with(|| LoggedRun::from_entry(entry, stack, prefix));
+            run.changed.insert(stack.clone());
+        }
+    }
+}
+
+/// The runs to which a rollback can go back. For each [owner](owner_of), these are its oldest run that has changed a stack which still
+/// exists, and all of its later runs.
+struct RollbackTargets<'l> {
+    oldest_by_owner: BTreeMap<&'l Option<String>, Timestamp>,
+}
+
+impl<'l> RollbackTargets<'l> {
+    /// `runs` must have the newest run first.
+    fn find(runs: &'l [LoggedRun], is_deployed: impl Fn(&RecordKey) -> bool) -> Self {
+        let mut oldest_by_owner = BTreeMap::new();
+        for run in runs.iter().filter(|run| run.changed.iter().any(&is_deployed)) {
+            // The oldest run is inserted last, and stays.
+            oldest_by_owner.insert(&run.owner, run.at);
+        }
+        Self { oldest_by_owner }
+    }
+
+    fn contains(&self, run: &LoggedRun) -> bool {
+        self.oldest_by_owner.get(&run.owner).is_some_and(|oldest_at| *oldest_at <= run.at)
+    }
+
+    /// Whether a target without an owner is at least as old as `run`. Such a target is from before the log, and may belong to any app.
+    fn has_ownerless_target_before(&self, run: &LoggedRun) -> bool {
+        self.oldest_by_owner.get(&None).is_some_and(|oldest_at| *oldest_at <= run.at)
     }
 }
 

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::{self, Before, EntryKey, History};
 use super::log::Log;
+use crate::digest::Digest;
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
@@ -214,13 +215,25 @@ pub fn destroyed_at(log: &[u8]) -> Option<Timestamp> {
 impl Versions {
     /// Whether the tool has deleted the record after cdkd last wrote it.
     pub fn is_removed_by_tool(&self) -> bool {
+        if self.current.is_some() {
+            return false;
+        }
+        let Some(removed_at) = self.removed_by_tool_at else { return false };
+
         let records = self.earlier.iter().filter_map(StoredVersion::record);
         let last_write = records.filter(|record| record.is_intact()).filter_map(Record::written_at).max();
-        let is_after_last_write = |removed_at: Timestamp| {
-            last_write.is_none_or(|written| removed_at.as_secs() >= written.as_secs())
-        };
+        last_write.is_none_or(|written_at| removed_at.as_secs() >= written_at.as_secs())
+    }
 
-        self.current.is_none() && self.removed_by_tool_at.is_some_and(is_after_last_write)
+    /// Returns the record that the bucket has now, if that can be read.
+    fn current_record(&self) -> Option<&Record> {
+        self.current.as_ref()?.record()
+    }
+
+    /// Whether somebody has put back an earlier version. `written_at` is the timestamp in the current record.
+    fn is_earlier_version_back(&self, written_at: Timestamp) -> bool {
+        let mut earlier_records = self.earlier.iter().filter_map(StoredVersion::record);
+        self.is_repeated || earlier_records.any(|earlier| earlier.written_at() == Some(written_at))
     }
 
     /// Returns the latest of the earlier versions that are records of this stack. A copy of an old version keeps its timestamp.
@@ -265,7 +278,7 @@ impl Traces {
 
     /// Whether [`examine`] needs the deploy log, to see if a run that the record does not reflect has completed.
     pub fn need_log(&self, versions: &Versions) -> bool {
-        self.entry_with_unknown_revision(versions.current.as_ref().and_then(StoredVersion::record)).is_some()
+        self.entry_with_unknown_revision(versions.current_record()).is_some()
     }
 
     /// Returns the last entry of the history, if its run has begun after the record was written.
@@ -285,43 +298,61 @@ impl Traces {
 
         let mut known_revisions: BTreeSet<String> =
             self.history.entries.iter().map(|entry| key.revision(prefix, &entry.before)).collect();
-        known_revisions
-            .extend(root_record.and_then(|record| Some(key.revision(prefix, &record.deploy()?.revision?))));
+        if let Some(revision) = root_record.and_then(recorded_revision) {
+            known_revisions.insert(key.revision(prefix, &revision));
+        }
 
         let revisions_folder = format!("{}revisions/", key.templates(prefix));
-        let is_unknown_revision = |(object_key, stored_at): &(String, Timestamp)| {
-            object_key.starts_with(&revisions_folder)
-                && !known_revisions.contains(object_key)
-                && stored_at.as_secs() >= last_entry.time().as_secs()
-        };
-        self.objects.iter().any(is_unknown_revision).then_some(last_entry)
+        for (object_key, stored_at) in &self.objects {
+            let is_unknown_revision =
+                object_key.starts_with(&revisions_folder) && !known_revisions.contains(object_key);
+            if is_unknown_revision && stored_at.as_secs() >= last_entry.time().as_secs() {
+                return Some(last_entry);
+            }
+        }
+        None
     }
 
     /// Whether the traces prove, without any S3 version, that cdkd has written a record after `root_record`. That is the current record of
     /// the top-level stack, or `None` if the bucket has none.
     fn prove_later_record(&self, root_record: Option<&Record>, log: Option<&Log>) -> bool {
-        let is_complete = |entry: &EntryKey| {
-            log.is_some_and(|log| log.run_of(entry).is_some_and(|run| log.is_marked_complete(run)))
-        };
-        if self.entry_with_unknown_revision(root_record).is_some_and(is_complete) {
+        // A run that has completed did not die after it saved its revision, so it has also written the record.
+        if let Some(entry) = self.entry_with_unknown_revision(root_record)
+            && let Some(log) = log
+            && let Some(run) = log.run_of(entry)
+            && log.is_marked_complete(run)
+        {
             return true;
         }
 
         // A failed deploy leaves a record, so its marker proves that there was one.
         let Some(record) = root_record else { return self.has_failure() };
-        let recorded_revision = record.deploy().and_then(|deploy| deploy.revision);
         let Some(entry) = self.entry_after_record(record) else { return false };
 
         // A later run started from another revision than the one that the record names.
-        matches!(&entry.before, Before::Revision(revision) if Some(revision) != recorded_revision.as_ref())
+        match &entry.before {
+            Before::Revision(revision) => recorded_revision(record).as_ref() != Some(revision),
+            Before::New | Before::Other => false,
+        }
     }
+}
+
+/// Returns the digest of the revision that a record names.
+fn recorded_revision(record: &Record) -> Option<Digest> {
+    record.deploy()?.revision
 }
 
 /// Whether somebody other than cdkd may have uploaded a record. `stored_at` is S3's `LastModified`, and `has_nonce` says whether
 /// the object has the metadata that cdkd writes. A copy that was put back is stored later than the timestamp in it says.
 pub fn is_doubtful(key: &RecordKey, record: &Record, stored_at: Timestamp, has_nonce: bool) -> bool {
+    if !record.belongs_to(key) {
+        return true;
+    }
+
     let is_late = record.written_at().is_some_and(|written_at| stored_at > written_at + MAX_WRITE_DELAY);
-    !record.belongs_to(key) || (is_late || !has_nonce) && record.deploy().is_some()
+    let may_be_uploaded_by_others = is_late || !has_nonce;
+    // Only cdkd writes the section `deploy`. Without it, the record is the tool's own.
+    may_be_uploaded_by_others && record.deploy().is_some()
 }
 
 /// The evidence that a stack should have a record.
@@ -338,23 +369,44 @@ pub enum Evidence<'e> {
 /// Decides whether a record is lost.
 pub fn examine(key: &RecordKey, versions: Versions, evidence: Evidence<'_>) -> Option<LostRecord> {
     let last_written = versions.last_written(key);
-    let loss = match versions.current.as_ref().map(|version| &version.content) {
-        None => is_missing(&versions, last_written, evidence).then_some(Loss::Missing)?,
-        Some(Content::OfNewerTool) => return None,
-        Some(Content::Damaged) => Loss::Damaged,
-        Some(Content::Record(record)) if !record.belongs_to(key) => Loss::OfAnotherStack,
-        Some(Content::Record(record)) if is_emptied(record, last_written) => Loss::Damaged,
-        Some(Content::Record(record)) => {
-            is_older(record, &versions, last_written, evidence).then_some(Loss::Older)?
+    let loss = find_loss(key, &versions, last_written, evidence)?;
+
+    let version_to_restore = match versions.current_record() {
+        // An outdated record is only worth replacing with a version that is newer.
+        Some(current) if loss == Loss::Older => {
+            last_written.filter(|last| last.written_at() > current.written_at())
         }
+        _ => last_written,
+    };
+    let last_written = version_to_restore.cloned();
+    Some(LostRecord { key: key.clone(), loss, current: versions.current, last_written })
+}
+
+/// Returns what is wrong with the current version, if anything. `last_written` is the noncurrent version with the latest timestamp.
+fn find_loss(
+    key: &RecordKey,
+    versions: &Versions,
+    last_written: Option<&Record>,
+    evidence: Evidence<'_>,
+) -> Option<Loss> {
+    let Some(current) = &versions.current else {
+        return is_missing(versions, last_written, evidence).then_some(Loss::Missing);
+    };
+    let record = match &current.content {
+        Content::Record(record) => record,
+        Content::Damaged => return Some(Loss::Damaged),
+        Content::OfNewerTool => return None,
     };
 
-    // An outdated record is only worth replacing with a version that is newer.
-    let current_time = versions.current.as_ref().and_then(StoredVersion::record).map(Record::written_at);
-    let is_worth_restoring =
-        |record: &&Record| loss != Loss::Older || Some(record.written_at()) > current_time;
-    let last_written = last_written.filter(is_worth_restoring).cloned();
-    Some(LostRecord { key: key.clone(), loss, current: versions.current, last_written })
+    if !record.belongs_to(key) {
+        Some(Loss::OfAnotherStack)
+    } else if is_emptied(record, last_written) {
+        Some(Loss::Damaged)
+    } else if is_older(record, versions, last_written, evidence) {
+        Some(Loss::Older)
+    } else {
+        None
+    }
 }
 
 /// Whether somebody has edited all resources out of the last record. A tool that removes them on purpose renews the timestamp.
@@ -383,14 +435,20 @@ fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evid
         }
         (Evidence::OfRoot { traces, log }, None) => traces.prove_later_record(None, log),
         (Evidence::OfRoot { traces, .. }, Some(last_version)) => {
-            // A stack is dissolving while it is removed after it has left its app.
-            let is_meant_to_stay = last_version
-                .deploy()
-                .is_some_and(|deploy| traces.has_failure() || deploy.deployed && !deploy.is_dissolving);
-            // Without a record, `contradict` says that the folder of the stack has not been emptied.
-            traces.contradict(None) && !last_version.is_empty() && is_meant_to_stay
+            let is_folder_emptied = traces.objects.is_empty();
+            !is_folder_emptied && !last_version.is_empty() && is_meant_to_stay(last_version, traces)
         }
     }
+}
+
+/// Whether cdkd had to keep a record: the last deploy has failed, or the stack is deployed and is not being removed.
+fn is_meant_to_stay(record: &Record, traces: &Traces) -> bool {
+    let Some(deploy) = record.deploy() else { return false };
+    if traces.has_failure() {
+        return true;
+    }
+    // A stack is dissolving while it is removed after it has left its app.
+    deploy.deployed && !deploy.is_dissolving
 }
 
 /// Whether the current record is an outdated copy. `last_written` is the noncurrent version with the latest timestamp.
@@ -403,16 +461,14 @@ fn is_older(
     let Some(written_at) = record.written_at() else { return false };
 
     if let Some(last_written) = last_written
-        && let Some(last_written_at) =
-            last_written.written_at().filter(|last_written_at| *last_written_at > written_at)
+        && let Some(last_written_at) = last_written.written_at()
+        && last_written_at > written_at
     {
         // An earlier timestamp proves nothing, because the writer may have a slow clock. The record is outdated only if it repeats an
         // earlier version, or if cdkd wrote it and the gap is too large for clock skew.
-        let mut earlier_records = versions.earlier.iter().filter_map(StoredVersion::record);
-        let is_old_version_again =
-            versions.is_repeated || earlier_records.any(|earlier| earlier.written_at() == Some(written_at));
+        let exceeds_clock_skew = last_written_at > written_at + CLOCK_SKEW;
         let is_behind =
-            is_old_version_again || record.is_intact() && last_written_at > written_at + CLOCK_SKEW;
+            versions.is_earlier_version_back(written_at) || (exceeds_clock_skew && record.is_intact());
         return is_behind && !last_written.says_the_same(record);
     }
 
@@ -430,7 +486,6 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::digest::Digest;
     use crate::revision::history::RunKind;
     use crate::revision::log::completion_marker;
 

@@ -89,25 +89,23 @@ impl Revision {
 
     /// Whether the top-level template, which has the empty path, declares any resource.
     pub fn has_resources(&self) -> bool {
-        self.templates
-            .get("")
-            .and_then(|template| template["Resources"].as_object())
-            .is_some_and(|all| !all.is_empty())
+        let Some(template) = self.templates.get("") else { return false };
+        declared_resources(template).next().is_some()
     }
 
     /// Whether a template of an assembly is the one that the revision has at a path.
     pub fn has_template(&self, path: &StackPath, body: &[u8]) -> bool {
-        parse_document(body).map(Value::from).is_ok_and(|mut template| {
-            remove_file_names(&mut template);
-            self.templates.get(path) == Some(&template)
-        })
+        let Ok(document) = parse_document(body) else { return false };
+        let mut template = Value::from(document);
+        remove_file_names(&mut template);
+        self.templates.get(path) == Some(&template)
     }
 
     /// Returns the construct paths of the resources by their ids.
     pub fn construct_paths(&self) -> BTreeMap<ResourceAddress, String> {
         let mut paths = BTreeMap::new();
         for (nested, template) in &self.templates {
-            for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
+            for (logical_id, resource) in declared_resources(template) {
                 if let Some(path) = path_in(&resource["Metadata"]) {
                     paths.insert(nested.join(logical_id), shortened(path).to_owned());
                 }
@@ -132,8 +130,7 @@ impl Revision {
     fn templates_below(&self, path: &StackPath) -> StackDescription {
         let template = self.templates.get(path).cloned().unwrap_or_default();
         let nested = nested_stacks(&template)
-            .filter(|logical_id| self.templates.contains_key(&path.child(logical_id)));
-        let nested = nested
+            .filter(|logical_id| self.templates.contains_key(&path.child(logical_id)))
             .map(|logical_id| (logical_id.to_owned(), self.templates_below(&path.child(logical_id))))
             .collect();
         StackDescription { template, nested, ..StackDescription::default() }
@@ -142,36 +139,50 @@ impl Revision {
 
 /// Returns the logical ids of the resources that a stack has after every deploy of a template, whatever its conditions are.
 pub(crate) fn required_resources(template: &Value) -> impl Iterator<Item = &str> {
-    let is_required = |resource: &Value| {
-        resource["Type"].as_str().is_some_and(|type_name| {
-            // cdkd skips some resources, such as the metadata of CDK, and never records them.
-            let is_passed_over = facts(type_name)
-                .plan
-                .is_passed_over
-                .is_some_and(|applies_to| applies_to(&resource["Properties"]));
-            resource.get("Condition").is_none() && !is_passed_over
-        })
-    };
-    let resources = template["Resources"].as_object().into_iter().flatten();
-    resources.filter(move |(_, resource)| is_required(resource)).map(|(logical_id, _)| logical_id.as_str())
+    declared_resources(template)
+        .filter(|(_, resource)| is_required(resource))
+        .map(|(logical_id, _)| logical_id.as_str())
+}
+
+/// Whether every deploy records a resource of a template.
+fn is_required(resource: &Value) -> bool {
+    let Some(type_name) = resource["Type"].as_str() else { return false };
+    if resource.get("Condition").is_some() {
+        return false;
+    }
+
+    // cdkd skips some resources, such as the metadata of CDK, and never records them.
+    match facts(type_name).plan.is_passed_over {
+        Some(is_skipped) => !is_skipped(&resource["Properties"]),
+        None => true,
+    }
 }
 
 /// Returns the logical ids of the stacks that are nested directly in a template.
 fn nested_stacks(template: &Value) -> impl Iterator<Item = &str> {
-    let resources = template["Resources"].as_object().into_iter().flatten();
-    resources.filter(|(_, resource)| resource["Type"] == NESTED).map(|(logical_id, _)| logical_id.as_str())
+    declared_resources(template)
+        .filter(|(_, resource)| resource["Type"] == NESTED)
+        .map(|(logical_id, _)| logical_id.as_str())
+}
+
+/// Returns the resources of a template with their logical ids.
+fn declared_resources(template: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    template["Resources"].as_object().into_iter().flatten()
 }
 
 /// Removes the names of the files in which an assembly had the templates of nested stacks.
 fn remove_file_names(template: &mut Value) {
-    let resources = template.get_mut("Resources").and_then(Value::as_object_mut);
-    let nested =
-        resources.into_iter().flat_map(Map::values_mut).filter(|resource| resource["Type"] == NESTED);
-    for resource in nested.filter_map(Value::as_object_mut) {
-        let Some(metadata) = resource.get_mut("Metadata").and_then(Value::as_object_mut) else { continue };
+    let Some(Value::Object(resources)) = template.get_mut("Resources") else { return };
+    for resource in resources.values_mut() {
+        if resource["Type"] != NESTED {
+            continue;
+        }
+        let Value::Object(fields) = resource else { continue };
+        let Some(Value::Object(metadata)) = fields.get_mut("Metadata") else { continue };
+
         metadata.shift_remove(TEMPLATE_FILE);
         if metadata.is_empty() {
-            resource.shift_remove("Metadata");
+            fields.shift_remove("Metadata");
         }
     }
 }

@@ -153,14 +153,15 @@ fn remove_foreign_resources(
     foreign
 }
 
-/// Returns the addresses at which `one` has a resource, and `other` has none or one with another physical id.
-fn resources_only_in(one: Option<&Record>, other: Option<&Record>) -> Vec<ResourceAddress> {
+/// Returns the addresses at which `record` has a resource, and `other` has none or one with another physical id.
+fn resources_only_in(record: Option<&Record>, other: Option<&Record>) -> Vec<ResourceAddress> {
+    let Some(record) = record else { return Vec::new() };
+
     let mut addresses = Vec::new();
-    for (address, state) in one.into_iter().flat_map(Record::resource_states) {
-        if !other
-            .and_then(|other| other.view(address))
-            .is_some_and(|other_state| other_state.has_same_id(state))
-        {
+    for (address, state) in record.resource_states() {
+        let other_state = other.and_then(|other| other.view(address));
+        let is_in_both = other_state.is_some_and(|other_state| other_state.has_same_id(state));
+        if !is_in_both {
             addresses.push(address.clone());
         }
     }

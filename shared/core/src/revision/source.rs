@@ -30,18 +30,21 @@ pub struct RevisionSource {
 enum Location {
     /// The record names the revision, and only cdkd has changed the stack since.
     Stored(Digest),
-    /// An earlier version of cdkd may have deployed the stack last. It has kept the settings in the record,
-    /// and a template beside each record.
-    KeptTemplates {
-        /// The revision without its templates.
-        settings: Box<Revision>,
-        /// The paths of the stack and of its nested stacks, parents first.
-        paths: Vec<StackPath>,
-        /// Whether the record names a revision that no longer belongs to it.
-        has_stale_revision: bool,
-    },
+    /// An earlier version of cdkd may have deployed the stack last.
+    KeptTemplates(KeptTemplates),
     /// The stack has no revision. The text is the reason for the error message.
     Nowhere(&'static str),
+}
+
+/// What an earlier version of cdkd has kept instead of a revision: the settings in the record, and a template beside each record.
+#[derive(Clone, Debug)]
+struct KeptTemplates {
+    /// The revision without its templates.
+    settings: Box<Revision>,
+    /// The paths of the stack and of its nested stacks, parents first.
+    paths: Vec<StackPath>,
+    /// Whether the record names a revision that no longer belongs to it.
+    has_stale_revision: bool,
 }
 
 const DEPLOYED_BY_ANOTHER_TOOL: &str = "another tool has deployed it";
@@ -69,8 +72,8 @@ impl RevisionSource {
     pub fn object_keys(&self) -> Vec<String> {
         match &self.location {
             Location::Stored(digest) => vec![self.key.revision(&self.prefix, digest)],
-            Location::KeptTemplates { paths, .. } => {
-                paths.iter().map(|path| self.kept_template_key(path)).collect()
+            Location::KeptTemplates(kept) => {
+                kept.paths.iter().map(|path| self.kept_template_key(path)).collect()
             }
             Location::Nowhere(_) => Vec::new(),
         }
@@ -83,50 +86,59 @@ impl RevisionSource {
     /// together.
     pub fn read(&self, objects: &BTreeMap<String, Vec<u8>>) -> Result<Revision> {
         match &self.location {
-            Location::Stored(digest) => {
-                let object_key = self.key.revision(&self.prefix, digest);
-                let body = objects.get(&object_key).ok_or_else(|| self.mismatch("it is missing"))?;
-                if Digest::compute(body) != *digest {
-                    return Err(self.mismatch("it was changed after it was written"));
-                }
-                format::read(body).map_err(|why| {
-                    why.into_error(
-                        &format!("`{object_key}`"),
-                        "deploy the stack's app, which saves its template again",
-                    )
-                })
-            }
-            Location::KeptTemplates { settings, paths, has_stale_revision } => {
-                let mut revision = (**settings).clone();
-                // Parents come first. A nested stack that only waits for its delete needs no template.
-                for path in paths {
-                    let (parent, logical_id) = path.address().parts();
-                    let declares_stack = |parent| nested_stacks(parent).any(|nested| nested == logical_id);
-                    if !path.is_root() && !revision.templates.get(&parent).is_some_and(declares_stack) {
-                        continue;
-                    }
-                    let kept_body = objects.get(&self.kept_template_key(path));
-                    let template = match kept_body.and_then(|body| parse_document(body).ok()) {
-                        Some(template) => template.into(),
-                        None if *has_stale_revision => {
-                            return Err(self.mismatch(
-                                "another tool has changed the state of the stack since the template was \
-                                 saved",
-                            ));
-                        }
-                        None => return Err(self.not_found(DEPLOYED_BY_ANOTHER_TOOL)),
-                    };
-                    revision.templates.insert(path.clone(), template);
-                }
-                Ok(revision)
-            }
+            Location::Stored(digest) => self.read_stored(digest, objects),
+            Location::KeptTemplates(kept) => self.assemble_from_kept(kept, objects),
             Location::Nowhere(why) => Err(self.not_found(why)),
         }
+    }
+
+    fn read_stored(&self, digest: &Digest, objects: &BTreeMap<String, Vec<u8>>) -> Result<Revision> {
+        let object_key = self.key.revision(&self.prefix, digest);
+        let body = objects.get(&object_key).ok_or_else(|| self.mismatch("it is missing"))?;
+        if Digest::compute(body) != *digest {
+            return Err(self.mismatch("it was changed after it was written"));
+        }
+        format::read(body).map_err(|why| {
+            why.into_error(
+                &format!("`{object_key}`"),
+                "deploy the stack's app, which saves its template again",
+            )
+        })
+    }
+
+    fn assemble_from_kept(
+        &self,
+        kept: &KeptTemplates,
+        objects: &BTreeMap<String, Vec<u8>>,
+    ) -> Result<Revision> {
+        let mut revision = Revision::clone(&kept.settings);
+        // Parents come first, so the template of a parent is known before its nested stacks are looked at.
+        for path in &kept.paths {
+            // A nested stack that its parent no longer declares only waits for its delete, and needs no template.
+            if !path.is_root() && !is_declared_by_parent(&revision, path) {
+                continue;
+            }
+
+            let body = objects.get(&self.kept_template_key(path));
+            let Some(template) = body.and_then(|body| parse_document(body).ok()) else {
+                return Err(self.no_kept_template(kept));
+            };
+            revision.templates.insert(path.clone(), template.into());
+        }
+        Ok(revision)
     }
 
     /// Returns the object key of the template that an earlier version of cdkd kept for the stack at `path`.
     fn kept_template_key(&self, path: &StackPath) -> String {
         path.record_key(&self.key).kept_template(&self.prefix)
+    }
+
+    fn no_kept_template(&self, kept: &KeptTemplates) -> Error {
+        if kept.has_stale_revision {
+            self.mismatch("another tool has changed the state of the stack since the template was saved")
+        } else {
+            self.not_found(DEPLOYED_BY_ANOTHER_TOOL)
+        }
     }
 
     fn not_found(&self, why: &str) -> Error {
@@ -152,34 +164,42 @@ impl Location {
         let Some(deploy) = root.deploy().filter(|deploy| !deploy.is_taken_over) else {
             return Self::Nowhere(DEPLOYED_BY_ANOTHER_TOOL);
         };
-        match deploy.revision {
-            _ if deploy.is_dissolving => {
-                Self::Nowhere("its app no longer has the stack, and cdkd is removing it")
-            }
-            // A record whose checksum does not match was written by another tool or an earlier cdkd, so the
-            // revision may no longer describe it.
-            Some(digest)
-                if records.values().all(|record| record.is_intact())
-                    || !Safeguard::VerifyChecksum.is_on() =>
-            {
-                Self::Stored(digest)
-            }
-            None if !deploy.deployed => Self::Nowhere("no deploy of it has succeeded"),
-            // A deploy that publishes a revision deletes the kept templates. So any that exist are newer than the revision.
-            stale_revision => Self::KeptTemplates {
-                settings: Box::new(Revision {
-                    parameters: deploy.parameters,
-                    tags: deploy.tags,
-                    termination_protection: deploy.termination_protection,
-                    role: deploy.role,
-                    proxy: root.proxy(),
-                    ..Revision::default()
-                }),
-                paths: records.keys().map(|path| (*path).to_owned()).collect(),
-                has_stale_revision: stale_revision.is_some(),
-            },
+        if deploy.is_dissolving {
+            return Self::Nowhere("its app no longer has the stack, and cdkd is removing it");
         }
+
+        let has_stale_revision = match deploy.revision {
+            Some(digest) if is_revision_trusted(records) => return Self::Stored(digest),
+            Some(_) => true,
+            None if deploy.deployed => false,
+            None => return Self::Nowhere("no deploy of it has succeeded"),
+        };
+
+        // A deploy that publishes a revision deletes the kept templates. So any that exist are newer than the revision.
+        let settings = Box::new(Revision {
+            parameters: deploy.parameters,
+            tags: deploy.tags,
+            termination_protection: deploy.termination_protection,
+            role: deploy.role,
+            proxy: root.proxy(),
+            ..Revision::default()
+        });
+        let paths = records.keys().map(|path| (*path).to_owned()).collect();
+        Self::KeptTemplates(KeptTemplates { settings, paths, has_stale_revision })
     }
+}
+
+/// Whether the revision that the records name still describes them. A record whose checksum does not match was written by another tool
+/// or an earlier cdkd, which do not update the revision.
+fn is_revision_trusted(records: &BTreeMap<&StackPath, &Record>) -> bool {
+    records.values().all(|record| record.is_intact()) || !Safeguard::VerifyChecksum.is_on()
+}
+
+/// Whether `revision` has the template of the parent of a nested stack, and that template declares the nested stack.
+fn is_declared_by_parent(revision: &Revision, path: &StackPath) -> bool {
+    let (parent, logical_id) = path.address().parts();
+    let Some(parent_template) = revision.templates.get(&parent) else { return false };
+    nested_stacks(parent_template).any(|nested| nested == logical_id)
 }
 
 /// Whether an error of [`RevisionSource::read`] means that the stack has no usable revision. A deploy or a destroy can continue
@@ -199,9 +219,13 @@ pub fn is_obsolete(records: &StackRecords, prefix: &str, object_key: &str) -> bo
         return false;
     }
 
-    // The current revision stays. So does the attempted template, that of a failed deploy, of each stack that still has a record.
-    let mut attempted_template_keys =
-        records.all_stored().keys().map(|path| records.key_of(path).attempted_template(prefix));
-    object_key != records.key_of(&StackPath::ROOT).revision(prefix, &digest)
-        && attempted_template_keys.all(|attempted_key| attempted_key != object_key)
+    let is_current_revision = object_key == records.key_of(&StackPath::ROOT).revision(prefix, &digest);
+    if is_current_revision {
+        return false;
+    }
+
+    // The *attempted* template is that of a failed deploy. It stays for each stack that still has a record.
+    let is_attempted_template =
+        records.all_stored().keys().any(|path| records.key_of(path).attempted_template(prefix) == object_key);
+    !is_attempted_template
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::digest::Digest;
+use crate::error::Result;
 use crate::input::execution::StartDestroy;
 use crate::name::RecordKey;
 use crate::references::edges::{Edges, Extract};
@@ -28,10 +29,16 @@ const RUN_NAME_LENGTH: usize = 31;
 
 /// Returns the stacks that expire in less than a day, or have expired.
 pub fn ending<'r>(records: &[Extract<'r>], now: Timestamp) -> Vec<&'r RecordKey> {
-    let expires_within_a_day = |(_, record): &&Extract<'r>| {
-        record.is_ok_and(|record| record.expires_at.is_some_and(|expires_at| expires_at - DAY <= now))
-    };
-    records.iter().filter(expires_within_a_day).map(|(key, _)| *key).collect()
+    let mut stacks = Vec::new();
+    for (key, record) in records {
+        if let Ok(record) = record
+            && let Some(expires_at) = record.expires_at
+            && expires_at - DAY <= now
+        {
+            stacks.push(*key);
+        }
+    }
+    stacks
 }
 
 /// Whether a stack has expired and its own record allows the destroy. A *staged* deploy, which has not finished
@@ -55,26 +62,30 @@ pub fn unused(expired: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSe
         // This is also true for the usual case, a stack without any dependents.
         let all_dependents_are_in_expired_cycle =
             group.iter().all(|other| expired.contains(other) && edges.dependents([other]).contains(key));
+        if !all_dependents_are_in_expired_cycle {
+            continue;
+        }
         group.insert(key.clone());
 
-        // The record of a consumer may name another producer than the one that has the export now. Only a scan finds
-        // such an import.
-        let is_imported_outside_group = |member: &RecordKey| {
-            let scanned = scan::consumers(member, None, records.iter().copied());
-
-            // A scan that fails cannot exclude an importer, so the stack stays.
-            scanned.map_or(true, |scanned| {
-                scanned.consumers.iter().any(|consumer| !group.contains(&root_stack_of(&consumer.key)))
-            })
-        };
-        if all_dependents_are_in_expired_cycle
-            && readers::check_complete(key, records).is_ok()
-            && !group.iter().any(is_imported_outside_group)
-        {
-            groups.insert(group);
+        // A record that cannot be read may belong to a stack that needs this one.
+        if readers::check_complete(key, records).is_err() {
+            continue;
         }
+        if group.iter().any(|member| may_be_imported_outside(member, &group, records)) {
+            continue;
+        }
+        groups.insert(group);
     }
     groups
+}
+
+/// Whether a stack outside `group` may import from `member`. The record of a consumer may name another producer than the one that has
+/// the export now, and only a scan finds such an import.
+fn may_be_imported_outside(member: &RecordKey, group: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> bool {
+    let only_exports = None;
+    // A scan that fails cannot exclude an importer.
+    let Ok(scanned) = scan::consumers(member, only_exports, records.iter().copied()) else { return true };
+    scanned.consumers.iter().any(|consumer| !group.contains(&root_stack_of(&consumer.key)))
 }
 
 /// Returns the key of the object that records that the expiry warning was sent. A deploy or a destroy deletes it.
@@ -106,17 +117,27 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
         ));
     }
 
-    let scanned = readers::check_complete(key, records)
-        .and_then(|()| scan::consumers(key, None, records.iter().copied()));
-    let mut dependents = Edges::on_record(records).dependents([key]);
-    match scanned {
-        Ok(found) => dependents.extend(found.consumers.iter().map(|consumer| root_stack_of(&consumer.key))),
+    let dependents = match stacks_that_need(key, records) {
+        Ok(dependents) => dependents,
         Err(error) => return Some(error.message().to_owned()),
+    };
+    if dependents.is_empty() {
+        return None;
     }
-    dependents.remove(key);
-
     let names: Vec<String> = dependents.iter().map(ToString::to_string).collect();
-    (!names.is_empty()).then(|| format!("these stacks need it: {}", abridged(&names, MAX_LISTED, ", ")))
+    Some(format!("these stacks need it: {}", abridged(&names, MAX_LISTED, ", ")))
+}
+
+/// Returns the other stacks that depend on a stack or import from it. It fails if a record cannot be read.
+fn stacks_that_need(key: &RecordKey, records: &[Extract<'_>]) -> Result<BTreeSet<RecordKey>> {
+    readers::check_complete(key, records)?;
+    let only_exports = None;
+    let scanned = scan::consumers(key, only_exports, records.iter().copied())?;
+
+    let mut dependents = Edges::on_record(records).dependents([key]);
+    dependents.extend(scanned.consumers.iter().map(|consumer| root_stack_of(&consumer.key)));
+    dependents.remove(key);
+    Ok(dependents)
 }
 
 /// Returns the name and the input of the run that destroys a group. `expires_at` is the latest expiry in the group. All
@@ -135,11 +156,16 @@ pub fn destroy_of(
         started_by: "the schedule".to_owned(),
         ..StartDestroy::default()
     };
+    (destroy_run_name(group, expires_at, now), input)
+}
+
+/// Returns a name that changes once a day, so that a failed destroy is retried on the next day.
+fn destroy_run_name(group: &BTreeSet<RecordKey>, expires_at: Timestamp, now: Timestamp) -> String {
     let stacks: Vec<String> = group.iter().map(ToString::to_string).collect();
     let days_late = now.since(expires_at).as_secs() / DAY.as_secs();
     let attempt_digest =
         Digest::compute(format!("{} {} {days_late}", stacks.join(" "), expires_at.as_millis()).as_bytes());
-    (format!("expiry-{attempt_digest}").chars().take(RUN_NAME_LENGTH).collect(), input)
+    format!("expiry-{attempt_digest}").chars().take(RUN_NAME_LENGTH).collect()
 }
 
 #[cfg(test)]

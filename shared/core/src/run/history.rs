@@ -4,7 +4,7 @@
 //! The history has one entry ([`StoredEntry`]) for each run that changed a stack. The log has one [`DeploySummary`]
 //! for each run, with all its stacks. A *revision* is the templates and settings of a deploy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
@@ -14,7 +14,7 @@ use crate::resource_types::holds_data;
 use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::revision::log::{LogKey, owner_of};
 use crate::run::StackReason;
-use crate::run::documents::config::{RunConfig, StackOfLevel};
+use crate::run::documents::config::{DeployTask, RunConfig, StackOfLevel};
 use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack, dependencies};
 use crate::run::documents::history::{Change, Entry, Moved, Removal, StoredEntry};
 use crate::run::plan::{Deployment, RunPlan};
@@ -24,7 +24,7 @@ use crate::stack_plan::ownership::has_generated_id;
 use crate::stack_plan::removal::leftovers::stuck;
 use crate::stack_plan::rollback::resources::{Earlier, identity_of, published_resources};
 use crate::stack_plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
-use crate::state::{Import, ResourceLocation, ResourceState};
+use crate::state::{Deploy, Import, Record, ResourceLocation, ResourceState};
 
 impl StoredEntry {
     /// Whether a plan needs a history entry: it changes the revision of the stack, its resources, or the producers of
@@ -36,27 +36,18 @@ impl StoredEntry {
     /// # Errors
     /// Returns the errors of [`BoundStack::revision`](crate::run::stack::BoundStack::revision).
     pub fn is_needed(stack: &UnplannedStack, plan: &Plan) -> Result<bool> {
-        let deploy = stack.record.deploy().unwrap_or_default();
-        // These are the deletes that have failed before, and those that wait for them.
-        let stuck_deletes = stuck(&plan.deletes);
+        if has_new_changes(&stack.record, plan) || gets_other_producer(stack, plan) {
+            return Ok(true);
+        }
 
-        // The record lists what its deploy has yet to delete, with one address such as `Queue#` for all pending deletes of a
-        // resource. A custom leftover is a custom resource whose handler has refused the delete.
-        let is_left_over = |step: &Step| {
-            let id =
-                if step.is_pending_delete() { step.address.all_pending_deletes() } else { step.id.clone() };
-            let is_custom_leftover = step.before.as_ref().is_some_and(ResourceState::is_custom_leftover);
-            let is_delete = step.operation == Operation::Delete
-                || step.operation == Operation::Retain && is_custom_leftover;
-            is_delete && (deploy.has_left_over(&id) || stuck_deletes.contains(&step.id))
-        };
+        // A *staged* deploy has not finished monitoring its alarms.
+        let finishes_earlier_work = stack.record.has_unfinished_moves() || stack.record.is_staged();
+        if finishes_earlier_work || stack.reason().leaves() {
+            return Ok(true);
+        }
 
-        Ok(!changing_steps(plan).all(is_left_over)
-            || stack.record.has_unfinished_moves()
-            || stack.record.is_staged()
-            || gets_other_producer(stack, plan)
-            || stack.reason().leaves()
-            || state_before(stack) != Before::Revision(revision_to_deploy(stack, plan)?))
+        let new_revision = revision_to_deploy(stack, plan)?;
+        Ok(state_before(stack) != Before::Revision(new_revision))
     }
 
     /// Returns the entry for the plan of a stack, if it [needs one](Self::is_needed). The *turn* of a stack is its part of the run.
@@ -75,57 +66,30 @@ impl StoredEntry {
         let task = config.deploy()?;
         let stack_config = &stack.stack.inputs.config;
         let record = &stack.record;
+        let stack_leaves = stack_config.reason.leaves();
 
         let cascaded_deletes = deleted_with_parent(plan.steps());
-        let is_deleted_with_parent =
-            |step: &Step| cascaded_deletes.iter().any(|(deleted_step, _)| deleted_step.id == step.id);
         let context_of = |step: &Step| StepContext {
-            is_deleted_with_parent: is_deleted_with_parent(step),
-            stack_leaves: stack_config.reason.leaves(),
+            is_deleted_with_parent: cascaded_deletes.iter().any(|(child, _parent)| child.id == step.id),
+            stack_leaves,
         };
 
-        let describe_move = |address: &ResourceAddress| {
-            let to = ResourceLocation::new(&stack_config.stack, address);
-            Some(Moved { from: record.view(address)?.arrival()?.from, to })
-        };
-
-        let is_not_follower = |place: &&StackOfLevel| {
-            task.stack(&place.key()).is_ok_and(|config| config.reason != StackReason::Follower)
-        };
-
-        // The entry lists the stacks of the run only if there are few of them.
-        let has_few_stacks = task.stacks.len() <= STACKS_PER_WAVE;
         let entry = Entry {
             execution: config.run.execution.clone(),
             claims: task.claims.clone(),
-            revision: if stack_config.reason.leaves() {
-                None
-            } else {
-                Some(revision_to_deploy(stack, plan)?)
-            },
+            revision: if stack_leaves { None } else { Some(revision_to_deploy(stack, plan)?) },
             app: stack_config.app.as_ref().map(|app| app.name.clone()),
             stage: stack_config.stage.clone(),
-            stacks: config
-                .levels
-                .iter()
-                .flatten()
-                .filter(|place| has_few_stacks && is_not_follower(place))
-                .cloned()
-                .collect(),
+            stacks: stacks_to_list(config, task),
             changes: changing_steps(plan).map(|step| describe_change(step, context_of(step))).collect(),
-            moves: record.arrived_resources().filter_map(describe_move).collect(),
-            imported: stack
-                .existing
-                .keys()
-                .filter(|address| record.view(address).is_none())
-                .map(String::from)
-                .collect(),
+            moves: record.arrived_resources().filter_map(|address| describe_move(stack, address)).collect(),
+            imported: newly_imported(stack),
         };
 
         // The record of a removed stack is deleted. So the entry keeps its alarms and its expiry, for a rollback that
         // brings it back.
-        let leaving_deploy = if stack_config.reason.leaves() { record.deploy() } else { None };
-        let leaving_deploy = leaving_deploy.unwrap_or_default();
+        let leaving_deploy =
+            if stack_leaves { record.deploy().unwrap_or_default() } else { Deploy::default() };
         let stored = Self {
             entry,
             found: published_resources(record),
@@ -144,6 +108,59 @@ impl StoredEntry {
         };
         Ok(Some((key, stored)))
     }
+}
+
+/// Whether a plan changes resources, apart from retrying the deletes that an earlier deploy left over.
+fn has_new_changes(record: &Record, plan: &Plan) -> bool {
+    let last_deploy = record.deploy().unwrap_or_default();
+    let stuck_deletes = stuck(&plan.deletes);
+    changing_steps(plan).any(|step| !is_retried_delete(step, &last_deploy, &stuck_deletes))
+}
+
+/// Whether a step only retries a delete of an earlier deploy. `stuck_deletes` are the deletes that have failed before, and those that
+/// wait for them.
+fn is_retried_delete(step: &Step, last_deploy: &Deploy, stuck_deletes: &BTreeSet<ResourceAddress>) -> bool {
+    let is_delete = match step.operation {
+        Operation::Delete => true,
+        // A custom leftover is a custom resource whose handler has refused the delete.
+        Operation::Retain => step.before.as_ref().is_some_and(ResourceState::is_custom_leftover),
+        _ => false,
+    };
+    if !is_delete {
+        return false;
+    }
+
+    // The record lists what its deploy has yet to delete, with one address such as `Queue#` for all pending deletes of a resource.
+    let listed_address =
+        if step.is_pending_delete() { step.address.all_pending_deletes() } else { step.id.clone() };
+    last_deploy.has_left_over(&listed_address) || stuck_deletes.contains(&step.id)
+}
+
+/// Returns the stacks of the run that an entry lists: none for a large run, and otherwise all but the followers.
+fn stacks_to_list(config: &RunConfig, task: &DeployTask) -> Vec<StackOfLevel> {
+    if task.stacks.len() > STACKS_PER_WAVE {
+        return Vec::new();
+    }
+
+    let mut stacks = Vec::new();
+    for place in config.levels.iter().flatten() {
+        if task.stack(&place.key()).is_ok_and(|stack_config| stack_config.reason != StackReason::Follower) {
+            stacks.push(place.clone());
+        }
+    }
+    stacks
+}
+
+/// Returns the addresses of the resources that exist in AWS, and become part of the stack in this run.
+fn newly_imported(stack: &UnplannedStack) -> Vec<String> {
+    stack.existing.keys().filter(|address| stack.record.view(address).is_none()).map(String::from).collect()
+}
+
+/// Describes the move that has brought a resource to `address`, if there was one.
+fn describe_move(stack: &UnplannedStack, address: &ResourceAddress) -> Option<Moved> {
+    let from = stack.record.view(address)?.arrival()?.from;
+    let to = ResourceLocation::new(&stack.stack.inputs.config.stack, address);
+    Some(Moved { from, to })
 }
 
 /// The facts that decide whether the resource of a step stays in AWS, besides the step itself.
@@ -173,42 +190,51 @@ fn describe_removal(step: &Step, context: StepContext) -> Option<(String, Remova
     }
 
     let state = step.before.as_ref()?;
-    let stays = (step.operation == Operation::Retain || step.retains()) && !context.is_deleted_with_parent;
-    // A stack that leaves the app abandons a resource whose delete fails a second time. A rollback checks whether the
-    // resource still exists.
-    let may_be_abandoned = context.stack_leaves
-        && state.failed_delete().is_some()
-        && holds_data(state.type_name())
-        && Earlier::Retained(state).can_return();
+    let is_retained = step.operation == Operation::Retain || step.retains();
 
-    let removal = match state.destination() {
-        Some(to) => Removal::Moved { to, state: may_outlive_stack(state).then(|| Box::new(state.clone())) },
-        None if stays => Removal::Retained(Box::new(state.clone())),
-        None if may_be_abandoned => {
-            let mut state = state.clone();
-            state.set_failed_delete(None);
-            Removal::Retained(Box::new(state))
-        }
-        None => Removal::Deleted,
+    let removal = if let Some(to) = state.destination() {
+        let kept_state = may_outlive_stack(state).then(|| Box::new(state.clone()));
+        Removal::Moved { to, state: kept_state }
+    } else if is_retained && !context.is_deleted_with_parent {
+        Removal::Retained(Box::new(state.clone()))
+    } else if context.stack_leaves && may_be_abandoned_with_data(state) {
+        let mut state = state.clone();
+        state.set_failed_delete(None);
+        Removal::Retained(Box::new(state))
+    } else {
+        Removal::Deleted
     };
     Some((identity_of(state), removal))
 }
 
-/// Whether a stack is in the run only incidentally: it is redeployed to get new values (a follower), or the run
-/// retries a delete that failed when an earlier run pruned the stack.
+/// Whether a resource with data may stay in AWS when its stack leaves the app, so that a rollback can reuse it. Such a stack abandons a
+/// resource whose delete fails a second time. The rollback checks whether the resource still exists.
+fn may_be_abandoned_with_data(state: &ResourceState) -> bool {
+    state.failed_delete().is_some() && holds_data(state.type_name()) && Earlier::Retained(state).can_return()
+}
+
+/// Whether a stack is in the run only incidentally: it is redeployed to get new values (a follower), or the run finishes its pruning.
 fn is_incidental(stack: &UnplannedStack) -> bool {
+    stack.reason() == StackReason::Follower || retries_failed_prune(stack)
+}
+
+/// Whether the run only retries a delete that failed when an earlier run pruned the stack.
+fn retries_failed_prune(stack: &UnplannedStack) -> bool {
+    let is_rollback = stack.rollback_resources().is_some();
+    if !stack.reason().leaves() || is_rollback {
+        return false;
+    }
+
     let record = &stack.record;
     // `is_dissolving` says that a run has already deployed the stack with an empty template, in order to remove it.
     let was_pruned =
         record.deploy().is_some_and(|deploy| deploy.is_dissolving) && state_before(stack) == Before::Other;
-    let mut states = record.resource_states().chain(record.pending_resources());
-    let ends_prune = stack.reason().leaves()
-        && stack.rollback_resources().is_none()
-        && was_pruned
-        && !record.has_unfinished_moves()
-        && states.any(|(_, state)| state.failed_delete().is_some());
+    if !was_pruned || record.has_unfinished_moves() {
+        return false;
+    }
 
-    stack.reason() == StackReason::Follower || ends_prune
+    let mut states = record.resource_states().chain(record.pending_resources());
+    states.any(|(_, state)| state.failed_delete().is_some())
 }
 
 /// Whether a resource with data could be found again after its stack is gone, without confusing it with a later
@@ -220,11 +246,16 @@ fn may_outlive_stack(state: &ResourceState) -> bool {
 /// Whether an import now comes from another stack. The export can move back only in a run that includes its
 /// consumers.
 fn gets_other_producer(stack: &UnplannedStack, plan: &Plan) -> bool {
-    let mut imports = stack.records().flat_map(|(_, record)| record.reads::<Import>().unwrap_or_default());
-    imports.any(|import| {
-        let found = plan.imports.exports.get(import.export());
-        found.is_some_and(|found| found.producer.stack.as_str() != import.source_stack)
-    })
+    for (_, record) in stack.records() {
+        for import in record.reads::<Import>().unwrap_or_default() {
+            if let Some(export) = plan.imports.exports.get(import.export())
+                && export.producer.stack.as_str() != import.source_stack
+            {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 fn changing_steps(plan: &Plan) -> impl Iterator<Item = &Step> {
@@ -267,12 +298,13 @@ impl DeploySummary {
                 continue;
             }
 
-            let changes = StoredEntry::is_needed(stack, &planned.plan)?;
-            if changes {
+            let is_changed = StoredEntry::is_needed(stack, &planned.plan)?;
+            if is_changed {
                 changed_at = Some(stack.begun_at);
             }
 
             let app = config.app.as_ref().map(|app| app.name.clone());
+            // The app of the run is that of its first stack that has one, and is not a mere dependency.
             if config.reason != StackReason::Dependency && summary.app.is_none() {
                 summary.app.clone_from(&app);
             }
@@ -289,12 +321,13 @@ impl DeploySummary {
                 is_new: stack.record.is_new() && config.adopted.is_none(),
                 leaves: config.reason.leaves(),
                 depended_on: dependencies(stack.key(), &stack.record),
-                changes,
+                changes: is_changed,
             });
         }
 
+        let Some(at) = changed_at else { return Ok(None) };
         let owner = owner_of(summary.app.as_deref(), &summary.claims.started_by);
         let run = plan.config.run.name.clone();
-        Ok(changed_at.map(|changed_at| (LogKey { at: changed_at, kind: task.kind, owner, run }, summary)))
+        Ok(Some((LogKey { at, kind: task.kind, owner, run }, summary)))
     }
 }

@@ -240,7 +240,7 @@ macro_rules! document {
 }
 pub(crate) use document;
 
-/// Parses a document that an earlier step wrote. `expected` is the digest that this step returned.
+/// Parses a document that an earlier step wrote. `expected` is the digest that the writing step returned.
 ///
 /// # Errors
 /// Returns the errors of [`check`], and `InvalidState` if the document does not have the documented form.
@@ -277,18 +277,23 @@ pub fn check(key: &str, body: &[u8], expected: Option<&Digest>) -> Result<()> {
 /// # Errors
 /// Returns `InvalidState` if the document does not have the documented form.
 pub fn read_own<D: Document>(key: &str, body: &[u8], run: &Run) -> Result<Option<D>> {
-    Ok(Some(parse::<D>(key, body)?).filter(|document| document.execution() == run.execution))
+    let document: D = parse(key, body)?;
+    let is_own = document.execution() == run.execution;
+    Ok(is_own.then_some(document))
 }
 
 fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
-    D::decode(body).map_err(|unreadable| {
-        let Unreadable::Malformed(error) = &unreadable else {
+    match D::decode(body) {
+        Ok(document) => Ok(document),
+        Err(Unreadable::Malformed(error)) => {
+            let message = format!("cdkd's working file `{key}` in S3 cannot be parsed: {error}");
+            Err(Error::new(Code::InvalidState, message).hint("run the command again"))
+        }
+        Err(unreadable) => {
             let no_repair_hint = "";
-            return unreadable.into_error(&format!("cdkd's working file `{key}` in S3"), no_repair_hint);
-        };
-        Error::new(Code::InvalidState, format!("cdkd's working file `{key}` in S3 cannot be parsed: {error}"))
-            .hint("run the command again")
-    })
+            Err(unreadable.into_error(&format!("cdkd's working file `{key}` in S3"), no_repair_hint))
+        }
+    }
 }
 
 /// Returns the bytes of a document and their digest.

@@ -4,6 +4,8 @@
 //! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
 //! fields.
 
+use serde_json::Value;
+
 use crate::resource_types::{
     AttributeFacts, IdentifierFacts, NameFacts, Naming, ORDINARY, RequestFacts, ServedStage, TimingFacts,
     TypeFacts, UpdateFacts, echoes,
@@ -23,10 +25,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::ApiGateway::BasePathMapping",
         identifier: IdentifierFacts {
             empty_identifier_part: "(none)",
-            identifier_of_properties: Some(|mapping| {
-                let path = mapping["BasePath"].as_str().filter(|path| !path.is_empty()).unwrap_or("(none)");
-                Some(format!("{}|{path}", mapping["DomainName"].as_str()?))
-            }),
+            identifier_of_properties: Some(base_path_mapping_identifier),
             ..IdentifierFacts::ORDINARY
         },
         ..ORDINARY
@@ -36,13 +35,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         update: UpdateFacts {
             served_stage: Some(ServedStage {
                 type_name: "AWS::ApiGateway::Stage",
-                identifier: |deployment| {
-                    Some(format!(
-                        "{}|{}",
-                        deployment["RestApiId"].as_str()?,
-                        deployment["StageName"].as_str()?
-                    ))
-                },
+                identifier: stage_identifier,
             }),
             ..UpdateFacts::ORDINARY
         },
@@ -79,3 +72,20 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
 ];
+
+/// Returns Cloud Control's identifier of a base path mapping, `DOMAIN|PATH`. API Gateway calls the empty path `(none)`.
+fn base_path_mapping_identifier(mapping: &Value) -> Option<String> {
+    let domain = mapping["DomainName"].as_str()?;
+    let path = match mapping["BasePath"].as_str() {
+        None | Some("") => "(none)",
+        Some(path) => path,
+    };
+    Some(format!("{domain}|{path}"))
+}
+
+/// Returns the identifier `API|STAGE` of the stage that the properties of a deployment name, if any.
+fn stage_identifier(deployment: &Value) -> Option<String> {
+    let api = deployment["RestApiId"].as_str()?;
+    let stage = deployment["StageName"].as_str()?;
+    Some(format!("{api}|{stage}"))
+}

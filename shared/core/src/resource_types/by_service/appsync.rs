@@ -5,6 +5,8 @@
 //! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
 //! cdkd takes over.
 
+use serde_json::Value;
+
 use crate::resource_types::{
     AttributeFacts, DeleteFacts, IdentifierFacts, MigrationFacts, ORDINARY, ServiceDelete, ToolId, TypeFacts,
 };
@@ -13,7 +15,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::AppSync::ApiKey",
         identifier: IdentifierFacts {
-            missing_identifier_part: Some(|reference, _| Some(("ApiKeyId", reference.rsplit_once('/')?.1))),
+            missing_identifier_part: Some(api_key_id),
             parent_of_credential: Some("ApiId"),
             ..IdentifierFacts::ORDINARY
         },
@@ -71,6 +73,12 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
 ];
+
+/// Takes the id of an API key from the end of its ARN, which is its physical id.
+fn api_key_id<'r>(arn: &'r str, _properties: &'r Value) -> Option<(&'static str, &'r str)> {
+    let (_, key_id) = arn.rsplit_once('/')?;
+    Some(("ApiKeyId", key_id))
+}
 
 /// The prefix of the ARNs that early versions of the command line tool have recorded, with `*` for the region and the
 /// account.

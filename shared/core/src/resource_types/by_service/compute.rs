@@ -5,6 +5,8 @@
 //! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
 //! cdkd takes over.
 
+use serde_json::Value;
+
 use crate::resource_types::{
     AttributeFacts, CloudFormationFacts, DriftFacts, IdentifierFacts, MigrationFacts, NameFacts, Naming,
     ORDINARY, TimingFacts, ToolId, TypeFacts,
@@ -19,10 +21,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::ApplicationAutoScaling::ScalingPolicy",
         identifier: IdentifierFacts {
-            // The id of a target is `service/cluster/name|ecs:service:DesiredCount|ecs`.
-            missing_identifier_part: Some(|_, model| {
-                Some(("ScalableDimension", model.get("ScalingTargetId")?.as_str()?.split('|').nth(1)?))
-            }),
+            missing_identifier_part: Some(scalable_dimension),
             ..IdentifierFacts::ORDINARY
         },
         attributes: AttributeFacts { reference: Some("Arn"), ..AttributeFacts::ORDINARY },
@@ -74,9 +73,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::Batch::JobDefinition",
         names: NameFacts { naming: Naming::AnyCase("JobDefinitionName", 128), ..NameFacts::ORDINARY },
         identifier: IdentifierFacts {
-            missing_identifier_part: Some(|reference, _| {
-                Some(("JobDefinitionName", reference.rsplit_once('/')?.1.split(':').next()?))
-            }),
+            missing_identifier_part: Some(job_definition_name),
             ..IdentifierFacts::ORDINARY
         },
         attributes: AttributeFacts { versions: &["JobDefinitionArn", "Ref"], ..AttributeFacts::ORDINARY },
@@ -117,3 +114,17 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
 ];
+
+/// Takes the dimension of a scaling policy from the id of its target, such as `service/cluster/name|ecs:service:DesiredCount|ecs`.
+fn scalable_dimension<'r>(_physical_id: &'r str, policy: &'r Value) -> Option<(&'static str, &'r str)> {
+    let target_id = policy.get("ScalingTargetId")?.as_str()?;
+    let dimension = target_id.split('|').nth(1)?;
+    Some(("ScalableDimension", dimension))
+}
+
+/// Takes the name of a job definition from its ARN, which ends with `/name:revision`.
+fn job_definition_name<'r>(arn: &'r str, _properties: &'r Value) -> Option<(&'static str, &'r str)> {
+    let (_, name_and_revision) = arn.rsplit_once('/')?;
+    let name = name_and_revision.split(':').next()?;
+    Some(("JobDefinitionName", name))
+}

@@ -101,26 +101,34 @@ pub(crate) fn decides_stream(property: &str) -> bool {
 /// Returns the property by which a table gets another primary key, or another type for it. DynamoDB can change neither (AWS
 /// CloudFormation Template Reference, `AWS::DynamoDB::Table`).
 fn changed_key(before: &Value, desired: &Value) -> Option<&'static str> {
-    /// Returns the member `wanted` of the item whose `field` has this `value`.
-    fn look_up<'t>(list: &'t Value, field: &str, value: &Value, wanted: &str) -> &'t Value {
-        let found = list.as_array().into_iter().flatten().find(|item| item[field] == *value);
-        found.map_or(&Value::Null, |item| &item[wanted])
-    }
-
-    for key_type in ["HASH", "RANGE"].map(Value::from) {
-        let old_name = look_up(&before["KeySchema"], "KeyType", &key_type, "AttributeName");
-        let new_name = look_up(&desired["KeySchema"], "KeyType", &key_type, "AttributeName");
-        if old_name != new_name {
+    for key_type in ["HASH", "RANGE"] {
+        let name = key_attribute(before, key_type);
+        if name != key_attribute(desired, key_type) {
             return Some("KeySchema");
         }
 
-        let old_type = look_up(&before["AttributeDefinitions"], "AttributeName", old_name, "AttributeType");
-        let new_type = look_up(&desired["AttributeDefinitions"], "AttributeName", old_name, "AttributeType");
-        if old_type != new_type && old_type.is_string() && new_type.is_string() {
+        if let Some(old_type) = attribute_type(before, name)
+            && let Some(new_type) = attribute_type(desired, name)
+            && old_type != new_type
+        {
             return Some("AttributeDefinitions");
         }
     }
     None
+}
+
+/// Returns the name of the attribute that is the `HASH` or `RANGE` key of a table, or `null` if the table has no such key.
+fn key_attribute<'t>(table: &'t Value, key_type: &str) -> &'t Value {
+    let Some(keys) = table["KeySchema"].as_array() else { return &Value::Null };
+    let Some(key) = keys.iter().find(|key| key["KeyType"] == key_type) else { return &Value::Null };
+    &key["AttributeName"]
+}
+
+/// Returns the type that a table declares for an attribute, such as `S` for a string.
+fn attribute_type<'t>(table: &'t Value, name: &Value) -> Option<&'t str> {
+    let definitions = table["AttributeDefinitions"].as_array()?;
+    let definition = definitions.iter().find(|definition| definition["AttributeName"] == *name)?;
+    definition["AttributeType"].as_str()
 }
 
 const DELETE_CACHE_CLUSTER: DeleteAction = DeleteAction {

@@ -35,14 +35,18 @@ pub(crate) const TYPES: &[TypeFacts] = &[
 
 /// Warns of a pipeline, such as one of CDK Pipelines, that would deploy the app with CloudFormation.
 fn warning_about_pipeline(id: &str, desired: &Value) -> Option<String> {
-    let items = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let actions = items(&desired["Stages"]).into_iter().flat_map(|stage| items(&stage["Actions"]));
-    let deploys = actions.into_iter().any(|action| action["ActionTypeId"]["Provider"] == "CloudFormation");
-    deploys.then(|| {
-        format!(
-            "the pipeline `{id}` deploys with CloudFormation, and would create a second copy of any \
-             stack that cdkd manages. If it deploys such stacks, let it start the state machine \
-             `cdkd-deploy` for them instead; otherwise no action is needed"
-        )
-    })
+    let stages = desired["Stages"].as_array()?;
+    if !stages.iter().any(has_cloudformation_action) {
+        return None;
+    }
+    Some(format!(
+        "the pipeline `{id}` deploys with CloudFormation, and would create a second copy of any \
+         stack that cdkd manages. If it deploys such stacks, let it start the state machine \
+         `cdkd-deploy` for them instead; otherwise no action is needed"
+    ))
+}
+
+fn has_cloudformation_action(stage: &Value) -> bool {
+    let Some(actions) = stage["Actions"].as_array() else { return false };
+    actions.iter().any(|action| action["ActionTypeId"]["Provider"] == "CloudFormation")
 }

@@ -197,6 +197,12 @@ pub(crate) const TYPES: &[TypeFacts] = &[
 /// Converts the command line tool's `igw-1|vpc-1` to Cloud Control's `IGW|vpc-1`.
 fn attachment_identifier(parts: &[&str], _: Option<&Value>) -> Option<String> {
     let [gateway, vpc] = parts else { return None };
-    let kind = [("igw-", "IGW"), ("vgw-", "VGW")].into_iter().find(|(start, _)| gateway.starts_with(start));
-    Some(format!("{}|{vpc}", kind.map_or(*gateway, |(_, kind)| kind)))
+    let kind = if gateway.starts_with("igw-") {
+        "IGW"
+    } else if gateway.starts_with("vgw-") {
+        "VGW"
+    } else {
+        *gateway
+    };
+    Some(format!("{kind}|{vpc}"))
 }

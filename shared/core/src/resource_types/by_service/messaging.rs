@@ -23,10 +23,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::Events::Rule",
         identity: IdentityFacts {
             name_scope: &["EventBusName"],
-            spelling: Some(Spelling {
-                property: "EventBusName",
-                normalized: |bus| if bus.is_empty() { "default" } else { bus }.to_owned(),
-            }),
+            spelling: Some(Spelling { property: "EventBusName", normalized: name_or_default }),
             ..IdentityFacts::ORDINARY
         },
         identifier: IdentifierFacts {
@@ -60,10 +57,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         identity: IdentityFacts {
             name_scope: &["GroupName"],
             scope_outside_identifier: Some(("GroupName", "default")),
-            spelling: Some(Spelling {
-                property: "GroupName",
-                normalized: |group| if group.is_empty() { "default" } else { group }.to_owned(),
-            }),
+            spelling: Some(Spelling { property: "GroupName", normalized: name_or_default }),
             ..IdentityFacts::ORDINARY
         },
         update: UpdateFacts {
@@ -210,6 +204,11 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
 ];
+
+/// Returns the name of an event bus or a schedule group. Without a name, AWS uses the one that is called `default`.
+fn name_or_default(name: &str) -> String {
+    if name.is_empty() { "default".to_owned() } else { name.to_owned() }
+}
 
 /// Returns the reference of an EventBridge rule: `name` for `arn:…:rule/name`, and `bus|name` for
 /// `arn:…:rule/bus/name`. The name of a partner's bus contains slashes.

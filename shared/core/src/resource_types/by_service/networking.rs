@@ -52,7 +52,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             ..IdentifierFacts::ORDINARY
         },
         attributes: AttributeFacts {
-            reference_of_identifier: Some(|id| Some(id.split('|').next()?.trim_end_matches('.').to_owned())),
+            reference_of_identifier: Some(record_set_name),
             ..AttributeFacts::ORDINARY
         },
         update: UpdateFacts {
@@ -121,6 +121,12 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
 ];
+
+/// Returns what `Ref` gives for a record set: the name from its identifier `name|zone|type|set`, without the final dot.
+fn record_set_name(identifier: &str) -> Option<String> {
+    let name = identifier.split('|').next()?;
+    Some(name.trim_end_matches('.').to_owned())
+}
 
 /// Converts the command line tool's `zone|name|type` to Cloud Control's `name|zone|type|set`.
 fn record_set_identifier(parts: &[&str], properties: Option<&Value>) -> Option<String> {

@@ -216,19 +216,23 @@ fn options_of_database(properties: &Value, takes_snapshot: bool) -> Option<Value
     if !takes_snapshot {
         options.insert("SkipFinalSnapshot".to_owned(), json!(true));
     }
-    (!options.is_empty()).then(|| options.into())
+    if options.is_empty() { None } else { Some(options.into()) }
 }
 
 /// A member of a cluster has neither backups nor snapshots of its own.
 fn options_of_instance(properties: &Value, takes_snapshot: bool) -> Option<Value> {
-    options_of_database(properties, takes_snapshot).filter(|_| properties["DBClusterIdentifier"].is_null())
+    let is_in_cluster = !properties["DBClusterIdentifier"].is_null();
+    if is_in_cluster {
+        return None;
+    }
+    options_of_database(properties, takes_snapshot)
 }
 
 /// Returns no parameters for a member of a global database, so that it is not deleted directly. Neptune refuses that,
 /// and no update can take the cluster out. Only CloudFormation's delete handler does (`rds:RemoveFromGlobalCluster` in
 /// its permissions).
 fn options_of_neptune_cluster(properties: &Value, takes_snapshot: bool) -> Option<Value> {
-    if properties["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty()) {
+    if is_in_global_database(properties) {
         return None;
     }
     options_of_database(properties, takes_snapshot)
@@ -237,10 +241,14 @@ fn options_of_neptune_cluster(properties: &Value, takes_snapshot: bool) -> Optio
 /// Returns the update that a cluster needs before its service can delete it: RDS deletes no member of a global database. Cloud Control
 /// removes the cluster from it if the identifier is empty (AWS CloudFormation Template Reference, `AWS::RDS::DBCluster`).
 fn leave_global_database(properties: &Value) -> Option<Value> {
-    let is_member =
-        properties["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty());
     // RDS refuses to delete a protected cluster, which then has to stay in its database.
-    let is_deleted = properties["DeletionProtection"] != true;
-    (is_member && is_deleted)
-        .then(|| json!([{ "op": "add", "path": "/GlobalClusterIdentifier", "value": "" }]))
+    let is_protected = properties["DeletionProtection"] == true;
+    if is_protected || !is_in_global_database(properties) {
+        return None;
+    }
+    Some(json!([{ "op": "add", "path": "/GlobalClusterIdentifier", "value": "" }]))
+}
+
+fn is_in_global_database(cluster: &Value) -> bool {
+    cluster["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty())
 }

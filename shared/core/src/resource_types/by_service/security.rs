@@ -129,9 +129,15 @@ pub(crate) const TYPES: &[TypeFacts] = &[
 /// Renames `name` to `Name` in the two places where CDK writes it in lower case. CloudFormation only warns about that
 /// (aws-cdk issues 27993 and 28074).
 fn capitalize_field_names(value: &mut Value) {
-    value.as_array_mut().into_iter().flatten().for_each(capitalize_field_names);
+    if let Value::Array(items) = value {
+        for item in items {
+            capitalize_field_names(item);
+        }
+        return;
+    }
 
-    for (key, member) in value.as_object_mut().into_iter().flatten() {
+    let Value::Object(members) = value else { return };
+    for (key, member) in members {
         if ["SingleHeader", "SingleQueryArgument"].contains(&key.as_str())
             && let Some(field) = member.as_object_mut()
             && let Some(name) = field.shift_remove("name")
@@ -145,7 +151,8 @@ fn capitalize_field_names(value: &mut Value) {
 /// Converts the ARN that the command line tool records to Cloud Control's `name|id|scope`.
 fn web_acl_identifier(arn: &str) -> Option<String> {
     // An example is `arn:aws:wafv2:eu-west-1:123456789012:regional/webacl/name/id`.
-    let [scope, _, name, id] = Arn::parse(arn)?.resource.split('/').collect::<Vec<_>>().try_into().ok()?;
+    let parts: Vec<&str> = Arn::parse(arn)?.resource.split('/').collect();
+    let [scope, _, name, id] = parts[..] else { return None };
     let scope = if scope == "global" { "CLOUDFRONT" } else { "REGIONAL" };
     Some(format!("{name}|{id}|{scope}"))
 }

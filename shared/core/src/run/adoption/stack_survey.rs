@@ -76,12 +76,12 @@ impl Resources for StackSurvey<'_> {
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         let has_attributes =
             self.record.view(address).is_some_and(|state| state.stored_attributes().is_some());
-        let recorded =
-            if has_attributes { Recorded(&self.record).attribute(address, name).ok() } else { None };
-        Ok(recorded.unwrap_or_else(|| {
-            self.missing_attributes.borrow_mut().insert((address.to_owned(), name.to_owned()));
-            attribute_placeholder(address, name)
-        }))
+        if has_attributes && let Ok(value) = Recorded(&self.record).attribute(address, name) {
+            return Ok(value);
+        }
+
+        self.missing_attributes.borrow_mut().insert((address.to_owned(), name.to_owned()));
+        Ok(attribute_placeholder(address, name))
     }
 }
 
@@ -95,18 +95,16 @@ impl<'d> StackSurvey<'d> {
         let Some(adopted) = &deployment.stack.adopted else { return Ok(None) };
         let mut record = deployment.stack.record.clone();
         let mut steps = BTreeMap::new();
-        // A container, such as a nested stack, only groups other resources. `Sdk` says that a physical id is not Cloud Control's
-        // identifier, because these ids come from CloudFormation.
+        // A container, such as a nested stack, only groups other resources.
         for step in deployment.planned.plan.applies.iter().filter(|step| !step.provisioner.is_container()) {
             let mut state = ResourceState::new(&step.type_name, step.existing_id()?);
+            // `Sdk` says that the physical id, which comes from CloudFormation, is not Cloud Control's identifier.
             state.set_provisioned_by(ProvisionedBy::Sdk);
             record.put_resource(&step.id, state);
             steps.insert(&step.id, step);
         }
 
         let tree = deployment.stack.tree()?;
-        let requested = BTreeSet::new();
-        let missing_attributes = RefCell::default();
         Ok(Some(Self {
             deployment,
             adopted,
@@ -114,9 +112,9 @@ impl<'d> StackSurvey<'d> {
             steps,
             record,
             readings,
-            requested,
+            requested: BTreeSet::new(),
             unidentified: BTreeSet::new(),
-            missing_attributes,
+            missing_attributes: RefCell::default(),
         }))
     }
 
@@ -135,34 +133,43 @@ impl<'d> StackSurvey<'d> {
     /// If an identifier contains attributes of other resources, those resources are returned first, even if an
     /// earlier invocation has read them, because `readings` does not keep their values.
     pub fn next_reads(&mut self) -> Vec<ResourceRead> {
-        let is_unread = |step: &&Step| {
-            let Readings { found, missing } = &self.readings;
-            !found.contains(&step.id) && !missing.contains(&step.id)
-        };
-        let mut steps_to_visit: Vec<&'d Step> = self.steps.values().copied().filter(is_unread).collect();
+        let mut steps_to_visit: Vec<&'d Step> =
+            self.steps.values().copied().filter(|step| !self.was_read(&step.id)).collect();
         let mut reads = Vec::new();
         let mut visited = BTreeSet::new();
         while let Some(step) = steps_to_visit.pop() {
             // An *opaque* resource, such as a custom resource, is managed by a third party, and cannot be read.
-            if step.provisioner.is_opaque() || self.requested.contains(&step.id) || !visited.insert(&step.id)
-            {
+            if step.provisioner.is_opaque() || self.requested.contains(&step.id) {
+                continue;
+            }
+            let is_first_visit = visited.insert(&step.id);
+            if !is_first_visit {
                 continue;
             }
 
             // Clear the set, so that it then has only the attributes that this resource lacks.
-            self.missing_attributes.take();
+            self.missing_attributes.get_mut().clear();
             if let Some(read) = self.identify_resource(step) {
                 reads.push(read);
-            } else {
-                let needed_attributes = self.missing_attributes.take();
-                if needed_attributes.is_empty() && self.properties(&step.id).unknown().is_none() {
-                    self.unidentified.insert(&step.id);
-                }
-                steps_to_visit.extend(needed_attributes.iter().filter_map(|(id, _)| self.steps.get(&id)));
+                continue;
             }
+
+            let needed_attributes = self.missing_attributes.take();
+            let is_fully_known =
+                needed_attributes.is_empty() && self.properties(&step.id).unknown().is_none();
+            if is_fully_known {
+                // No further read can help to identify the resource.
+                self.unidentified.insert(&step.id);
+            }
+            steps_to_visit.extend(needed_attributes.iter().filter_map(|(id, _)| self.steps.get(&id)));
         }
         self.requested.extend(reads.iter().map(|read| read.id.clone()));
         reads
+    }
+
+    /// Whether this invocation or an earlier one has read a resource.
+    fn was_read(&self, address: &ResourceAddress) -> bool {
+        self.readings.found.contains(address) || self.readings.missing.contains(address)
     }
 
     /// Returns the read for the resource of a step, or `None` while its identifier depends on an unknown value. To
@@ -170,13 +177,16 @@ impl<'d> StackSurvey<'d> {
     fn identify_resource(&self, step: &Step) -> Option<ResourceRead> {
         let properties = self.properties(&step.id);
         let mut state = self.record.resource(&step.id)?;
-        let identifiers_with_other_placeholders =
+
+        let with_other_placeholders =
             self.typed_identifiers(step, &properties.with_underscores_for_unknowns())?;
-        let typed_identifiers = self
-            .typed_identifiers(step, &properties.preview())
-            .filter(|identifiers| *identifiers == identifiers_with_other_placeholders)?;
+        let identifiers = self.typed_identifiers(step, &properties.preview())?;
+        if identifiers != with_other_placeholders {
+            return None;
+        }
+
         state.set_properties(properties.into_preview());
-        Some(ResourceRead { id: step.id.clone(), state, addresses: typed_identifiers })
+        Some(ResourceRead { id: step.id.clone(), state, addresses: identifiers })
     }
 
     /// Returns the type and the identifier of a resource, or of each of its parts.
@@ -205,7 +215,10 @@ impl<'d> StackSurvey<'d> {
             return;
         };
         self.readings.found.insert(address.to_owned());
-        if let (Some(mut state), Some(Value::Object(model))) = (self.record.resource(address), models.pop()) {
+
+        if let Some(mut state) = self.record.resource(address)
+            && let Some(Value::Object(model)) = models.pop()
+        {
             state.set_attributes(model);
             self.record.put_resource(address, state);
         }
@@ -217,6 +230,36 @@ impl<'d> StackSurvey<'d> {
     /// Returns `CannotAdopt` for a resource that cannot be identified, and for a stack that has no room for the
     /// temporary resource through which attributes are read.
     pub fn conclude(&self, survey: &mut Survey) -> Result<()> {
+        self.warn_of_deleted_resources(survey)?;
+
+        let properties = self.evaluate_templates();
+        let previews: BTreeMap<&ResourceAddress, Value> =
+            properties.iter().map(|(address, value)| (*address, value.preview())).collect();
+
+        let unidentified = self.unidentified.iter().filter_map(|address| self.steps.get(address));
+        let mut errors: Vec<Error> = unidentified.map(|step| self.no_identifier(step)).collect();
+
+        for (address, attribute_name) in self.missing_attributes.take() {
+            let Some(step) = self.steps.get(&address) else { continue };
+            let Some(resource_properties) = properties.get(&address) else { continue };
+            if !self.must_ask_cloudformation(step, resource_properties, &attribute_name) {
+                continue;
+            }
+
+            let (path, _) = address.parts();
+            let stack_attributes =
+                survey.attributes.entry(self.adopted.stack_id_at(&path).to_owned()).or_default();
+            let stack = self.tree.stack(&path)?;
+            let is_first_of_stack = stack_attributes.is_empty();
+            if is_first_of_stack && stack.template.resources.len() >= MOST_RESOURCES {
+                errors.push(no_room_for_probes(&stack.key));
+            }
+            stack_attributes.push(self.describe_use(step, &attribute_name, &previews));
+        }
+        Error::all(errors)
+    }
+
+    fn warn_of_deleted_resources(&self, survey: &mut Survey) -> Result<()> {
         for step in self.readings.missing.iter().filter_map(|address| self.steps.get(&address)) {
             let physical_id = step.existing_id()?;
             survey.warnings.push(warning_of_missing(
@@ -225,53 +268,41 @@ impl<'d> StackSurvey<'d> {
                 physical_id,
             ));
         }
+        Ok(())
+    }
 
+    /// Returns the properties of all resources. Afterwards, `missing_attributes` has each attribute that a resource or an output uses,
+    /// and that no read has provided.
+    fn evaluate_templates(&self) -> BTreeMap<&'d ResourceAddress, Node> {
         let addresses = self.deployment.planned.plan.applies.iter().map(|step| &step.id);
-        let properties: BTreeMap<&ResourceAddress, Node> =
+        let properties: BTreeMap<&'d ResourceAddress, Node> =
             addresses.map(|address| (address, self.properties(address))).collect();
         for (path, _) in self.tree.stacks() {
             // The outputs are evaluated only to collect the attributes that they use.
             let _outputs = self.tree.outputs(path, self.value_sources());
         }
+        properties
+    }
 
-        let previews: BTreeMap<&ResourceAddress, Value> =
-            properties.iter().map(|(address, value)| (*address, value.preview())).collect();
-        let unidentified = self.unidentified.iter().filter_map(|address| self.steps.get(address));
-        let mut errors: Vec<Error> = unidentified.map(|step| self.no_identifier(step)).collect();
-
-        // Choose the attributes to ask CloudFormation for: those of opaque and of deleted resources, which no read can
-        // provide.
-        for (address, attribute_name) in self.missing_attributes.take() {
-            let (Some(step), Some(resource_properties)) =
-                (self.steps.get(&address), properties.get(&address))
-            else {
-                continue;
-            };
-
-            if !step.provisioner.is_opaque() && !self.readings.missing.contains(&address) {
-                continue;
-            }
-
-            let is_custom = schema::is_custom(&step.type_name);
-            // The attribute repeats a secret if the property of the same name has one.
-            let repeats_secret = resource_properties
-                .pointer(&json::member("", &attribute_name))
-                .is_some_and(|property| !property.secrets().is_empty());
-            if step.type_name == CFN_JSON || repeats_secret && !is_custom {
-                // The attribute can be derived from the properties. That of CDK's `CfnJson` is its parsed property.
-                continue;
-            }
-
-            let (path, _) = address.parts();
-            let stack_attributes =
-                survey.attributes.entry(self.adopted.stack_id_at(&path).to_owned()).or_default();
-            let stack = self.tree.stack(&path)?;
-            if stack_attributes.is_empty() && stack.template.resources.len() >= MOST_RESOURCES {
-                errors.push(no_room_for_probes(&stack.key));
-            }
-            stack_attributes.push(self.describe_use(step, &attribute_name, &previews));
+    /// Whether only CloudFormation can provide a missing attribute of the resource of `step`, which has these `properties`.
+    fn must_ask_cloudformation(&self, step: &Step, properties: &Node, attribute_name: &str) -> bool {
+        let cannot_be_read = step.provisioner.is_opaque() || self.readings.missing.contains(&step.id);
+        if !cannot_be_read {
+            return false;
         }
-        Error::all(errors)
+
+        // The attribute of CDK's `CfnJson` is its parsed property.
+        if step.type_name == CFN_JSON {
+            return false;
+        }
+        // The handler of a custom resource may return anything.
+        if schema::is_custom(&step.type_name) {
+            return true;
+        }
+
+        // If the property of the same name has a secret, the attribute repeats that secret, and is derived from the property.
+        let same_named_property = properties.pointer(&json::member("", attribute_name));
+        same_named_property.is_none_or(|property| property.secrets().is_empty())
     }
 
     fn no_identifier(&self, step: &Step) -> Error {
@@ -289,9 +320,8 @@ impl<'d> StackSurvey<'d> {
         format!("{}.{address}", self.deployment.stack.key().stack)
     }
 
-    /// Whether a resource needs the plain text of an attribute, so that a reference to a secret cannot stand in for
-    /// it. `placeholder` is how the attribute appears in `properties`. `is_split` says that the templates split its
-    /// value.
+    /// Whether the resource at `address` needs the plain text of an attribute, so that a reference to a secret cannot stand in for it.
+    /// `placeholder` is how the attribute appears in `properties`. `is_split` says that the templates split its value.
     fn needs_plain_text(
         &self,
         address: &ResourceAddress,
@@ -300,8 +330,7 @@ impl<'d> StackSurvey<'d> {
         is_split: bool,
     ) -> bool {
         let Some(step) = self.steps.get(address) else { return false };
-        let uses_attribute = |value: &Value| json::strings(value).any(|text| text.contains(placeholder));
-        if !uses_attribute(properties) {
+        if !has_text(properties, placeholder) {
             return false;
         }
 
@@ -310,24 +339,27 @@ impl<'d> StackSurvey<'d> {
         if schema::is_custom(&step.type_name) {
             return stays_in_cloudformation(step);
         }
-        if step.provisioner.has_own_stack()
-            && (uses_attribute(&properties["UserData"]) || uses_attribute(&properties["Metadata"]))
-        {
+        let is_in_instance_data =
+            has_text(&properties["UserData"], placeholder) || has_text(&properties["Metadata"], placeholder);
+        if step.provisioner.has_own_stack() && is_in_instance_data {
             return true;
         }
 
-        // If one part of a split value names a resource, the physical id shows that part anyway. The other parts can
-        // stay secret.
+        // If one part of a split value names a resource, the physical id shows that part anyway. The other parts can stay secret.
+        !is_split && self.is_in_name_or_identifier(step, properties, placeholder)
+    }
+
+    /// Whether the attribute with this `placeholder` is a part of the name or of the identifier of the resource of `step`.
+    fn is_in_name_or_identifier(&self, step: &Step, properties: &Value, placeholder: &str) -> bool {
         let schema = schema::lookup(&step.type_name).unwrap_or_default();
-        let mut naming_properties = schema
-            .primary_identifier
-            .iter()
-            .map(PropertyPath::top)
-            .chain(schema.name.iter().map(|naming| naming.property.as_str()));
-        let typed_identifiers = self.typed_identifiers(step, properties).unwrap_or_default();
-        !is_split
-            && (naming_properties.any(|name| uses_attribute(&properties[name]))
-                || typed_identifiers.iter().any(|(_, identifier)| identifier.contains(placeholder)))
+        let identifier_properties = schema.primary_identifier.iter().map(PropertyPath::top);
+        let name_property = schema.name.iter().map(|naming| naming.property.as_str());
+        if identifier_properties.chain(name_property).any(|name| has_text(&properties[name], placeholder)) {
+            return true;
+        }
+
+        let identifiers = self.typed_identifiers(step, properties).unwrap_or_default();
+        identifiers.iter().any(|(_, identifier)| identifier.contains(placeholder))
     }
 
     /// Decides whether an attribute is recorded as plain text or as a secret. `previews` has the properties of all
@@ -340,26 +372,16 @@ impl<'d> StackSurvey<'d> {
     ) -> UsedAttribute {
         let uses = AttributeUses::find(&self.tree, &step.id, name);
         let placeholder = attribute_placeholder(&step.id, name).preview();
-        let is_needed_as_text = previews.iter().any(|(id, properties)| {
-            self.needs_plain_text(
-                id,
-                properties,
-                placeholder.as_str().unwrap_or_default(),
-                !uses.delimiters.is_empty(),
-            )
-        });
+        let placeholder_text = placeholder.as_str().unwrap_or_default();
+        let is_split = !uses.delimiters.is_empty();
+        let is_needed_as_text = previews
+            .iter()
+            .any(|(id, properties)| self.needs_plain_text(id, properties, placeholder_text, is_split));
 
-        // Only CDK's own custom resources have to stay in CloudFormation, and their attributes are not secret. For a type in cdkd's
-        // table of schemas (`is_listed`), only the secrets that AWS generates (`minted_secrets`) are.
-        let is_known_to_be_public = if schema::is_custom(&step.type_name) {
-            stays_in_cloudformation(step)
-        } else {
-            schema::is_listed(&step.type_name)
-        };
-
+        // `minted_secrets` are the secrets that AWS generates, such as an access key.
         let visibility = if schema::minted_secrets(&step.type_name).contains(&name) {
             Visibility::Secret
-        } else if is_known_to_be_public || is_needed_as_text || uses.names_secret {
+        } else if has_no_unknown_secrets(step) || is_needed_as_text || uses.names_secret {
             Visibility::Plain
         } else if is_credential(&step.desired, name, &Value::Null) {
             Visibility::Secret
@@ -377,6 +399,22 @@ impl<'d> StackSurvey<'d> {
             is_list: false,
         }
     }
+}
+
+/// Whether cdkd knows which attributes of a resource are secret, so that all others are public.
+fn has_no_unknown_secrets(step: &Step) -> bool {
+    if schema::is_custom(&step.type_name) {
+        // Only CDK's own custom resources have to stay in CloudFormation, and their attributes are not secret.
+        stays_in_cloudformation(step)
+    } else {
+        // cdkd's table of schemas names the secret attributes of each type that it lists.
+        schema::is_listed(&step.type_name)
+    }
+}
+
+/// Whether any string in a JSON value contains `text`.
+fn has_text(value: &Value, text: &str) -> bool {
+    json::strings(value).any(|string| string.contains(text))
 }
 
 /// Whether cdkd cannot take the resource over, so that it remains in the CloudFormation stack.

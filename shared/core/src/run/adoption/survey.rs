@@ -86,43 +86,60 @@ impl Probing {
         probes::secret_name(template).unwrap_or_default().clone_into(&mut self.secret);
         let succeeded = probes::listed(template);
 
-        // A probe of the last update has failed if the template does not have it now.
-        let mut failed = match self.sent.take() {
-            Some(sent) if self.secret.is_empty() && sent.is_empty() => return Err(cannot_create_secret()),
+        let last_batch = self.sent.take();
+        if let Some(batch) = &last_batch
+            && self.secret.is_empty()
+        {
             // Not even the secret exists. An update without probes shows whether the probes caused the failure.
-            Some(_) if self.secret.is_empty() => return Ok(Some(Vec::new())),
-            sent => sent.unwrap_or_default(),
-        };
-        failed.retain(|probe| !succeeded.contains(probe));
-
-        // Retry the first half of a failed batch. Retry a single probe as a list, and give it up if that has failed
-        // too.
-        match &failed[..] {
-            [] => {}
-            [single_probe] if single_probe.is_list => self.untold.push(single_probe.clone()),
-            [single_probe] => return Ok(Some(vec![Probe { is_list: true, ..single_probe.clone() }])),
-            _ => {
-                failed.truncate(failed.len() / 2);
-                return Ok(Some(failed));
+            if batch.is_empty() {
+                return Err(cannot_create_secret());
             }
+            return Ok(Some(Vec::new()));
         }
 
-        // Nothing is to be retried, so send all probes that have neither succeeded nor been given up.
-        let mut unprobed = Vec::new();
-        for UsedAttribute { logical_id, name, .. } in wanted {
-            if !succeeded
-                .iter()
-                .chain(&self.untold)
-                .any(|probe| probe.logical_id == *logical_id && probe.attribute == *name)
-            {
-                unprobed.push(Probe {
+        // A probe of the last update has failed if the template does not have it now.
+        let mut failed = last_batch.unwrap_or_default();
+        failed.retain(|probe| !succeeded.contains(probe));
+        if let Some(batch) = self.retry_or_give_up(failed) {
+            return Ok(Some(batch));
+        }
+
+        let remaining = self.remaining_probes(&succeeded);
+        Ok(if remaining.is_empty() { None } else { Some(remaining) })
+    }
+
+    /// Returns the probes to send again, if any: the first half of a failed batch, or a single probe as a list. A probe that has failed
+    /// as a list too is given up.
+    fn retry_or_give_up(&mut self, mut failed: Vec<Probe>) -> Option<Vec<Probe>> {
+        if failed.len() > 1 {
+            failed.truncate(failed.len() / 2);
+            return Some(failed);
+        }
+
+        let probe = failed.pop()?;
+        if probe.is_list {
+            self.untold.push(probe);
+            return None;
+        }
+        Some(vec![Probe { is_list: true, ..probe }])
+    }
+
+    /// Returns a probe for each wanted attribute that has neither been read nor been given up.
+    fn remaining_probes(&self, succeeded: &[Probe]) -> Vec<Probe> {
+        let mut remaining = Vec::new();
+        for UsedAttribute { logical_id, name, .. } in &self.wanted {
+            let mut finished = succeeded.iter().chain(&self.untold);
+            let is_finished =
+                finished.any(|probe| probe.logical_id == *logical_id && probe.attribute == *name);
+            if !is_finished {
+                remaining.push(Probe {
                     logical_id: logical_id.to_string(),
                     attribute: name.clone(),
                     is_list: false,
                 });
             }
         }
-        Ok((!unprobed.is_empty()).then_some(unprobed))
+        remaining
     }
 
     /// Notes that CloudFormation was asked for these probes.
@@ -194,11 +211,12 @@ pub fn list_obstacles(obstacles: Vec<Error>) -> Result<()> {
     if single_errors.len() < 2 {
         return Err(error);
     }
-    let lines = single_errors
-        .iter()
-        .map(|obstacle| format!("\n- {}", obstacle.to_string().replace("\nhint: ", "; ")));
-    let message =
-        format!("the adoption has {} obstacles:{}", single_errors.len(), lines.collect::<Vec<_>>().concat());
+
+    let mut message = format!("the adoption has {} obstacles:", single_errors.len());
+    for obstacle in single_errors {
+        message.push_str("\n- ");
+        message.push_str(&obstacle.to_string().replace("\nhint: ", "; "));
+    }
     Err(error.with_message(message).hint("resolve all of them, and start the adoption again"))
 }
 
