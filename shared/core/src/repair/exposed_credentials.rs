@@ -8,6 +8,8 @@
 //! each credential is used, and [`with_concealed_attributes`] records the repaired attributes. `lifecycle` calls Secrets Manager, and
 //! its `reveal_keys` puts the plain texts back into object keys.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 
 use crate::address::ResourceAddress;
@@ -21,13 +23,12 @@ use crate::state::{Change, Record, ResourceState};
 
 /// Returns the custom resources that have a plaintext credential, or a reference in an object key, in their attributes.
 pub(crate) fn resources_to_repair(record: &Record) -> Vec<ResourceAddress> {
-    let needs_repair =
-        |state: &ResourceState| !state.exposed_credentials().is_empty() || !hidden_keys(state).is_empty();
-    record
-        .resource_states()
-        .filter(|(_, state)| needs_repair(state))
-        .map(|(address, _)| address.clone())
-        .collect()
+    let damaged = record.resource_states().filter(|(_, state)| needs_repair(state));
+    damaged.map(|(address, _)| address.clone()).collect()
+}
+
+fn needs_repair(state: &ResourceState) -> bool {
+    !state.exposed_credentials().is_empty() || !hidden_keys(state).is_empty()
 }
 
 /// Infers from the record how the template uses each plaintext credential of a resource: whether it is part of a resource name, and
@@ -36,35 +37,51 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
     let entry = record.resource_states().find(|(_, other)| other.is_same_resource(state));
     let Some((address, _)) = entry else { return Vec::new() };
 
-    // The credential may appear in the properties of dependent resources, and in the outputs.
-    let dependents = record.resource_states().filter(|(_, other)| depends_on(other, address));
-    let consuming_values: Value = dependents
-        .map(|(_, dependent)| dependent.properties().clone())
-        .chain([record.outputs().into()])
-        .collect();
-
+    let consuming_values = consuming_values(record, address);
     let resource_names: Value =
         record.resource_states().map(|(_, other)| names_in(other.type_name(), other.properties())).collect();
 
     let mut uses = Vec::new();
     for (name, credential) in state.exposed_credentials() {
-        // A piece of the credential that appears without the rest shows that the template splits it.
-        let appears_alone = |piece: &str| {
-            piece.len() > 3
-                && strings(&consuming_values).any(|text| text.contains(piece) && !text.contains(&credential))
-        };
-        let is_split = credential.split(|character: char| !character.is_alphanumeric()).any(appears_alone);
-        let separators = credential.chars().filter(|character| !character.is_alphanumeric());
+        // AWS shows a name to everybody, so a credential in one stays plain text.
         let is_in_name = strings(&resource_names).any(|text| text.contains(&credential));
-
-        // AWS shows a name to everybody, so a credential in one stays plain text. `delimiters` are where the template may split it.
         uses.push(UsedAttribute {
             visibility: if is_in_name { Visibility::Plain } else { Visibility::Secret },
-            delimiters: separators.filter(|_| is_split).map(String::from).collect(),
+            delimiters: possible_delimiters(&credential, &consuming_values),
             ..state.used_attribute(address.logical_id(), &name)
         });
     }
     uses
+}
+
+/// Returns the recorded values in which an attribute of a resource may appear: the properties of its dependents, and the outputs.
+fn consuming_values(record: &Record, address: &ResourceAddress) -> Value {
+    let mut values = Vec::new();
+    for (_, state) in record.resource_states() {
+        if depends_on(state, address) {
+            values.push(state.properties().clone());
+        }
+    }
+    values.push(Value::Object(record.outputs()));
+    Value::Array(values)
+}
+
+/// Returns the characters at which the template may split a credential. There are none if nothing shows that it is split.
+fn possible_delimiters(credential: &str, consuming_values: &Value) -> BTreeSet<String> {
+    let mut pieces = credential.split(|character: char| !character.is_alphanumeric());
+    let is_split = pieces.any(|piece| appears_alone(piece, credential, consuming_values));
+    if !is_split {
+        return BTreeSet::new();
+    }
+    credential.chars().filter(|character| !character.is_alphanumeric()).map(String::from).collect()
+}
+
+/// Whether a piece of a credential appears in a text without the rest. A short piece does not count, because it may match by chance.
+fn appears_alone(piece: &str, credential: &str, consuming_values: &Value) -> bool {
+    if piece.len() <= 3 {
+        return false;
+    }
+    strings(consuming_values).any(|text| text.contains(piece) && !text.contains(credential))
 }
 
 fn depends_on(state: &ResourceState, address: &ResourceAddress) -> bool {
@@ -80,31 +97,16 @@ pub fn with_concealed_attributes(
 ) -> Vec<Change> {
     let Some(mut state) = before.resource(address) else { return Vec::new() };
 
-    // Collect each text of the old attributes with its `Fn::GetAtt` name. `edit_texts` only serves to walk over a copy here, and
-    // `""` is the name of the root.
-    let mut old_texts = Vec::new();
-    edit_texts("", &mut state.attributes().into(), &mut |name, text| {
-        old_texts.push((name.to_owned(), text.clone()));
-    });
+    let old_texts = attribute_texts(&state);
     state.set_response_data(concealed);
-
-    // Each old text is replaced with what the attribute of the same name has now. The lookup gets no type name, because only
-    // AWS's own types have aliases for attributes.
-    let attributes = Value::from(state.attributes());
-    let mut conceal = |text: &mut String| {
-        for (name, old_text) in &old_texts {
-            if let Some(Value::String(reference)) = schema::attribute("", &attributes, name) {
-                *text = replace_credential(text, old_text, reference);
-            }
-        }
-    };
+    let new_attributes = Value::from(state.attributes());
 
     let mut changes = vec![put(address, state)];
     for dependent in all_recorded(before).into_iter().filter(|other| depends_on(&other.state, address)) {
         let mut properties = dependent.state.properties().clone();
         let mut dependent_attributes = Value::from(dependent.state.attributes());
-        edit_strings(&mut properties, &mut conceal);
-        edit_strings(&mut dependent_attributes, &mut conceal);
+        replace_old_texts(&mut properties, &old_texts, &new_attributes);
+        replace_old_texts(&mut dependent_attributes, &old_texts, &new_attributes);
 
         let mut repaired = dependent.state.clone();
         repaired.set_properties(properties);
@@ -121,4 +123,36 @@ pub fn with_concealed_attributes(
     let every_resource_stays = |_: &ResourceAddress| true;
     changes.extend(keep_snapshots_current(before, &after, &every_resource_stays));
     changes
+}
+
+/// A text in the attributes of a resource.
+struct AttributeText {
+    /// The name by which `Fn::GetAtt` finds it.
+    name: String,
+    text: String,
+}
+
+fn attribute_texts(state: &ResourceState) -> Vec<AttributeText> {
+    // `edit_texts` only serves to walk over a copy here.
+    let name_of_root = "";
+    let mut texts = Vec::new();
+    edit_texts(name_of_root, &mut state.attributes().into(), &mut |name, text| {
+        texts.push(AttributeText { name: name.to_owned(), text: text.clone() });
+    });
+    texts
+}
+
+/// Replaces each of the old texts in `value` with what the attribute of the same name has now.
+fn replace_old_texts(value: &mut Value, old_texts: &[AttributeText], new_attributes: &Value) {
+    // The type only selects aliases for attributes, and custom resources have none.
+    let no_type_name = "";
+    let mut replace = |text: &mut String| {
+        for old in old_texts {
+            if let Some(Value::String(reference)) = schema::attribute(no_type_name, new_attributes, &old.name)
+            {
+                *text = replace_credential(text, &old.text, reference);
+            }
+        }
+    };
+    edit_strings(value, &mut replace);
 }

@@ -39,45 +39,72 @@ pub(super) fn unmask(stack: &mut UnplannedStack, models: &BTreeMap<ResourceAddre
 
 /// Returns the names of the masked attributes that can be read from AWS again.
 pub(crate) fn readable_masked_attributes(state: &ResourceState) -> Vec<String> {
-    let type_name = state.type_name();
-
-    // `choose` returns the provider of the resource. One that can import a resource can also read it by its id.
-    let can_be_read = || choose(Subject::Existing(state)).can_import() && !state.is_unfinished();
+    let Some(Value::Object(attributes)) = state.stored_attributes() else { return Vec::new() };
 
     let mut names = Vec::new();
-    for (name, value) in state.stored_attributes().and_then(Value::as_object).into_iter().flatten() {
-        // A secret that AWS itself has generated (a minted secret) is masked on purpose.
-        if json::strings(value).any(has_mask)
-            && !schema::minted_secrets(type_name).contains(&name.as_str())
-            && can_be_read()
-        {
+    for (name, value) in attributes {
+        if is_masked_by_mistake(state, name, value) && can_be_read(state) {
             names.push(name.clone());
         }
     }
     names
 }
 
+fn is_masked_by_mistake(state: &ResourceState, attribute: &str, value: &Value) -> bool {
+    // A secret that AWS itself has generated (a minted secret) is masked on purpose.
+    json::strings(value).any(has_mask) && !schema::minted_secrets(state.type_name()).contains(&attribute)
+}
+
+fn can_be_read(state: &ResourceState) -> bool {
+    // A provider that can import a resource can also read it by its id.
+    let provider = choose(Subject::Existing(state));
+    provider.can_import() && !state.is_unfinished()
+}
+
 /// Restores the masked attributes that cannot contain a secret. This does not read any secret, so a plan can do it.
 fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Account, region: &Region) {
     // AWS can only repeat a secret that it was given: in the recorded properties, or in an update that has failed.
     let has_secrets = !state.lifted().secrets().is_empty() || !state.last_sent().secrets().is_empty();
-    let mask_account_and_region =
-        |text: &str| text.replace(account.as_str(), MASK).replace(region.as_str(), MASK);
 
     let mut attributes = state.attributes();
     for name in readable_masked_attributes(state) {
-        let (Some(masked), Some(value)) = (attributes.get_mut(&name), model.get(&name)) else { continue };
-
-        // A text is safe if it is an ARN, is part of the physical id, or matches the recorded text except for account and region.
-        let is_safe = |text: &str| {
-            is_arn(text)
-                || state.id().contains(text)
-                || json::strings(masked)
-                    .any(|recorded| mask_account_and_region(recorded) == mask_account_and_region(text))
-        };
-        if !has_secrets || (!value.is_number() && json::strings(value).all(is_safe)) {
-            masked.clone_from(value);
+        let (Some(masked), Some(live)) = (attributes.get_mut(&name), model.get(&name)) else { continue };
+        if !has_secrets || reveals_no_secret(live, masked, state, account, region) {
+            masked.clone_from(live);
         }
     }
     state.set_attributes(attributes);
+}
+
+/// Whether the `live` value of a `masked` attribute can be recorded although the resource was given secrets.
+fn reveals_no_secret(
+    live: &Value,
+    masked: &Value,
+    state: &ResourceState,
+    account: &Account,
+    region: &Region,
+) -> bool {
+    // A number may be a secret, and has no texts that could be checked.
+    if live.is_number() {
+        return false;
+    }
+
+    for text in json::strings(live) {
+        if is_arn(text) || state.id().contains(text) {
+            continue;
+        }
+
+        // Any other text must match the record, except for the account and the region.
+        let expected = mask_account_and_region(text, account, region);
+        if !json::strings(masked)
+            .any(|recorded| mask_account_and_region(recorded, account, region) == expected)
+        {
+            return false;
+        }
+    }
+    true
+}
+
+fn mask_account_and_region(text: &str, account: &Account, region: &Region) -> String {
+    text.replace(account.as_str(), MASK).replace(region.as_str(), MASK)
 }

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::address::ResourceAddress;
 use crate::json;
@@ -30,7 +30,8 @@ pub(super) fn restore_all(stack: &mut UnplannedStack) {
 
     for address in addresses {
         let template = stack.deployed.templates.get(&address.stack());
-        let Some((response, repaired_state)) = recover_response(&address, &stack.record, template) else {
+        let Some(Recovery { response, repaired_state }) = recover_response(&address, &stack.record, template)
+        else {
             continue;
         };
 
@@ -42,12 +43,18 @@ pub(super) fn restore_all(stack: &mut UnplannedStack) {
     }
 }
 
-/// Recovers the response of one resource. If the response contains no secret, the repaired resource state is returned too.
+/// The recovered response of one resource.
+struct Recovery {
+    response: RestoredResponse,
+    /// The resource state with the restored attributes. It is `None` if these contain a secret.
+    repaired_state: Option<ResourceState>,
+}
+
 fn recover_response(
     address: &ResourceAddress,
     record: &Record,
     template: Option<&Template>,
-) -> Option<(RestoredResponse, Option<ResourceState>)> {
+) -> Option<Recovery> {
     let restored = restored_attributes(address, record, template)?;
     let mut state = record.resource(address)?;
     let response = RestoredResponse::new(&state, &restored);
@@ -56,9 +63,9 @@ fn recover_response(
         && let Value::Object(attributes) = restored.into_preview()
     {
         state.set_attributes(attributes);
-        return Some((response, Some(state)));
+        return Some(Recovery { response, repaired_state: Some(state) });
     }
-    Some((response, None))
+    Some(Recovery { response, repaired_state: None })
 }
 
 /// A recorded value that may use an attribute, with the expression of the deployed template from which it was computed.
@@ -74,12 +81,34 @@ fn restored_attributes(
     template: Option<&Template>,
 ) -> Option<Node> {
     // An opaque provider leaves the resource to a third party, such as the handler of a custom resource.
-    let state = record.view(address).filter(|state| choose(Subject::Existing(state)).is_opaque())?;
-    let attributes =
-        state.stored_attributes().filter(|attributes| json::strings(attributes).any(has_mask))?;
-    let (nested_path, logical_id) = address.parts();
+    let state = record.view(address)?;
+    if !choose(Subject::Existing(state)).is_opaque() {
+        return None;
+    }
+    let attributes = state.stored_attributes()?;
+    if !json::strings(attributes).any(has_mask) {
+        return None;
+    }
 
-    // The attribute may be used in the properties of dependent resources, and in outputs.
+    let outputs = record.outputs();
+    let uses = possible_uses(address, record, &outputs, template);
+
+    let (_, logical_id) = address.parts();
+    let restored_members = attributes.as_object()?.iter().map(|(name, value)| {
+        let get_att = json!({ "Fn::GetAtt": [logical_id, name] });
+        (name.clone(), restore_masks(value, Some(&get_att), &uses))
+    });
+    let restored = Node::Map(restored_members.collect());
+    if restored.preview() == *attributes { None } else { Some(restored) }
+}
+
+/// Returns the recorded values that may use an attribute of a resource: the properties of its dependents, and the `outputs`.
+fn possible_uses<'u>(
+    address: &ResourceAddress,
+    record: &'u Record,
+    outputs: &'u Map<String, Value>,
+    template: Option<&'u Template>,
+) -> Vec<PossibleUse<'u>> {
     let mut uses = Vec::new();
     for (dependent, dependent_state) in record.resource_states() {
         if !dependent_state.depends_on().any(|dependency| dependency == address) {
@@ -93,19 +122,13 @@ fn restored_attributes(
     }
 
     // The recorded outputs are those of the top-level stack, so the template of a nested stack has no expressions for them.
-    let outputs = record.outputs();
-    for (name, recorded) in &outputs {
-        let output = template
-            .filter(|_| nested_path.is_empty())
-            .and_then(|template| template.outputs.get(name.as_str()));
+    let (nested_path, _) = address.parts();
+    let top_level_template = if nested_path.is_empty() { template } else { None };
+    for (name, recorded) in outputs {
+        let output = top_level_template.and_then(|template| template.outputs.get(name.as_str()));
         uses.push(PossibleUse { expression: output.map_or(&Value::Null, |output| &output.value), recorded });
     }
-
-    let restore_attribute = |(name, value): (&String, &Value)| {
-        (name.clone(), restore_masks(value, Some(&json!({ "Fn::GetAtt": [logical_id, name] })), &uses))
-    };
-    let restored = Node::Map(attributes.as_object()?.iter().map(restore_attribute).collect());
-    (restored.preview() != *attributes).then_some(restored)
+    uses
 }
 
 /// Restores the masked strings in a value. `get_att` is the `Fn::GetAtt` that returns the value. An item of a list or an object
@@ -141,38 +164,46 @@ fn find_original<'u>(
             .collect();
     }
 
-    // A candidate must not hide its value itself, by a mask or by a reference to cdkd's store of secret attributes.
-    found_texts.retain(|text| pattern.matches(text) && !has_mask(text) && named_in(text).is_none());
+    found_texts.retain(|text| pattern.matches(text) && !hides_its_value(text));
 
     // Plain text is preferred, because the secret of a reference may have been rotated since. The exception is a value that is
     // only a mask: `NoEcho` leaves that too, and plain text would then come from an earlier response.
     let (plain, with_references): (BTreeSet<&str>, BTreeSet<&str>) =
         found_texts.into_iter().partition(|text| Pattern::new(text).gaps() == 0);
-    let candidates = if plain.is_empty() || !pattern.has_text() { with_references } else { plain };
+    let is_only_mask = !pattern.has_text();
+    let candidates = if plain.is_empty() || is_only_mask { with_references } else { plain };
     if candidates.len() == 1 { candidates.first().copied() } else { None }
+}
+
+/// Whether a text has a mask, or a reference to cdkd's store of secret attributes.
+fn hides_its_value(text: &str) -> bool {
+    has_mask(text) || named_in(text).is_some()
 }
 
 impl<'u> PossibleUse<'u> {
     /// Returns the recorded texts that `get_att` has produced, wherever it stands alone or between literals in an `Fn::Join`.
     fn texts_produced_by(&self, get_att: Option<&Value>) -> Vec<&'u str> {
-        let values_in_child =
-            |(expression, recorded)| PossibleUse { expression, recorded }.texts_produced_by(get_att);
-
+        let mut texts = Vec::new();
         match (self.expression, self.recorded) {
-            (expression, Value::String(text)) if Some(expression) == get_att => vec![text],
+            (expression, Value::String(text)) if Some(expression) == get_att => texts.push(text.as_str()),
             (expression, Value::String(text)) => {
-                Vec::from_iter(joined_part(&expression["Fn::Join"], get_att, text))
+                texts.extend(joined_part(&expression["Fn::Join"], get_att, text));
             }
             (Value::Array(expressions), Value::Array(items)) if expressions.len() == items.len() => {
-                expressions.iter().zip(items).flat_map(values_in_child).collect()
+                for (expression, recorded) in expressions.iter().zip(items) {
+                    let item = PossibleUse { expression, recorded };
+                    texts.extend(item.texts_produced_by(get_att));
+                }
             }
-            (Value::Object(members), recorded) => members
-                .iter()
-                .map(|(key, member)| (member, &recorded[key]))
-                .flat_map(values_in_child)
-                .collect(),
-            _ => Vec::new(),
+            (Value::Object(members), recorded) => {
+                for (key, expression) in members {
+                    let member = PossibleUse { expression, recorded: &recorded[key] };
+                    texts.extend(member.texts_produced_by(get_att));
+                }
+            }
+            _ => {}
         }
+        texts
     }
 }
 

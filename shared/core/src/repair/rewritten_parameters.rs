@@ -27,24 +27,23 @@ pub fn with_original_parameters(
 ) -> Result<Option<Record>> {
     let parameter_inputs = &inputs.config.parameters;
     let Some(mut recorded_deploy) = record.deploy() else { return Ok(None) };
+
     // The recorded values are not used if the run ignores them, or if a rollback has `restored` those of an earlier revision.
-    if parameter_inputs.ignores_previous
-        || parameter_inputs.restored.is_some()
-        || !recorded_deploy.parameters.values().any(is_rewritten)
-    {
+    if parameter_inputs.ignores_previous || parameter_inputs.restored.is_some() {
+        return Ok(None);
+    }
+    if !recorded_deploy.parameters.values().any(is_rewritten) {
         return Ok(None);
     }
 
-    // The top-level template has the empty path.
-    let body = inputs.documents().find(|(path, _)| path.is_empty());
-    let current_template =
-        body.and_then(|(_, body)| parse_document(body).ok()).map(Value::from).unwrap_or_default();
+    let current_template = top_level_template(inputs);
     for (name, value) in &mut recorded_deploy.parameters {
         let is_declared_plain =
             inputs.template.parameters.get(name).is_some_and(|declared| !declared.no_echo);
         let is_given =
             parameter_inputs.run.contains_key(name) || parameter_inputs.manifest.contains_key(name);
-        if is_declared_plain && !is_given && is_rewritten(value) {
+        let reuses_plain_value = is_declared_plain && !is_given;
+        if reuses_plain_value && is_rewritten(value) {
             *value = original_value(&inputs.template.stack, name, value, deployed, &current_template)?;
         }
     }
@@ -52,6 +51,13 @@ pub fn with_original_parameters(
     let mut repaired_record = record.clone();
     repaired_record.set_deploy(&recorded_deploy);
     Ok(Some(repaired_record))
+}
+
+/// Returns the top-level template of the current deploy as JSON, or null if it cannot be parsed.
+fn top_level_template(inputs: &StackInputs) -> Value {
+    // The top-level template has the empty path.
+    let Some((_, body)) = inputs.documents().find(|(path, _)| path.is_empty()) else { return Value::Null };
+    parse_document(body).map(Value::Object).unwrap_or_default()
 }
 
 /// Whether a value contains a mask or a reference to a secret. Each of these is a gap of a `Pattern`.
@@ -74,6 +80,30 @@ fn original_value(
 
     // It did rewrite the saved template. Where that has the same reference, the current template has the original text.
     let Some(saved_template) = deployed.templates.get("") else { return Ok(recorded.clone()) };
+    if let Some(original) = original_in_current_template(name, recorded, saved_template, current_template) {
+        return Ok(original.clone());
+    }
+
+    // If only the saved conditions compare with the rewritten value, the current conditions may get another result for it.
+    if conditions_contain(saved_template, recorded) && !conditions_contain(current_template, recorded) {
+        let message = format!(
+            "cdkd cannot reuse the previous value of parameter `{name}`, on which a condition depends: the saved \
+                 value may have been masked as a secret"
+        );
+        let hint = format!("pass the value in this deploy, with `--parameters {stack}:{name}=VALUE`");
+        return Err(Error::new(Code::InvalidParameter, message).hint(hint));
+    }
+    Ok(recorded.clone())
+}
+
+/// Looks for the `recorded` value in the saved template, in the declaration of the parameter and in the conditions. Returns what the
+/// current template has in the same place.
+fn original_in_current_template<'t>(
+    name: &str,
+    recorded: &Value,
+    saved_template: &Value,
+    current_template: &'t Value,
+) -> Option<&'t Value> {
     let sections = [
         (&saved_template["Parameters"][name], &current_template["Parameters"][name]),
         (&saved_template["Conditions"], &current_template["Conditions"]),
@@ -85,23 +115,15 @@ fn original_value(
             if saved_section.pointer(&pointer) == Some(recorded)
                 && let Some(original) = current_section.pointer(&pointer)
             {
-                return Ok(original.clone());
+                return Some(original);
             }
         }
     }
+    None
+}
 
-    // If only the saved conditions compare with the rewritten value, the current conditions may get another result for it.
-    let conditions_have_recorded_value =
-        |template: &Value| json::strings(&template["Conditions"]).any(|text| recorded == text);
-    if conditions_have_recorded_value(saved_template) && !conditions_have_recorded_value(current_template) {
-        let message = format!(
-            "cdkd cannot reuse the previous value of parameter `{name}`, on which a condition depends: the saved \
-                 value may have been masked as a secret"
-        );
-        let hint = format!("pass the value in this deploy, with `--parameters {stack}:{name}=VALUE`");
-        return Err(Error::new(Code::InvalidParameter, message).hint(hint));
-    }
-    Ok(recorded.clone())
+fn conditions_contain(template: &Value, value: &Value) -> bool {
+    json::strings(&template["Conditions"]).any(|text| value == text)
 }
 
 #[cfg(test)]

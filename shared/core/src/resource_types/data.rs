@@ -133,32 +133,41 @@ pub(crate) fn has_data_volume<'s>(
         return false;
     }
 
-    let launch_template_reference = &properties["LaunchTemplate"];
-    let is_referenced_launch_template =
-        |(candidate_type, physical_id, candidate_properties): &(&str, &str, &Value)| {
-            *candidate_type == "AWS::EC2::LaunchTemplate"
-                && (launch_template_reference["LaunchTemplateId"] == *physical_id
-                    || candidate_properties.get("LaunchTemplateName")
-                        == Some(&launch_template_reference["LaunchTemplateName"]))
-        };
+    if maps_data_volume(properties) {
+        return true;
+    }
 
-    let mut launch_templates = stack_resources.filter(is_referenced_launch_template);
-    maps_data_volume(properties)
-        || launch_templates
-            .any(|(_, _, launch_template)| maps_data_volume(&launch_template["LaunchTemplateData"]))
+    for (other_type, physical_id, other_properties) in stack_resources {
+        let is_its_launch_template = other_type == "AWS::EC2::LaunchTemplate"
+            && names_launch_template(&properties["LaunchTemplate"], physical_id, other_properties);
+        if is_its_launch_template && maps_data_volume(&other_properties["LaunchTemplateData"]) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether the `reference` of an instance names a launch template, by its id or by its name.
+fn names_launch_template(reference: &Value, physical_id: &str, launch_template: &Value) -> bool {
+    reference["LaunchTemplateId"] == physical_id
+        || launch_template.get("LaunchTemplateName") == Some(&reference["LaunchTemplateName"])
 }
 
 /// Whether the properties of an instance give it an EBS volume beside its root volume, which EC2 deletes together with it.
 fn maps_data_volume(properties: &Value) -> bool {
-    let is_data_volume = |mapping: &Value| {
-        let device = mapping["DeviceName"].as_str().unwrap_or_default().trim_start_matches("/dev/");
-        let outlives_instance =
-            json::scalar(&mapping["Ebs"]["DeleteOnTermination"]).is_some_and(|flag| flag == "false");
-        mapping["Ebs"].is_object() && !outlives_instance && !ROOT_DEVICES.contains(&device)
-    };
+    let Some(mappings) = properties["BlockDeviceMappings"].as_array() else { return false };
+    mappings.iter().any(is_data_volume)
+}
 
-    let mut mappings = properties["BlockDeviceMappings"].as_array().into_iter().flatten();
-    mappings.any(is_data_volume)
+fn is_data_volume(mapping: &Value) -> bool {
+    let volume = &mapping["Ebs"];
+    if !volume.is_object() {
+        return false;
+    }
+
+    let device = mapping["DeviceName"].as_str().unwrap_or_default().trim_start_matches("/dev/");
+    let outlives_instance = json::scalar(&volume["DeleteOnTermination"]).is_some_and(|flag| flag == "false");
+    !outlives_instance && !ROOT_DEVICES.contains(&device)
 }
 
 pub fn holds_data(type_name: &str) -> bool {

@@ -10,33 +10,64 @@ const TARGET_GROUP: &str = "AWS::ElasticLoadBalancingV2::TargetGroup";
 
 const ADDRESS: &str = "AWS::EC2::EIP";
 
-/// Each entry has the exclusive type, the type that links it to an owner, and the properties of the link that identify
-/// the owner.
-const LINKS: &[(&str, &str, &[&str])] = &[
-    // These types are the owners themselves. A change of one of the listed properties means another owner.
-    (ADDRESS, "AWS::EC2::NatGateway", &["SubnetId", "ConnectivityType", "PrivateIpAddress"]),
-    (ADDRESS, "AWS::ElasticLoadBalancingV2::LoadBalancer", &["Type", "Scheme", "Name"]),
-    ("AWS::EC2::InternetGateway", "AWS::EC2::VPCGatewayAttachment", &["VpcId"]),
-    ("AWS::EC2::VPNGateway", "AWS::EC2::VPCGatewayAttachment", &["VpcId"]),
-    (TARGET_GROUP, "AWS::ElasticLoadBalancingV2::Listener", &["LoadBalancerArn"]),
-    (TARGET_GROUP, "AWS::ElasticLoadBalancingV2::ListenerRule", &["ListenerArn"]),
+/// A type whose resources attach an exclusive resource to its owner.
+struct Link {
+    exclusive_type: &'static str,
+    type_name: &'static str,
+    /// The properties of the link that identify the owner.
+    owner_properties: &'static [&'static str],
+}
+
+const LINKS: &[Link] = &[
+    // These two links are the owners themselves. A change of one of the listed properties means another owner.
+    Link {
+        exclusive_type: ADDRESS,
+        type_name: "AWS::EC2::NatGateway",
+        owner_properties: &["SubnetId", "ConnectivityType", "PrivateIpAddress"],
+    },
+    Link {
+        exclusive_type: ADDRESS,
+        type_name: "AWS::ElasticLoadBalancingV2::LoadBalancer",
+        owner_properties: &["Type", "Scheme", "Name"],
+    },
+    Link {
+        exclusive_type: "AWS::EC2::InternetGateway",
+        type_name: "AWS::EC2::VPCGatewayAttachment",
+        owner_properties: &["VpcId"],
+    },
+    Link {
+        exclusive_type: "AWS::EC2::VPNGateway",
+        type_name: "AWS::EC2::VPCGatewayAttachment",
+        owner_properties: &["VpcId"],
+    },
+    Link {
+        exclusive_type: TARGET_GROUP,
+        type_name: "AWS::ElasticLoadBalancingV2::Listener",
+        owner_properties: &["LoadBalancerArn"],
+    },
+    Link {
+        exclusive_type: TARGET_GROUP,
+        type_name: "AWS::ElasticLoadBalancingV2::ListenerRule",
+        owner_properties: &["ListenerArn"],
+    },
 ];
 
 /// Whether a resource of this type can have only one owner.
 pub(crate) fn is_exclusive(type_name: &str) -> bool {
-    LINKS.iter().any(|(exclusive, ..)| *exclusive == type_name)
+    LINKS.iter().any(|link| link.exclusive_type == type_name)
 }
 
-/// Returns a key that identifies the owner of a resource of the type `exclusive`. `link` and `properties` are the type and the
-/// properties of the resource that attaches it. For a target group and its listener, the key is the id of the load balancer.
-pub(crate) fn owner_through(exclusive: &str, link: &str, properties: &Value) -> Option<String> {
-    let (.., names) = LINKS
-        .iter()
-        .find(|(exclusive_type, link_type, _)| *exclusive_type == exclusive && *link_type == link)?;
-    let values: Vec<&str> = names.iter().map(|name| properties[name].as_str().unwrap_or_default()).collect();
+/// Returns a key that identifies the owner of an exclusive resource. `link_type` and `properties` are those of the resource that
+/// attaches it. For a target group and its listener, the key is the id of the load balancer.
+pub(crate) fn owner_through(exclusive_type: &str, link_type: &str, properties: &Value) -> Option<String> {
+    let link =
+        LINKS.iter().find(|link| link.exclusive_type == exclusive_type && link.type_name == link_type)?;
+    let values: Vec<&str> =
+        link.owner_properties.iter().map(|name| properties[name].as_str().unwrap_or_default()).collect();
     let owner = values.join("|");
-    // The ARNs of a load balancer and of its listeners have its id in the same place.
-    if exclusive == TARGET_GROUP && owner.starts_with("arn:") {
+
+    // The ARNs of a load balancer and of its listeners have its id in the same place, as in `…:listener/app/NAME/ID/…`.
+    if exclusive_type == TARGET_GROUP && owner.starts_with("arn:") {
         return owner.split('/').nth(3).map(str::to_owned);
     }
     Some(owner)

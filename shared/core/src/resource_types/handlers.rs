@@ -100,32 +100,33 @@ pub fn second_create(type_name: &str, properties: &Value) -> SecondCreate {
         return if only_reads { SecondCreate::Harmless } else { SecondCreate::Harmful };
     }
 
-    let has_all_properties = |names: &&[&str]| names.iter().all(|name| properties.get(name).is_some());
+    if is_harmful_cdk_handler(type_name, properties) { SecondCreate::Harmful } else { SecondCreate::Unknown }
+}
+
+/// Recognizes CDK's harmful handlers by their type name, or by their properties if the type name is generic.
+fn is_harmful_cdk_handler(type_name: &str, properties: &Value) -> bool {
+    if HARMFUL_TYPE_PREFIXES.iter().any(|prefix| type_name.starts_with(prefix)) {
+        return true;
+    }
     let has_generic_type = ["AWS::CloudFormation::CustomResource", "Custom::Trigger"].contains(&type_name);
-    let is_of_cdk = HARMFUL_TYPE_PREFIXES.iter().any(|beginning| type_name.starts_with(beginning))
-        || has_generic_type && HARMFUL_PROPERTY_SETS.iter().any(has_all_properties);
-    if is_of_cdk { SecondCreate::Harmful } else { SecondCreate::Unknown }
+    has_generic_type && HARMFUL_PROPERTY_SETS.iter().any(|names| has_all_properties(properties, names))
+}
+
+fn has_all_properties(properties: &Value, names: &[&str]) -> bool {
+    names.iter().all(|name| properties.get(name).is_some())
 }
 
 /// Whether a call of an `AwsCustomResource` returns a credential as this attribute. `response_data` has all of its attributes.
 pub(crate) fn returns_credential(properties: &Value, attribute: &str, response_data: &Value) -> bool {
-    ["Create", "Update"].iter().filter_map(|name| properties.get(name)).map(SdkCall::parse).any(|call| {
-        // A call with `WithDecryption` reads SSM parameters. Their values are secret, unless the response shows another type.
-        if call.decrypts
-            && let Some(parameter) = attribute.strip_suffix(".Value")
-        {
-            return response_data.get(format!("{parameter}.Type")).is_none_or(|kind| kind == "SecureString");
-        }
-        RETURNED_CREDENTIALS.iter().any(|(action_prefix, field_suffix)| {
-            call.action.starts_with(action_prefix) && attribute.ends_with(field_suffix)
-        })
-    })
+    let mut calls = ["Create", "Update"].iter().filter_map(|name| properties.get(name)).map(SdkCall::parse);
+    calls.any(|call| call.returns_credential(attribute, response_data))
 }
 
 /// The call of the AWS SDK in the property `Create` or `Update` of an `AwsCustomResource`.
 struct SdkCall {
     /// In lower case, because CDK takes several spellings. It is empty if the call cannot be read.
     action: String,
+    /// Whether the call has the parameter `WithDecryption`, with which it reads SSM parameters.
     decrypts: bool,
 }
 
@@ -138,6 +139,18 @@ impl SdkCall {
             action: call["action"].as_str().unwrap_or_default().to_lowercase(),
             decrypts: call["parameters"].get("WithDecryption").is_some_and(|is_on| is_on != false),
         }
+    }
+
+    fn returns_credential(&self, attribute: &str, response_data: &Value) -> bool {
+        // The value of a decrypted SSM parameter is secret, unless the response shows that it is no `SecureString`.
+        if self.decrypts
+            && let Some(parameter) = attribute.strip_suffix(".Value")
+        {
+            return response_data.get(format!("{parameter}.Type")).is_none_or(|kind| kind == "SecureString");
+        }
+        RETURNED_CREDENTIALS.iter().any(|(action_prefix, field_suffix)| {
+            self.action.starts_with(action_prefix) && attribute.ends_with(field_suffix)
+        })
     }
 
     fn only_reads(&self) -> bool {

@@ -39,11 +39,12 @@ pub(crate) fn import_writes_nothing(type_name: &str) -> bool {
 
 /// Whether an import is known not to write a property. A secret gets its description, but never a value (step 5.2).
 pub(crate) fn import_ignores(type_name: &str, property: &str) -> bool {
-    import_writes_nothing(type_name)
-        || type_name == "AWS::SecretsManager::Secret" && property == "SecretString"
+    let is_value_of_secret = type_name == "AWS::SecretsManager::Secret" && property == "SecretString";
+    is_value_of_secret || import_writes_nothing(type_name)
 }
 
-/// Returns the properties that the template of an import has to have if they are live, even if the app leaves them out.
+/// Returns the properties that an import removes if its template leaves them out. So that template must repeat the values that
+/// the resource has in AWS, even if the app does not set them.
 pub(crate) fn removed_by_import(type_name: &str) -> &'static [&'static str] {
     REMOVED_IF_LEFT_OUT.iter().find(|(name, _)| *name == type_name).map_or(&[], |(_, properties)| properties)
 }

@@ -24,14 +24,11 @@ fn find<'v>(list: &'v Value, field: &str, name: &Value) -> Option<&'v Value> {
 /// Returns the properties for the next update, which adds or removes one index. Returns `None` if at most one change is
 /// left. Indexes are added first, so that the old ones still exist after a failure.
 fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
-    let lacks =
-        |table: &Value, index: &Value| find(&table[INDEXES], "IndexName", &index["IndexName"]).is_none();
-
     // `indexes` becomes the list for the next update. It starts with the desired indexes that the table already has.
     let (mut added, mut indexes): (Vec<&Value>, Vec<&Value>) =
-        listed(&desired[INDEXES]).iter().partition(|index| lacks(live, index));
+        listed(&desired[INDEXES]).iter().partition(|index| !has_index(live, index));
     let mut removed: Vec<&Value> =
-        listed(&live[INDEXES]).iter().filter(|index| lacks(desired, index)).collect();
+        listed(&live[INDEXES]).iter().filter(|index| !has_index(desired, index)).collect();
 
     if added.len() + removed.len() < 2 {
         return None;
@@ -47,22 +44,32 @@ fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
 
     // The indexes that are removed later stay for now. They are taken from the record, because a read returns fields
     // that an update refuses.
-    let as_recorded =
-        |index| find(&recorded[INDEXES], "IndexName", &Value::from(name_of(index))).unwrap_or(index);
-    indexes.extend(removed.into_iter().map(as_recorded));
+    for index in removed {
+        let recorded_index = find(&recorded[INDEXES], "IndexName", &Value::from(name_of(index)));
+        indexes.push(recorded_index.unwrap_or(index));
+    }
 
     let mut properties = desired.clone();
     properties[INDEXES] = indexes.into_iter().cloned().collect();
     properties[DEFINITIONS] = definitions_of_keys(&properties, [desired, live]).into();
+    remove_replica_settings_of_missing_indexes(&mut properties);
+    Some(properties)
+}
 
-    // The replicas of a global table may have settings only for indexes that exist.
-    let all = properties[INDEXES].clone();
-    for replica in properties.get_mut("Replicas").and_then(Value::as_array_mut).into_iter().flatten() {
-        if let Some(settings) = replica.get_mut(INDEXES).and_then(Value::as_array_mut) {
-            settings.retain(|index| find(&all, "IndexName", &index["IndexName"]).is_some());
+/// Whether a table has an index with the name of `index`.
+fn has_index(table: &Value, index: &Value) -> bool {
+    find(&table[INDEXES], "IndexName", &index["IndexName"]).is_some()
+}
+
+/// The replicas of a global table may have settings only for indexes that exist.
+fn remove_replica_settings_of_missing_indexes(table: &mut Value) {
+    let indexes = table[INDEXES].clone();
+    let Some(Value::Array(replicas)) = table.get_mut("Replicas") else { return };
+    for replica in replicas {
+        if let Some(Value::Array(settings)) = replica.get_mut(INDEXES) {
+            settings.retain(|setting| find(&indexes, "IndexName", &setting["IndexName"]).is_some());
         }
     }
-    Some(properties)
 }
 
 fn name_of(index: &Value) -> &str {
@@ -70,6 +77,7 @@ fn name_of(index: &Value) -> &str {
 }
 
 /// Returns the definitions of the attributes that the keys of a table and of its indexes use. DynamoDB refuses any other.
+/// Each definition is taken from the first of the `sources` that has it.
 fn definitions_of_keys(table: &Value, sources: [&Value; 2]) -> Vec<Value> {
     let indexes = listed(&table[INDEXES]).iter().chain(listed(&table["LocalSecondaryIndexes"]));
     let keys = std::iter::once(table).chain(indexes).flat_map(|keyed| listed(&keyed["KeySchema"]));

@@ -121,21 +121,16 @@ impl TypeFacts {
     /// If Cloud Control can create a resource but not find it again, returns the parent that hides it, such as the
     /// group of a schedule.
     pub fn hidden_scope(&self, properties: &Value) -> Option<String> {
-        let (property, visible) = self.identity.scope_outside_identifier?;
-        properties[property].as_str().filter(|scope| *scope != visible).map(str::to_owned)
+        let (parent_property, visible_parent) = self.identity.scope_outside_identifier?;
+        let parent = properties[parent_property].as_str()?;
+        if parent == visible_parent { None } else { Some(parent.to_owned()) }
     }
 }
 
 /// Whether resources of this type also appear in a list property of another type, as an inline policy does in its role.
 pub fn is_listed(type_name: &str) -> bool {
     static LISTED: LazyLock<Vec<&str>> = LazyLock::new(|| {
-        SERVICES
-            .iter()
-            .copied()
-            .flatten()
-            .flat_map(|facts| facts.drift.listed_resources)
-            .map(|listed| listed.item_type)
-            .collect()
+        all().flat_map(|facts| facts.drift.listed_resources).map(|listed| listed.item_type).collect()
     });
     LISTED.contains(&type_name)
 }

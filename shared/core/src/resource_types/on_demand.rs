@@ -28,11 +28,12 @@ impl OnDemand {
         };
 
         let wants_capacity = wanted.get(capacity_property).is_some() && wanted.get(mode_property).is_none();
-        (wants_capacity && live[mode_property] == mode).then_some(Self {
-            mode_property,
-            mode,
-            capacity_property,
-        })
+        let is_on_demand = live[mode_property] == mode;
+        if wants_capacity && is_on_demand {
+            Some(Self { mode_property, mode, capacity_property })
+        } else {
+            None
+        }
     }
 
     /// Replaces the capacity by the on-demand mode in the properties for the state record, so that the next deploy sees the change of

@@ -97,22 +97,35 @@ pub(crate) fn attached_roles(properties: &Value) -> &[Value] {
 
 /// Whether any of these settings is switched on, at any depth of a value.
 fn has_any_setting_on(value: &Value, settings: &[&str]) -> bool {
-    let is_listed_and_on = |name: &str, setting: &Value| settings.contains(&name) && is_on(setting);
     match value {
         Value::Array(items) => items.iter().any(|item| has_any_setting_on(item, settings)),
         Value::Object(fields) => {
             // Load balancers have their settings in a list of pairs.
-            value["Key"].as_str().is_some_and(|key| is_listed_and_on(key, &value["Value"]))
-                || fields
-                    .iter()
-                    .any(|(name, field)| is_listed_and_on(name, field) || has_any_setting_on(field, settings))
+            if let Some(key) = value["Key"].as_str()
+                && is_listed_and_on(key, &value["Value"], settings)
+            {
+                return true;
+            }
+            fields.iter().any(|(name, field)| {
+                is_listed_and_on(name, field, settings) || has_any_setting_on(field, settings)
+            })
         }
         _ => false,
     }
 }
 
+fn is_listed_and_on(name: &str, value: &Value, settings: &[&str]) -> bool {
+    settings.contains(&name) && is_on(value)
+}
+
+/// Every value counts as on, except for `false` in either form and an empty list.
 fn is_on(setting: &Value) -> bool {
-    *setting != false && *setting != "false" && setting.as_array().is_none_or(|items| !items.is_empty())
+    match setting {
+        Value::Bool(flag) => *flag,
+        Value::String(text) => text != "false",
+        Value::Array(items) => !items.is_empty(),
+        _ => true,
+    }
 }
 
 #[cfg(test)]

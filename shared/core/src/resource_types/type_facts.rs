@@ -179,14 +179,14 @@ impl AttributeFacts {
     };
 }
 
-/// What does a plan make of a resource, and what does it show?
+/// How does a plan treat a resource, and what does it show?
 #[derive(Debug)]
 pub struct PlanFacts {
     /// Whether cdkd skips a resource with these properties, and neither deploys nor records it.
     pub is_passed_over: Option<fn(&Value) -> bool>,
-    /// The reason that a warning gives for that. Without one, there is no warning.
+    /// The reason that the warning about a skipped resource gives. Without a reason, there is no warning.
     pub passed_over_because: Option<&'static str>,
-    /// Warns of the desired properties of a resource.
+    /// Checks the desired properties of a resource, and may return a warning for the plan.
     pub warning: Option<Warning>,
     /// How a resource gives permissions other than by a policy.
     pub grant: Option<Grant>,
@@ -338,7 +338,7 @@ pub struct DeleteFacts {
     pub no_snapshot_with: &'static [&'static str],
     /// How a resource is deleted where Cloud Control cannot do it: see [`crate::direct_calls::deletes`].
     pub service_delete: Option<ServiceDelete>,
-    /// Finds what such a delete has to remove, if the physical id does not name it.
+    /// Finds what the `service_delete` has to remove, if the physical id does not name it.
     pub deleted_identifiers: Option<Identifiers>,
     /// Finds parameters of a delete that Cloud Control does not know, because they are write-only.
     pub delete_options: Option<DeleteOptions>,

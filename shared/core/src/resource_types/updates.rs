@@ -53,7 +53,7 @@ pub(crate) fn is_instruction(type_name: &str, property: &str) -> bool {
 }
 
 /// Returns the types whose updates through Cloud Control were observed to work.
-fn measured() -> impl Iterator<Item = &'static str> {
+fn measured_types() -> impl Iterator<Item = &'static str> {
     include_str!("measured_updates.txt").lines().filter(|line| !line.starts_with('#'))
 }
 
@@ -76,9 +76,9 @@ pub(crate) fn known_failure(type_name: &str, before: &Value, desired: &Value) ->
     })
 }
 
-/// Whether Cloud Control is known to update a type.
+/// Whether updates of a type are known to work through Cloud Control.
 pub(crate) fn has_working_updates(type_name: &str) -> bool {
-    type_name == PARAMETER || measured().any(|name| name == type_name)
+    type_name == PARAMETER || measured_types().any(|name| name == type_name)
 }
 
 #[cfg(test)]
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn all_types_can_be_updated() {
-        for type_name in FAILING.iter().map(|(name, _)| *name).chain(measured()) {
+        for type_name in FAILING.iter().map(|(name, _)| *name).chain(measured_types()) {
             assert!(lookup(type_name).is_some_and(|schema| schema.mutable()), "{type_name}");
         }
     }

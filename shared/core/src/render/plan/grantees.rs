@@ -6,7 +6,7 @@
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::permission::{self, ROUTINE, Sentence};
+use super::permission::{self, Rank, Sentence};
 use crate::stack_plan::permission_changes::{PermissionChange, WidenedPermission};
 
 /// If this many roles get the same service-role policy, the policy is listed once for all of them.
@@ -18,8 +18,8 @@ pub(super) struct Grantee {
     subject: String,
     /// What the grantee may do, with the broadest permission first.
     predicates: Vec<String>,
-    /// The [rank](permission::rank) of its broadest permission.
-    pub rank: u8,
+    /// The rank of its broadest permission.
+    pub rank: Rank,
 }
 
 impl Grantee {
@@ -30,7 +30,10 @@ impl Grantee {
         for predicate in &self.predicates {
             let start = if lines.is_empty() { self.subject.as_str() } else { "and" };
             let after_may = predicate.strip_prefix(MAY);
-            let words = after_may.filter(|_| follows_may).unwrap_or(predicate);
+            let words = match after_may {
+                Some(rest) if follows_may => rest,
+                _ => predicate.as_str(),
+            };
             lines.push(format!("{start} {words}"));
             follows_may = after_may.is_some();
         }
@@ -55,42 +58,36 @@ pub(super) fn grantees(permissions: &[WidenedPermission], style: Actions) -> Vec
     permissions.sort_by_key(|permission| permission::rank(permission));
     let common_policies = take_common_policies(&mut permissions);
 
-    // First merge the permissions of a grantee that differ only in their actions. They are sorted, so the first one gives the
-    // grantee its rank. Both maps get their keys in the same order.
-    let mut ranks = IndexMap::<String, u8>::new();
-    let mut grants_by_subject = IndexMap::<String, Vec<Grant>>::new();
+    // The permissions are sorted, so the first one of a grantee gives it its rank.
+    let mut grants_by_subject = IndexMap::<String, (Rank, Vec<Grant>)>::new();
     for permission in permissions {
         let Sentence { subject, predicate } = permission::sentence(permission);
-        ranks.entry(subject.clone()).or_insert_with(|| permission::rank(permission));
-        Grant::new(permission, predicate).merge_into(grants_by_subject.entry(subject).or_default());
+        let (_, grants) =
+            grants_by_subject.entry(subject).or_insert_with(|| (permission::rank(permission), Vec::new()));
+        Grant::new(permission, predicate).merge_into(grants);
     }
 
-    // Then merge those that differ only in their objects.
     let mut grantees = Vec::new();
-    for ((subject, grants), rank) in grants_by_subject.into_iter().zip(ranks.into_values()) {
-        let mut objects_by_predicate = IndexMap::<Predicate, IndexSet<String>>::new();
-        for grant in grants {
-            let (predicate, objects) = Predicate::split(grant.in_words(style), grant.objects);
-            objects_by_predicate.entry(predicate).or_default().extend(objects);
-        }
-
-        let predicates =
-            objects_by_predicate.iter().map(|(predicate, objects)| predicate.with_objects(objects)).collect();
-        grantees.push(Grantee { subject, predicates, rank });
+    for (subject, (rank, grants)) in grants_by_subject {
+        grantees.push(Grantee { subject, predicates: merged_predicates(grants, style), rank });
     }
     grantees.extend(common_policies);
     grantees
 }
 
+/// Returns the predicates for the grants of one grantee. Grants that differ only in their objects share a predicate.
+fn merged_predicates(grants: Vec<Grant>, style: Actions) -> Vec<String> {
+    let mut objects_by_predicate = IndexMap::<Predicate, IndexSet<String>>::new();
+    for grant in grants {
+        let (predicate, objects) = Predicate::split(grant.in_words(style), grant.objects);
+        objects_by_predicate.entry(predicate).or_default().extend(objects);
+    }
+    objects_by_predicate.iter().map(|(predicate, objects)| predicate.with_objects(objects)).collect()
+}
+
 /// Removes the policies that many roles get from `permissions`, such as the logging policy of each function. Returns one entry
 /// for each such policy, with all its roles as the subject.
 fn take_common_policies(permissions: &mut Vec<&WidenedPermission>) -> Vec<Grantee> {
-    let routine_policy = |permission: &WidenedPermission| {
-        let is_routine =
-            permission.change == PermissionChange::Attach && permission::rank(permission) == ROUTINE;
-        is_routine.then(|| permission::objects(permission).concat())
-    };
-
     let mut roles_by_policy = IndexMap::<String, IndexSet<&str>>::new();
     for &permission in permissions.iter() {
         if let Some(policy) = routine_policy(permission) {
@@ -107,10 +104,18 @@ fn take_common_policies(permissions: &mut Vec<&WidenedPermission>) -> Vec<Grante
         grantees.push(Grantee {
             subject: format!("+ {}", Vec::from_iter(roles).join(", ")),
             predicates: vec![format!("get the policy {policy}")],
-            rank: ROUTINE,
+            rank: Rank::Routine,
         });
     }
     grantees
+}
+
+/// Returns the policy that a permission attaches, if it is one of AWS's policies for service roles.
+fn routine_policy(permission: &WidenedPermission) -> Option<String> {
+    if permission.change != PermissionChange::Attach || permission::rank(permission) != Rank::Routine {
+        return None;
+    }
+    Some(permission::objects(permission).concat())
 }
 
 /// One permission of a grantee, or several that differ only in their actions.
@@ -136,13 +141,15 @@ impl Grant {
 
     /// Adds this grant to a list, or merges its actions into a grant that is otherwise equal.
     fn merge_into(self, grants: &mut Vec<Self>) {
-        let is_alike = |other: &&mut Self| {
-            !self.actions.is_empty() && !other.actions.is_empty() && other.rest == self.rest
-        };
-        match grants.iter_mut().find(is_alike) {
-            Some(alike) => alike.actions.extend(self.actions),
+        match grants.iter_mut().find(|grant| grant.differs_only_in_actions(&self)) {
+            Some(grant) => grant.actions.extend(self.actions),
             None => grants.push(self),
         }
+    }
+
+    fn differs_only_in_actions(&self, other: &Self) -> bool {
+        let both_list_actions = !self.actions.is_empty() && !other.actions.is_empty();
+        both_list_actions && self.rest == other.rest
     }
 
     fn in_words(&self, style: Actions) -> String {
@@ -159,6 +166,7 @@ impl Grant {
 
 /// Joins the actions of each service. An action such as `s3:*` stays by itself, because braces would hide it.
 fn by_service(actions: &IndexSet<String>) -> Vec<String> {
+    // The key is a service, or a whole action that stays by itself and so has no names.
     let mut names_by_start = IndexMap::<&str, Vec<&str>>::new();
     for action in actions {
         match action.split_once(':') {
@@ -209,17 +217,29 @@ impl Predicate {
 /// Joins a list. If all items are ARNs with the same service, region and account, that prefix is written once, before braces.
 fn joined(objects: &IndexSet<String>) -> String {
     let objects: Vec<&str> = objects.iter().map(String::as_str).collect();
-    if let [first, _, ..] = objects.as_slice()
-        && first.starts_with("arn:")
-        && let Some((colon_after_account, _)) = first.match_indices(':').nth(4)
-        && let Some(common_prefix) =
-            first.get(..=colon_after_account).filter(|common_prefix| !common_prefix.ends_with("::"))
-        && let Some(resource_parts) =
-            objects.iter().map(|arn| arn.strip_prefix(common_prefix)).collect::<Option<Vec<_>>>()
-    {
-        return format!("{common_prefix}{{{}}}", resource_parts.join(", "));
+    joined_arns(&objects).unwrap_or_else(|| objects.join(", "))
+}
+
+/// Joins several ARNs as in `arn:aws:sqs:eu-west-1:123456789012:{jobs, retries}`. Returns `None` if they have no such prefix in common.
+fn joined_arns(objects: &[&str]) -> Option<String> {
+    let [first, _, ..] = objects else { return None };
+    let prefix = prefix_with_account(first)?;
+
+    let mut resource_parts = Vec::new();
+    for arn in objects {
+        resource_parts.push(arn.strip_prefix(prefix)?);
     }
-    objects.join(", ")
+    Some(format!("{prefix}{{{}}}", resource_parts.join(", ")))
+}
+
+/// Returns an ARN up to the colon after its account. Returns `None` for another text, and for an ARN without an account.
+fn prefix_with_account(text: &str) -> Option<&str> {
+    if !text.starts_with("arn:") {
+        return None;
+    }
+    let (colon_after_account, _) = text.match_indices(':').nth(4)?;
+    let prefix = text.get(..=colon_after_account)?;
+    if prefix.ends_with("::") { None } else { Some(prefix) }
 }
 
 #[cfg(test)]

@@ -26,38 +26,44 @@ impl<'p> Grouped<'p> {
     /// Groups the resources, unless `verbose` asks for each by itself.
     pub fn new(resources: &'p [ResourceView], verbose: bool) -> Self {
         let groups = if verbose { Vec::new() } else { alike_updates(resources) };
-        let ids: BTreeSet<&str> = groups.iter().flatten().map(|resource| resource.id.as_str()).collect();
-        // A pending delete may have the same id as an update.
-        let is_single = |resource: &&ResourceView| {
-            !(resource.is(Operation::Update) && ids.contains(resource.id.as_str()))
-        };
-        let single = resources.iter().filter(is_single).collect();
+        let grouped_ids: BTreeSet<&str> =
+            groups.iter().flatten().map(|resource| resource.id.as_str()).collect();
+
+        let mut single = Vec::new();
+        for resource in resources {
+            // The id alone does not tell, because a pending delete may have the same id as an update.
+            let is_in_group = resource.is(Operation::Update) && grouped_ids.contains(resource.id.as_str());
+            if !is_in_group {
+                single.push(resource);
+            }
+        }
         Self { groups, single }
     }
 }
 
-/// Returns the groups of updates with equal property changes. An update that needs a warning or another remark is in no group, such as
-/// one that a rollback brings back (`returns`), or one whose assets have only moved (`repoints`).
+/// Returns the groups of updates with equal property changes.
 fn alike_updates(resources: &[ResourceView]) -> Vec<Vec<&ResourceView>> {
-    let is_plain = |resource: &&ResourceView| {
-        resource.is(Operation::Update)
-            && risk(resource).is_none()
-            && !resource.properties.is_empty()
-            && resource.statements.is_empty()
-            && resource.policies.is_empty()
-            && resource.returns.is_none()
-            && !resource.repoints
-            && !resource.has_hotfixes()
-    };
-
     let mut groups = IndexMap::<String, Vec<&ResourceView>>::new();
-    for resource in resources.iter().filter(is_plain) {
+    for resource in resources.iter().filter(|resource| can_be_grouped(resource)) {
         let changes = resource.properties.iter();
         let changes: Vec<_> =
             changes.map(|change| (without_position(change), &change.before, &change.after)).collect();
         groups.entry(json!(changes).to_string()).or_default().push(resource);
     }
     groups.into_values().filter(|group| group.len() >= SMALLEST_GROUP).collect()
+}
+
+/// Whether the changed properties are all that there is to say about a resource. A group has no place for anything else.
+fn can_be_grouped(resource: &ResourceView) -> bool {
+    if !resource.is(Operation::Update) || resource.properties.is_empty() {
+        return false;
+    }
+
+    let has_other_changes = !resource.statements.is_empty() || !resource.policies.is_empty();
+    let has_warning = risk(resource).is_some() || resource.has_hotfixes();
+    let reuses_earlier_resource = resource.returns.is_some();
+    let only_assets_moved = resource.repoints;
+    !(has_other_changes || has_warning || reuses_earlier_resource || only_assets_moved)
 }
 
 /// Returns the path of a difference. An added or removed item gets the path of its list, because its index differs between resources.

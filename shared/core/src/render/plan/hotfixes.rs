@@ -1,4 +1,4 @@
-//! Words the warnings about *hotfixes*: manual changes in AWS that the planned update would overwrite.
+//! Writes the warnings about *hotfixes*: manual changes in AWS that the planned update would overwrite.
 //!
 //! An example is "Timeout is 60 in AWS; this deploy overwrites that". The text of a plan shows each warning below its property if
 //! it can. The summary and the page list them by resource.
@@ -23,10 +23,13 @@ pub(super) fn below_property(resource: &ResourceView, path: &str) -> Vec<String>
 /// Returns the warnings that belong to no line of a property.
 pub(super) fn below_resource(resource: &ResourceView) -> Vec<String> {
     let properties = other_properties(resource);
-    let mut warnings = Vec::from_iter(resource.is_deleted_in_aws.then(|| DELETED.to_owned()));
-
+    let mut warnings = Vec::new();
+    if resource.is_deleted_in_aws {
+        warnings.push(DELETED.to_owned());
+    }
     for overwrite in &resource.overwrites {
-        if properties.iter().all(|property| property.path != overwrite.path) {
+        let has_property_line = properties.iter().any(|property| property.path == overwrite.path);
+        if !has_property_line {
             warnings.push(warning_with_path(overwrite));
         }
     }
@@ -41,8 +44,12 @@ pub(super) fn below_resource(resource: &ResourceView) -> Vec<String> {
 
 /// Returns all warnings about a resource, each with the path of its property.
 pub(super) fn sentences(resource: &ResourceView) -> Vec<String> {
-    let deleted = resource.is_deleted_in_aws.then(|| DELETED.to_owned());
-    deleted.into_iter().chain(resource.overwrites.iter().map(warning_with_path)).collect()
+    let mut warnings = Vec::new();
+    if resource.is_deleted_in_aws {
+        warnings.push(DELETED.to_owned());
+    }
+    warnings.extend(resource.overwrites.iter().map(warning_with_path));
+    warnings
 }
 
 /// Returns the hint on how to recreate the resources that were deleted by hand, if the stack has any.

@@ -81,7 +81,9 @@ impl Lines {
     pub fn add_named(&mut self, indent: usize, name: &str, rest: &str) {
         let mut name = one_line(name).into_owned();
         let rest = one_line(rest);
-        if let Some(width) = self.width.filter(|_| !self.can_scroll) {
+        if let Some(width) = self.width
+            && !self.can_scroll
+        {
             let room = width.saturating_sub(indent + columns(&rest));
             if room < SHORTEST_NAME && columns(&name) > room {
                 return self.add(indent, &format!("{name}{rest}"));

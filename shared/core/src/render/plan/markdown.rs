@@ -25,50 +25,60 @@ const LONGEST_LINE: usize = 2000;
 pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let plans = &readable(plans, remarks.verbose);
     let mut parts = vec![format!("### {}\n\n", headline(plans).trim_end_matches('.'))];
-    parts.extend(
-        remarks
-            .reasons(plans)
-            .map(|reason| format!("- **A deploy would be refused:** {}\n", code_span(reason))),
-    );
+    for reason in remarks.reasons(plans) {
+        parts.push(format!("- **A deploy would be refused:** {}\n", code_span(reason)));
+    }
+    add_summary(&mut parts, plans, remarks);
 
+    if !summary_shows_all_permissions(plans) {
+        parts.push(folded_section("All wider permissions", &permissions(plans, Some(WIDTH))));
+    }
+    for plan in plans {
+        let details = details(plan, remarks.verbose);
+        if !details.is_empty() {
+            let heading = format!("{}: {}", title(plan, plans), totals(std::slice::from_ref(plan)));
+            parts.push(folded_section(&heading, &details));
+        }
+    }
+    add_notes(&mut parts, plans, remarks);
+    within_limit(&parts)
+}
+
+/// Adds the rows of the summary and the id of the plan, as the items of a list.
+fn add_summary(parts: &mut Vec<String>, plans: &[StackView], remarks: Remarks<'_>) {
     let rows = summary(plans);
-    let plan_id = if remarks.refusals == 0 && !rows.is_empty() { remarks.plan_id } else { None };
+    let can_be_deployed = remarks.refusals == 0 && !rows.is_empty();
+
     // The short rows come first, so that they stay if the comment has to be cut.
     let (long_or_warning_rows, short_rows): (Vec<_>, Vec<_>) =
         rows.iter().partition(|row| row.is_warning || row.lines.len() > 1);
     for row in short_rows {
         parts.extend(row.lines.iter().map(|line| format!("- **{}:** {}\n", row.label, code_span(line))));
     }
-    parts.extend(plan_id.map(|id| format!("- **plan:** {}\n", code_span(id))));
+    if can_be_deployed && let Some(id) = remarks.plan_id {
+        parts.push(format!("- **plan:** {}\n", code_span(id)));
+    }
     for row in long_or_warning_rows {
         parts.push(format!("- {}**{}:**\n", if row.is_warning { "⚠️ " } else { "" }, row.label));
         parts.extend(row.lines.iter().map(|line| format!("  - {}\n", code_span(line))));
     }
+}
 
-    // If the summary cannot show all permissions, they get a section of their own.
+/// Whether the summary has room for every grantee, and for the whole sentence about each.
+fn summary_shows_all_permissions(plans: &[StackView]) -> bool {
     let sentences = permissions_in_words(plans);
-    let is_too_long = |sentence: &String| one_line(sentence).chars().count() > LONGEST_LINE;
-    if sentences.len() > GRANTEES || sentences.iter().any(is_too_long) {
-        parts.push(folded_section("All wider permissions", &permissions(plans, Some(WIDTH))));
-    }
+    sentences.len() <= GRANTEES
+        && sentences.iter().all(|sentence| one_line(sentence).chars().count() <= LONGEST_LINE)
+}
 
-    for plan in plans {
-        let details = details(plan, remarks.verbose);
-        if !details.is_empty() {
-            parts.push(folded_section(
-                &format!("{}: {}", title(plan, plans), totals(std::slice::from_ref(plan))),
-                &details,
-            ));
-        }
-    }
-
+/// Adds a section with the notices and the warnings of the run, if it has any.
+fn add_notes(parts: &mut Vec<String>, plans: &[StackView], remarks: Remarks<'_>) {
     // The refusals are already at the top.
     let warnings = remarks.run_warnings(plans).filter(|warning| !warning.starts_with(REFUSED));
     let notes: Vec<_> = remarks.notices.iter().chain(warnings).map(|remark| one_line(remark)).collect();
     if !notes.is_empty() {
         parts.push(folded_section(&several(notes.len(), "note"), &notes.join("\n")));
     }
-    within_limit(&parts)
 }
 
 /// Returns the comment for a plan that could not be made.

@@ -14,15 +14,17 @@ use crate::stack_plan::view::values::written;
 
 /// Whether a plan only adds to a stack that has nothing yet.
 pub(super) fn is_new(plan: &StackView) -> bool {
-    let is_new_export =
-        |export: &ExportView| export.change == ExportChange::Add && export.consumers.is_empty();
-
-    plan.unchanged == 0
+    let creates_all_resources = plan.unchanged == 0
         && !plan.resources.is_empty()
-        && plan.resources.iter().all(|resource| resource.is(Operation::Create))
-        && plan.settings.iter().all(|setting| setting.before.is_none())
+        && plan.resources.iter().all(|resource| resource.is(Operation::Create));
+    let adds_all_values = plan.settings.iter().all(|setting| setting.before.is_none())
         && plan.outputs.iter().all(|output| output.before.is_none())
-        && plan.exports.iter().all(is_new_export)
+        && plan.exports.iter().all(is_new_export);
+    creates_all_resources && adds_all_values
+}
+
+fn is_new_export(export: &ExportView) -> bool {
+    export.change == ExportChange::Add && export.consumers.is_empty()
 }
 
 /// Writes one line each for the settings, the outputs and the exports.
@@ -66,7 +68,7 @@ fn add_list(out: &mut Lines, kind: &str, entries: &[String]) {
 
     let mut entries: Vec<&str> = entries.iter().map(String::as_str).collect();
 
-    // Move the entries with this beginning to the end, and keep the beginning only in the first of them.
+    // The entries that begin with `FOR_OTHERS` go to the end, where they read as "other stacks can use A, B".
     entries.sort_by_key(|entry| entry.starts_with(FOR_OTHERS));
     for entry in entries.iter_mut().filter(|entry| entry.starts_with(FOR_OTHERS)).skip(1) {
         *entry = entry.trim_start_matches(FOR_OTHERS);

@@ -13,8 +13,8 @@ use super::readable::readable;
 use super::summary::{PERMISSIONS, summary, totals};
 use super::text::{Remarks, headline, warnings};
 use super::words::{
-    automatic_export_in_words, automatic_output_in_words, comeback, moves_in_words, operation_in_words,
-    other_properties, repeats_export, risk_in_words, title, uncertainty_in_words,
+    automatic_export_in_words, automatic_output_in_words, moves_in_words, operation_in_words,
+    other_properties, repeats_export, reuse_or_empty_in_words, risk_in_words, title, uncertainty_in_words,
 };
 use crate::html::{escaped, fill};
 use crate::stack_plan::Operation;
@@ -23,7 +23,7 @@ use crate::stack_plan::view::differences::Difference;
 use crate::stack_plan::view::stack_view::{OutputView, ResourceView, StackView};
 use crate::stack_plan::view::values::{shortened, written};
 
-/// The number of properties of a new resource that are shown at once. The others unfold.
+/// The number of properties of a new resource that are shown at once. The reader has to unfold the others.
 const UNFOLDED_PROPERTIES: usize = 3;
 /// The length above which two values are shown without what they have in common.
 const LONG_VALUE: usize = 160;
@@ -31,23 +31,11 @@ const LONG_VALUE: usize = 160;
 /// Returns the page for the plans of a run, in their order.
 pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let plans = &readable(plans, remarks.verbose);
-    let (changing, unchanged): (Vec<&StackView>, Vec<&StackView>) =
-        plans.iter().partition(|plan| plan.changes || !warnings(plan).is_empty());
-    let mut stacks: String =
-        changing.into_iter().map(|plan| stack_section(plan, plans, remarks.verbose)).collect();
-    if !unchanged.is_empty() {
-        let titles: Vec<String> = unchanged.into_iter().map(|plan| title(plan, plans)).collect();
-        let _ = writeln!(stacks, "<h2>Nothing to change</h2>\n<p>{}</p>", escaped(&titles.join(", ")));
-    }
-
-    let notes = remarks.notices.iter().chain(remarks.run_warnings(plans));
-    stacks.extend(notes.map(|note| ["<p>", &escaped(note), "</p>\n"].concat()));
-
     let parts = [
         ("{headline}", escaped(headline(plans).trim_end_matches('.'))),
         ("{summary}", summary_rows(plans, remarks)),
         ("{rights}", permissions_section(plans)),
-        ("{stacks}", stacks),
+        ("{stacks}", stacks_and_notes(plans, remarks)),
     ];
     fill(include_str!("page.html"), &parts)
 }
@@ -101,6 +89,27 @@ fn permissions_section(plans: &[StackView]) -> String {
     }
 }
 
+/// Returns a section for each stack with changes or warnings, then the names of the other stacks, and last the notes about the run.
+fn stacks_and_notes(plans: &[StackView], remarks: Remarks<'_>) -> String {
+    let mut out = String::new();
+    let mut unchanged_titles = Vec::new();
+    for plan in plans {
+        if plan.changes || !warnings(plan).is_empty() {
+            out.push_str(&stack_section(plan, plans, remarks.verbose));
+        } else {
+            unchanged_titles.push(title(plan, plans));
+        }
+    }
+    if !unchanged_titles.is_empty() {
+        let _ = writeln!(out, "<h2>Nothing to change</h2>\n<p>{}</p>", escaped(&unchanged_titles.join(", ")));
+    }
+
+    for note in remarks.notices.iter().chain(remarks.run_warnings(plans)) {
+        let _ = writeln!(out, "<p>{}</p>", escaped(note));
+    }
+    out
+}
+
 /// Returns the section of one stack. `plans` are the plans of the run.
 fn stack_section(plan: &StackView, plans: &[StackView], verbose: bool) -> String {
     let totals = totals(std::slice::from_ref(plan));
@@ -110,11 +119,18 @@ fn stack_section(plan: &StackView, plans: &[StackView], verbose: bool) -> String
     }
 
     out.push_str("<table>\n");
-    let mut add_row = |kind: &str, name: &str, details: &str| {
-        let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
-    };
+    add_resource_rows(&mut out, plan, verbose);
+    add_value_rows(&mut out, plan);
+    out.push_str("</table>\n");
 
-    // Resources that all have the same change share one row. The others get one each.
+    for moved in moves_in_words(plan) {
+        let _ = writeln!(out, "<p>{}</p>", escaped(&moved));
+    }
+    out
+}
+
+/// Adds one row for each group of resources with the same change, and one for each other resource.
+fn add_resource_rows(out: &mut String, plan: &StackView, verbose: bool) {
     let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
     for group in groups {
         let Some(first) = group.first() else { continue };
@@ -125,46 +141,44 @@ fn stack_section(plan: &StackView, plans: &[StackView], verbose: bool) -> String
             .collect();
         let names: Vec<&str> = group.iter().map(|resource| resource.name()).collect();
         let details = format!("{changes}<small>in {}</small>", escaped(&names.join(", ")));
-        add_row("update", &format!("{} resources", group.len()), &details);
+        add_row(out, "update", &format!("{} resources", group.len()), &details);
     }
 
     for resource in single {
         let name = format!("{}<small>{}</small>", escaped(resource.name()), escaped(&resource.type_name));
-        add_row(&escaped(resource.operation_name()), &name, &resource_details(resource, verbose));
+        add_row(out, &escaped(resource.operation_name()), &name, &resource_details(resource, verbose));
     }
+}
 
+/// Adds the rows of the settings, outputs and exports that change.
+fn add_value_rows(out: &mut String, plan: &StackView) {
     for setting in &plan.settings {
-        add_row(
-            "setting",
-            &escaped(&setting.path),
-            &before_and_after(setting.before.as_ref(), setting.after.as_ref()),
-        );
+        let values = before_and_after(setting.before.as_ref(), setting.after.as_ref());
+        add_row(out, "setting", &escaped(&setting.path), &values);
     }
-
-    // An output that CDK has generated is described in words, because its name tells nothing.
-    let mut add_output_row =
-        |kind: &str, output: &OutputView, words: Option<String>| match (&output.holds, words) {
-            (Some(holds), Some(words)) => add_row(kind, &escaped(holds), &escaped(&words)),
-            _ => {
-                add_row(
-                    kind,
-                    &escaped(&output.name),
-                    &before_and_after(output.before.as_ref(), output.after.as_ref()),
-                );
-            }
-        };
     for output in plan.outputs.iter().filter(|output| !repeats_export(output)) {
-        add_output_row("output", output, automatic_output_in_words(output));
+        add_output_row(out, "output", output, automatic_output_in_words(output).as_deref());
     }
     for export in &plan.exports {
-        add_output_row("export", &export.output, automatic_export_in_words(export));
+        add_output_row(out, "export", &export.output, automatic_export_in_words(export).as_deref());
     }
+}
 
-    out.push_str("</table>\n");
-    for moved in moves_in_words(plan) {
-        let _ = writeln!(out, "<p>{}</p>", escaped(&moved));
+/// Adds the row of an output or an export. If CDK has generated it, its name tells nothing, so the row has its `purpose` instead.
+fn add_output_row(out: &mut String, kind: &str, output: &OutputView, purpose: Option<&str>) {
+    if let Some(description_of_value) = &output.holds
+        && let Some(purpose) = purpose
+    {
+        add_row(out, kind, &escaped(description_of_value), &escaped(purpose));
+    } else {
+        let values = before_and_after(output.before.as_ref(), output.after.as_ref());
+        add_row(out, kind, &escaped(&output.name), &values);
     }
-    out
+}
+
+/// Adds a row to the table of a stack. The texts must be escaped already.
+fn add_row(out: &mut String, kind: &str, name: &str, details: &str) {
+    let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
 }
 
 /// Returns the table cell with the warnings and the changes of a resource.
@@ -179,7 +193,7 @@ fn resource_details(resource: &ResourceView, verbose: bool) -> String {
     for warning in hotfixes::sentences(resource) {
         let _ = write!(out, "<div class=\"bad\">{}</div>", escaped(&warning));
     }
-    let remarks = comeback(resource).into_iter().chain(operation_in_words(resource));
+    let remarks = reuse_or_empty_in_words(resource).into_iter().chain(operation_in_words(resource));
     for line in remarks.chain(permission::statements_in_words(&resource.statements)) {
         let _ = write!(out, "<div>{}</div>", escaped(&line));
     }

@@ -17,8 +17,17 @@ use crate::value::Reason;
 
 const EVERYBODY: &str = "everybody";
 
-/// The [rank] of the permissions that almost every function has.
-pub(super) const ROUTINE: u8 = 3;
+/// How much a permission allows. The broadest rank sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    /// Public access, or full rights.
+    Unrestricted,
+    /// All actions of a service, a lifted restriction, or access that is granted without a policy.
+    Broad,
+    Ordinary,
+    /// A permission that almost every app has, such as the logging policy of a function.
+    Routine,
+}
 
 /// A permission in words.
 pub(super) struct Sentence {
@@ -34,29 +43,37 @@ pub(crate) fn in_words(permission: &WidenedPermission) -> String {
 }
 
 pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
-    let content = permission.new_part();
+    Sentence { subject: subject(permission), predicate: predicate(permission) }
+}
+
+fn subject(permission: &WidenedPermission) -> String {
     // The construct path or logical id of the resource that declares the permission.
     let name = permission.name();
-    let who = || {
-        let identities = holder_names(&permission.who, &permission.who_paths);
-        let who = if identities.is_empty() { principals(&content["Principal"]) } else { identities };
-        if who.is_empty() { name.to_owned() } else { who.join(", ") }
-    };
-    let actions_and_location =
-        || format!("{}{}", actions_in_words(content), policy_location_in_words(permission));
-
-    let subject = match permission.change {
-        PermissionChange::Allow => format!("+ {}", who()),
-        PermissionChange::NoLongerDeny => format!("- {}", who()),
+    match permission.change {
+        PermissionChange::Allow => format!("+ {}", subject_of_statement(permission)),
+        PermissionChange::NoLongerDeny => format!("- {}", subject_of_statement(permission)),
         PermissionChange::Attach | PermissionChange::UseRole | PermissionChange::Grant => format!("+ {name}"),
         PermissionChange::Detach | PermissionChange::Unbind => format!("- {name}"),
         PermissionChange::LetIn | PermissionChange::LetOut => format!("+ {}", security_group(permission)),
-    };
+    }
+}
 
-    let predicate = match permission.change {
+/// Names to whom a statement applies: the identities that have the policy, or else its principals, or else the resource that
+/// declares it.
+fn subject_of_statement(permission: &WidenedPermission) -> String {
+    let mut names = holder_names(&permission.who, &permission.who_paths);
+    if names.is_empty() {
+        names = principals(&permission.new_part()["Principal"]);
+    }
+    if names.is_empty() { permission.name().to_owned() } else { names.join(", ") }
+}
+
+fn predicate(permission: &WidenedPermission) -> String {
+    let content = permission.new_part();
+    match permission.change {
         PermissionChange::Allow if content.is_string() => format!("gets the statement {}", as_text(content)),
-        PermissionChange::Allow => format!("may {}", actions_and_location()),
-        PermissionChange::NoLongerDeny => format!("is no longer denied {}", actions_and_location()),
+        PermissionChange::Allow => format!("may {}", actions_and_location(permission)),
+        PermissionChange::NoLongerDeny => format!("is no longer denied {}", actions_and_location(permission)),
         PermissionChange::Attach => format!("gets the policy {}", as_text(content)),
         PermissionChange::Detach => format!("loses the restrictions of {}", as_text(content)),
         PermissionChange::Unbind => format!("loses the permissions boundary {}", as_text(content)),
@@ -69,8 +86,11 @@ pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
                 fields.map(|(name, value)| format!("{name} {}", as_texts(value).join(", "))).collect();
             format!("grants access: {}", fields.join("; "))
         }
-    };
-    Sentence { subject, predicate }
+    }
+}
+
+fn actions_and_location(permission: &WidenedPermission) -> String {
+    format!("{}{}", actions_in_words(permission.new_part()), policy_location_in_words(permission))
 }
 
 /// Returns the list at the end of a permission's sentence, such as its resources. Two permissions that differ only in this list
@@ -113,7 +133,9 @@ fn resources_with_policy(permission: &WidenedPermission) -> Vec<String> {
     let content = permission.new_part();
     let resources = as_texts(&content["Resource"]).join(" ");
     let mut holders = holder_names(&permission.on, &permission.on_paths);
-    if holders.is_empty() && content.get("Principal").is_some() && ["", "*"].contains(&resources.as_str()) {
+    let applies_to_own_resource =
+        content.get("Principal").is_some() && ["", "*"].contains(&resources.as_str());
+    if holders.is_empty() && applies_to_own_resource {
         holders.push(permission.name().to_owned());
     }
     holders
@@ -124,45 +146,58 @@ fn policy_location_in_words(permission: &WidenedPermission) -> String {
     let content = permission.new_part();
     let resources = as_texts(&content["Resource"]).join(" ");
     let holders = resources_with_policy(permission);
-    let is_named = |holder: &String| resources.contains(holder.as_str());
-    match resources.as_str() {
-        _ if holders.iter().all(is_named) => String::new(),
-        "" if content.get("Condition").is_none() => format!(" on {}", holders.join(", ")),
-        _ => format!(", in the policy of {}", holders.join(", ")),
+    if holders.iter().all(|holder| resources.contains(holder.as_str())) {
+        return String::new();
+    }
+
+    if resources.is_empty() && content.get("Condition").is_none() {
+        format!(" on {}", holders.join(", "))
+    } else {
+        format!(", in the policy of {}", holders.join(", "))
     }
 }
 
-/// Ranks a permission by risk. 0 is for public access and full rights, and 1 for a whole service, a lifted restriction or another
-/// grant. 2 is for ordinary permissions, and [`ROUTINE`] for those that almost every app has.
-pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
+pub(super) fn rank(permission: &WidenedPermission) -> Rank {
     let content = permission.new_part();
-    let actions = as_texts(&content["Action"]);
-    let is_public = principals(&content["Principal"]).iter().any(|principal| principal == EVERYBODY)
-        && content.get("Condition").is_none();
     match permission.change {
-        PermissionChange::Allow
-            if is_public
-                || actions.iter().any(|action| action == "*")
-                || content.get("NotAction").is_some() =>
-        {
-            0
-        }
-        PermissionChange::Attach
-            if ["Admin", "PowerUser", "FullAccess"].iter().any(|word| as_text(content).contains(word)) =>
-        {
-            0
-        }
-        PermissionChange::LetIn if peer_of_rule(content).ends_with("/0") => 0,
-
-        PermissionChange::Allow if actions.iter().any(|action| action.ends_with(":*")) => 1,
+        PermissionChange::Allow => rank_of_statement(content),
+        PermissionChange::Attach => rank_of_managed_policy(&as_text(content)),
+        // A CIDR block such as `0.0.0.0/0` is the whole internet.
+        PermissionChange::LetIn if peer_of_rule(content).ends_with("/0") => Rank::Unrestricted,
         PermissionChange::NoLongerDeny
         | PermissionChange::Detach
         | PermissionChange::Unbind
-        | PermissionChange::Grant => 1,
-        PermissionChange::Allow if content["Principal"].get("Service").is_some() => ROUTINE,
-        PermissionChange::Attach if as_text(content).contains("/service-role/") => ROUTINE,
-        PermissionChange::LetOut => ROUTINE,
-        _ => 2,
+        | PermissionChange::Grant => Rank::Broad,
+        PermissionChange::LetIn | PermissionChange::UseRole => Rank::Ordinary,
+        PermissionChange::LetOut => Rank::Routine,
+    }
+}
+
+fn rank_of_statement(statement: &Value) -> Rank {
+    let actions = as_texts(&statement["Action"]);
+    let is_for_everybody = principals(&statement["Principal"]).iter().any(|principal| principal == EVERYBODY);
+    let is_public = is_for_everybody && statement.get("Condition").is_none();
+    let allows_any_service =
+        actions.iter().any(|action| action == "*") || statement.get("NotAction").is_some();
+
+    if is_public || allows_any_service {
+        Rank::Unrestricted
+    } else if actions.iter().any(|action| action.ends_with(":*")) {
+        Rank::Broad
+    } else if statement["Principal"].get("Service").is_some() {
+        Rank::Routine
+    } else {
+        Rank::Ordinary
+    }
+}
+
+fn rank_of_managed_policy(arn: &str) -> Rank {
+    if ["Admin", "PowerUser", "FullAccess"].into_iter().any(|word| arn.contains(word)) {
+        Rank::Unrestricted
+    } else if arn.contains("/service-role/") {
+        Rank::Routine
+    } else {
+        Rank::Ordinary
     }
 }
 
@@ -173,33 +208,39 @@ pub(crate) fn statements_in_words(changes: &[StatementChange]) -> Vec<String> {
     let mut lines = Vec::new();
     while !undescribed.is_empty() {
         let change = undescribed.remove(0);
-
-        // Look for a later change that forms one edit with this one.
-        let edit = undescribed
-            .iter()
-            .enumerate()
-            .find_map(|(position, other)| Some((position, edit_in_words(change, other)?)));
-        if let Some((position, words)) = edit {
-            undescribed.remove(position);
-            lines.push(words);
-        } else {
-            lines.push(statement_in_words(change));
-        }
+        let line = take_matching_edit(change, &mut undescribed).unwrap_or_else(|| statement_in_words(change));
+        lines.push(line);
     }
     lines
 }
 
+/// Takes the first change out of `later_changes` that forms one edit with `change`, and describes that edit.
+fn take_matching_edit(change: &StatementChange, later_changes: &mut Vec<&StatementChange>) -> Option<String> {
+    for (position, later_change) in later_changes.iter().enumerate() {
+        if let Some(edit) = edit_in_words(change, later_change) {
+            later_changes.remove(position);
+            return Some(edit);
+        }
+    }
+    None
+}
+
 /// Whether an update only adds `Allow` statements, or actions and resources to them. Its wider permissions then say all about it.
 pub(super) fn only_allows_more(changes: &[StatementChange]) -> bool {
-    let is_widened = |removed: &StatementChange, before: &Value| {
-        let successors = changes.iter().filter(|added| added.property == removed.property);
-        successors.filter_map(|added| added.after.as_ref()).any(|after| has_longer_list(before, after))
-    };
     changes.iter().all(|change| match (&change.before, &change.after) {
         (None, Some(after)) => after["Effect"] == "Allow",
-        (Some(before), None) => before["Effect"] == "Allow" && is_widened(change, before),
+        (Some(before), None) => {
+            before["Effect"] == "Allow" && has_wider_successor(before, &change.property, changes)
+        }
         _ => false,
     })
+}
+
+/// Whether the `changes` add a wider form of a `removed` statement to the policy in the same `property`.
+fn has_wider_successor(removed: &Value, property: &str, changes: &[StatementChange]) -> bool {
+    let changes_of_policy = changes.iter().filter(|change| change.property == property);
+    let mut added_statements = changes_of_policy.filter_map(|change| change.after.as_ref());
+    added_statements.any(|added| has_longer_list(removed, added))
 }
 
 /// Whether a statement has got more actions, or more resources, and is otherwise the same.
@@ -207,9 +248,8 @@ fn has_longer_list(before: &Value, after: &Value) -> bool {
     ["Action", "Resource"].into_iter().any(|field| {
         let old = as_texts(&before[field]);
         let new = as_texts(&after[field]);
-        differ_only_in(field, before, after)
-            && old.len() < new.len()
-            && old.iter().all(|item| new.contains(item))
+        let only_gains_items = old.len() < new.len() && old.iter().all(|item| new.contains(item));
+        only_gains_items && differ_only_in(field, before, after)
     })
 }
 
@@ -222,13 +262,15 @@ fn differ_only_in(field: &str, before: &Value, after: &Value) -> bool {
 fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<String> {
     let before = removed.before.as_ref()?;
     let after = added.after.as_ref()?;
-    // The statements differ only in that one refers to the replacement of a resource. Both would be written with one construct path.
-    if removed.property == added.property && before != after && as_text(before) == as_text(after) {
-        return Some(format!("~ {}: gets the new id or ARN", whole_statement(after)));
-    }
     if removed.property != added.property {
         return None;
     }
+
+    // A resource and its replacement are written with the same construct path, so different statements can read the same.
+    if before != after && as_text(before) == as_text(after) {
+        return Some(format!("~ {}: gets the new id or ARN", whole_statement(after)));
+    }
+
     let field = ["Action", "Resource"].into_iter().find(|field| differ_only_in(field, before, after))?;
     let old = as_texts(&before[field]);
     let new = as_texts(&after[field]);
@@ -237,13 +279,7 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
         return None;
     }
 
-    let mut parts = Vec::new();
-    for (verb, side, other) in [("adds", &new, &old), ("removes", &old, &new)] {
-        let items: Vec<&str> = side.iter().filter(|item| !other.contains(item)).map(String::as_str).collect();
-        if !items.is_empty() {
-            parts.push(format!("{verb} {}", items.join(", ")));
-        }
-    }
+    let parts = list_changes_in_words(&old, &new);
     if parts.is_empty() {
         let what = if has_unknown(after) { "gets the new id or ARN" } else { "only the order changes" };
         return Some(format!("~ {}: {what}", whole_statement(after)));
@@ -252,6 +288,21 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
     let mut unchanged_part = after.clone();
     unchanged_part[field] = "…".into();
     Some(format!("~ {}: {}", whole_statement(&unchanged_part), parts.join("; ")))
+}
+
+/// Says which items a list gains and which it loses, as in `["adds a:C", "removes a:B"]`.
+fn list_changes_in_words(old: &[String], new: &[String]) -> Vec<String> {
+    let added: Vec<&str> = new.iter().filter(|item| !old.contains(item)).map(String::as_str).collect();
+    let removed: Vec<&str> = old.iter().filter(|item| !new.contains(item)).map(String::as_str).collect();
+
+    let mut parts = Vec::new();
+    if !added.is_empty() {
+        parts.push(format!("adds {}", added.join(", ")));
+    }
+    if !removed.is_empty() {
+        parts.push(format!("removes {}", removed.join(", ")));
+    }
+    parts
 }
 
 /// Describes a statement that an update adds or removes.
@@ -267,10 +318,14 @@ fn statement_in_words(change: &StatementChange) -> String {
 fn whole_statement(content: &Value) -> String {
     let mut words = vec![as_text(&content["Effect"])];
     for (field, prefix) in [("Principal", ""), ("NotPrincipal", "all but ")] {
-        words.extend(content.get(field).map(|who| format!("{prefix}{}:", principals(who).join(", "))));
+        if let Some(principal) = content.get(field) {
+            words.push(format!("{prefix}{}:", principals(principal).join(", ")));
+        }
     }
     words.push(actions_in_words(content));
-    words.extend(content["Sid"].as_str().map(|sid| format!("({sid})")));
+    if let Some(sid) = content["Sid"].as_str() {
+        words.push(format!("({sid})"));
+    }
     words.join(" ")
 }
 
@@ -332,20 +387,21 @@ fn peer_of_rule(rule: &Value) -> String {
         "SourcePrefixListId",
         "DestinationPrefixListId",
     ];
-    PEERS
-        .iter()
-        .map(|field| as_text(&rule[*field]))
-        .find(|peer| !peer.is_empty())
-        .map(as_group)
-        .unwrap_or_default()
+    for field in PEERS {
+        let peer = as_text(&rule[field]);
+        if !peer.is_empty() {
+            return as_group(peer);
+        }
+    }
+    String::new()
 }
 
 /// Names the group that a rule opens. CDK puts a rule below the construct that asks for the connection, which may be the other side.
 fn security_group(permission: &WidenedPermission) -> String {
-    permission
-        .new_part()
-        .get("GroupId")
-        .map_or_else(|| permission.name().to_owned(), |id| as_group(as_text(id)))
+    match permission.new_part().get("GroupId") {
+        Some(id) => as_group(as_text(id)),
+        None => permission.name().to_owned(),
+    }
 }
 
 /// Calls a group that does not exist yet by its construct, and not by the attribute with its id.

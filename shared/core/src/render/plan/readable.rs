@@ -31,14 +31,20 @@ pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
         show_constructs(plan);
         show_causes(plan);
         for permission in &mut plan.permissions {
-            shorten_source_condition(permission.gained.as_mut().unwrap_or(&mut permission.what));
+            let statement = permission.gained.as_mut().unwrap_or(&mut permission.what);
+            shorten_source_condition(statement);
         }
-        for resource in plan.resources.iter_mut().filter(|resource| !resource.is(Operation::Create)) {
-            let leaves = resource.properties.iter().flat_map(split_json_text);
-            resource.properties = leaves.flat_map(|difference| split_by_key(&difference)).collect();
-        }
+        split_differences(plan);
     }
     plans
+}
+
+/// Splits the changed properties of existing resources into the fields and keys that differ.
+fn split_differences(plan: &mut StackView) {
+    for resource in plan.resources.iter_mut().filter(|resource| !resource.is(Operation::Create)) {
+        let leaves = resource.properties.iter().flat_map(split_json_text);
+        resource.properties = leaves.flat_map(|difference| split_by_key(&difference)).collect();
+    }
 }
 
 /// Shows the expiry of the stack as dates.
@@ -52,6 +58,8 @@ fn show_dates(plan: &mut StackView) {
 /// Replaces ids and ARNs with construct paths.
 fn show_constructs(plan: &mut StackView) {
     let identifiers = Identifiers::from_view(plan);
+
+    // Statements and permissions are shown as sentences, which have `Jobs.Arn` where other values have `${Jobs.Arn}`.
     let mut in_sentences: Vec<&mut Value> = Vec::new();
     for statement in plan.resources.iter_mut().flat_map(|resource| &mut resource.statements) {
         in_sentences.extend(&mut statement.before);
@@ -72,16 +80,19 @@ fn show_constructs(plan: &mut StackView) {
 /// If a resource is replaced because another one changes, as a version is because of its function, names the other one by its
 /// construct path.
 fn show_causes(plan: &mut StackView) {
-    let paths: BTreeMap<_, _> = plan
-        .resources
-        .iter()
-        .filter_map(|resource| Some((resource.id.clone(), resource.path.clone()?)))
-        .collect();
+    let mut paths_by_id = BTreeMap::<String, String>::new();
+    for resource in &plan.resources {
+        if let Some(path) = &resource.path {
+            paths_by_id.insert(resource.id.clone(), path.clone());
+        }
+    }
+
     for resource in &mut plan.resources {
         for cause in resource.because.iter_mut().flatten() {
+            // A cause is either the name of a property or the id of another resource.
             let is_property =
                 resource.properties.iter().any(|property| property.path.starts_with(cause.as_str()));
-            if let Some(path) = paths.get(cause)
+            if let Some(path) = paths_by_id.get(cause.as_str())
                 && !is_property
             {
                 cause.clone_from(path);
@@ -93,10 +104,6 @@ fn show_causes(plan: &mut StackView) {
 /// Shortens a statement for a service whose only condition is `aws:SourceArn`. The condition becomes the field `SourceArn`, as in
 /// an `AWS::Lambda::Permission`, which reads as "for …".
 fn shorten_source_condition(statement: &mut Value) {
-    fn only_entry(object: &Value) -> Option<(&String, &Value)> {
-        object.as_object().filter(|entries| entries.len() == 1)?.iter().next()
-    }
-
     let Some((operator, keys)) = only_entry(&statement["Condition"]) else { return };
     let Some((key, source_arn)) = only_entry(keys) else { return };
     let is_for_service = only_entry(&statement["Principal"]).is_some_and(|(kind, _)| kind == "Service");
@@ -113,13 +120,17 @@ fn shorten_source_condition(statement: &mut Value) {
     }
 }
 
+/// Returns the key and the value of an object that has exactly one entry.
+fn only_entry(object: &Value) -> Option<(&String, &Value)> {
+    let entries = object.as_object()?;
+    if entries.len() == 1 { entries.iter().next() } else { None }
+}
+
 /// Compares two texts that are objects in JSON, such as definitions of a state machine, leaf by leaf.
 fn split_json_text(difference: &Difference) -> Vec<Difference> {
-    let parse = |side: &Option<Value>| {
-        let parsed: Value = side.as_ref()?.as_str()?.parse().ok()?;
-        parsed.is_object().then(|| json!({ &difference.path: parsed }))
-    };
-    let (Some(before), Some(after)) = (parse(&difference.before), parse(&difference.after)) else {
+    let before = parse_at_path(&difference.path, difference.before.as_ref());
+    let after = parse_at_path(&difference.path, difference.after.as_ref());
+    let (Some(before), Some(after)) = (before, after) else {
         return vec![difference.clone()];
     };
 
@@ -128,16 +139,16 @@ fn split_json_text(difference: &Difference) -> Vec<Difference> {
     if leaves.is_empty() { vec![difference.clone()] } else { leaves }
 }
 
-/// Names an added or removed tag or variable by its key. So a new tag reads the same whether or not its
-/// resource had tags before.
+/// Parses a text that is an object in JSON. Returns `{ path: object }`, so that the paths of its leaves begin with `path`.
+fn parse_at_path(path: &str, text: Option<&Value>) -> Option<Value> {
+    let parsed: Value = text?.as_str()?.parse().ok()?;
+    if parsed.is_object() { Some(json!({ path: parsed })) } else { None }
+}
+
+/// Names an added or removed tag or variable by its key. So a new tag reads the same whether or not its resource had tags before.
 fn split_by_key(difference: &Difference) -> Vec<Difference> {
     let ((Some(value), None) | (None, Some(value))) = (&difference.before, &difference.after) else {
         return vec![difference.clone()];
-    };
-    let difference_at = |path: String, value: &Value| Difference {
-        path,
-        before: difference.before.is_some().then(|| value.clone()),
-        after: difference.after.is_some().then(|| value.clone()),
     };
 
     let list_path = without_position(difference);
@@ -148,14 +159,17 @@ fn split_by_key(difference: &Difference) -> Vec<Difference> {
         _ => return vec![difference.clone()],
     };
 
-    match items.iter().map(key_and_value).collect::<Option<Vec<_>>>() {
-        Some(pairs) => pairs
-            .into_iter()
-            .map(|(key, value)| difference_at(format!("{list_path}[{key}]"), value))
-            .collect(),
-        // The position of any other item may matter, as in a command or among cache behaviors.
-        None => vec![difference.clone()],
+    let mut keyed_differences = Vec::new();
+    for item in items {
+        // The position of an item without a key may matter, as in a command or among cache behaviors.
+        let Some((key, item_value)) = key_and_value(item) else { return vec![difference.clone()] };
+        keyed_differences.push(Difference {
+            path: format!("{list_path}[{key}]"),
+            before: difference.before.is_some().then(|| item_value.clone()),
+            after: difference.after.is_some().then(|| item_value.clone()),
+        });
     }
+    keyed_differences
 }
 
 /// Returns the key and the value of a list item such as `{"Key": "team", "Value": "a"}`, if it has no other fields.

@@ -2,12 +2,12 @@
 //! permissions. The text, the Markdown and the HTML page all show these rows.
 
 use indexmap::IndexSet;
-use serde_json::Value;
 
 use super::grantees::{Actions, Grantee, grantees};
 use super::hotfixes;
-use super::words::{comeback, risk};
+use super::words::{reuse_or_empty_in_words, risk};
 use crate::stack_plan::Operation;
+use crate::stack_plan::view::differences::Difference;
 use crate::stack_plan::view::outsiders::{dependents_in_words, readers_in_words};
 use crate::stack_plan::view::stack_view::{ResourceView, StackView};
 use crate::stack_plan::view::values::text_of;
@@ -69,9 +69,9 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
     // These stacks have no change of their own, but have resources that may change during the deploy.
     let only_checked = plans.iter().filter(|plan| !plan.changes && !plan.resources.is_empty());
     let accounts: IndexSet<&str> = plans.iter().filter_map(|plan| plan.account.as_deref()).collect();
-    // `returns` is the physical id of an earlier resource that a rollback reuses.
-    let created_empty = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_none()));
-    let reused = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_some()));
+    let created_empty =
+        plans.iter().flat_map(|plan| reuse_or_empty_lines(plan, |resource| !is_reused(resource)));
+    let reused = plans.iter().flat_map(|plan| reuse_or_empty_lines(plan, is_reused));
 
     let mut rows = vec![
         Row::fact(ACCOUNT, in_one_line(accounts)),
@@ -109,11 +109,19 @@ pub(super) fn permissions_in_words(plans: &[StackView]) -> Vec<String> {
 
 /// Counts what the plans do, in words.
 pub(super) fn totals(plans: &[StackView]) -> String {
-    let resources = || plans.iter().flat_map(|plan| &plan.resources);
-    let count_with = |operation: Operation| resources().filter(|resource| resource.is(operation)).count();
-    let counts = WORDS_BY_OPERATION.iter().map(|(operation, words)| (count_with(*operation), *words));
-    let counts = counts.chain([(moves(plans).len(), "to move")]).filter(|(count, _)| *count > 0);
-    let mut phrases: Vec<String> = counts.map(|(count, words)| format!("{count} {words}")).collect();
+    let mut phrases = Vec::new();
+    for (operation, words) in WORDS_BY_OPERATION {
+        let resources = plans.iter().flat_map(|plan| &plan.resources);
+        let count = resources.filter(|resource| resource.is(operation)).count();
+        if count > 0 {
+            phrases.push(format!("{count} {words}"));
+        }
+    }
+
+    let move_count = moves(plans).len();
+    if move_count > 0 {
+        phrases.push(format!("{move_count} to move"));
+    }
 
     match plans.iter().flat_map(|plan| &plan.settings).count() {
         0 => {}
@@ -122,20 +130,25 @@ pub(super) fn totals(plans: &[StackView]) -> String {
     }
 
     if phrases.is_empty() {
-        let has_outputs = |plan: &StackView| !plan.outputs.is_empty() || !plan.exports.is_empty();
-        let words = if !plans.iter().any(|plan| plan.changes) {
-            "nothing to change"
-        } else if plans.iter().any(has_outputs) {
-            "only outputs or exports change"
-        } else {
-            "only cdkd's state changes"
-        };
-        return words.to_owned();
+        return total_without_counts(plans).to_owned();
     }
 
     let unchanged: usize = plans.iter().map(|plan| plan.unchanged).sum();
-    phrases.extend((unchanged > 0).then(|| format!("{unchanged} unchanged")));
+    if unchanged > 0 {
+        phrases.push(format!("{unchanged} unchanged"));
+    }
     phrases.join(", ")
+}
+
+/// Says what the plans do if they change no resource and no setting.
+fn total_without_counts(plans: &[StackView]) -> &'static str {
+    if !plans.iter().any(|plan| plan.changes) {
+        "nothing to change"
+    } else if plans.iter().any(|plan| !plan.outputs.is_empty() || !plan.exports.is_empty()) {
+        "only outputs or exports change"
+    } else {
+        "only cdkd's state changes"
+    }
 }
 
 /// Returns each move once, although it is in the plans of two stacks.
@@ -148,7 +161,7 @@ fn moves(plans: &[StackView]) -> IndexSet<String> {
 fn losses(plan: &StackView) -> impl Iterator<Item = String> {
     let lost = plan.resources.iter().filter(|resource| resource.loses_data);
     lost.map(|resource| {
-        // An earlier resource of the same construct may wait for its delete.
+        // An earlier resource of the same construct may wait for its delete. Only the identifier tells the two apart.
         let shares_id = plan.resources.iter().filter(|other| other.id == resource.id).count() > 1;
         let identifier_suffix = match &resource.identifier {
             Some(identifier) if shares_id => format!(" `{identifier}`"),
@@ -163,12 +176,22 @@ fn losses(plan: &StackView) -> impl Iterator<Item = String> {
     })
 }
 
-/// For each selected resource, says whether an earlier resource is reused or an empty one is created, if either applies.
-fn comebacks(plan: &StackView, is_selected: fn(&ResourceView) -> bool) -> Vec<String> {
-    let line = |resource: &ResourceView| {
-        Some(format!("{} ({}): {}", full_name(plan, resource), resource.type_name, comeback(resource)?))
-    };
-    plan.resources.iter().filter(|resource| is_selected(resource)).filter_map(line).collect()
+/// Whether the deploy reuses an earlier resource instead of creating one. `returns` has the physical id of that resource.
+fn is_reused(resource: &ResourceView) -> bool {
+    resource.returns.is_some()
+}
+
+/// Returns a line for each selected resource that is reused or created empty.
+fn reuse_or_empty_lines(plan: &StackView, is_selected: fn(&ResourceView) -> bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    for resource in &plan.resources {
+        if is_selected(resource)
+            && let Some(remark) = reuse_or_empty_in_words(resource)
+        {
+            lines.push(format!("{} ({}): {remark}", full_name(plan, resource), resource.type_name));
+        }
+    }
+    lines
 }
 
 fn overwritten_hotfixes(plans: &[StackView]) -> Vec<String> {
@@ -186,7 +209,10 @@ fn overwritten_hotfixes(plans: &[StackView]) -> Vec<String> {
 
 fn change_of_owner(plan: &StackView) -> Option<String> {
     let (old, new) = plan.change_of_owner()?;
-    let new = new.map_or_else(|| "an app without a name".to_owned(), |name| format!("the app `{name}`"));
+    let new = match new {
+        Some(name) => format!("the app `{name}`"),
+        None => "an app without a name".to_owned(),
+    };
     let expiry = if plan.ends_expiry() { ", and no longer expires" } else { "" };
     Some(format!("{} gets a new owner: it goes from the app `{old}` to {new}{expiry}", plan.stack))
 }
@@ -197,24 +223,35 @@ fn full_name(plan: &StackView, resource: &ResourceView) -> String {
 }
 
 /// Says which safeguards against a later deletion a plan removes.
-fn lost_protections(plan: &StackView) -> impl Iterator<Item = String> {
-    let stack_line =
-        plan.ends_protection().then(|| format!("{} loses its termination protection", plan.stack));
-    let retains = |policy: Option<&Value>| text_of(policy).starts_with("Retain");
-    let stops_retaining = move |resource: &&ResourceView| {
-        resource
-            .policies
-            .iter()
-            .any(|policy| retains(policy.before.as_ref()) && !retains(policy.after.as_ref()))
-    };
-    let resource_lines = plan.resources.iter().filter(stops_retaining).map(|resource| {
-        format!("{} is no longer retained if it is removed or replaced", full_name(plan, resource))
-    });
-    stack_line.into_iter().chain(resource_lines)
+fn lost_protections(plan: &StackView) -> Vec<String> {
+    let mut lines = Vec::new();
+    if plan.ends_protection() {
+        lines.push(format!("{} loses its termination protection", plan.stack));
+    }
+    for resource in &plan.resources {
+        if resource.policies.iter().any(stops_retaining) {
+            lines.push(format!(
+                "{} is no longer retained if it is removed or replaced",
+                full_name(plan, resource)
+            ));
+        }
+    }
+    lines
+}
+
+/// Whether a `DeletionPolicy` or an `UpdateReplacePolicy` changes from one that retains the resource to one that does not.
+fn stops_retaining(policy: &Difference) -> bool {
+    let retains_before = text_of(policy.before.as_ref()).starts_with("Retain");
+    let retains_after = text_of(policy.after.as_ref()).starts_with("Retain");
+    retains_before && !retains_after
 }
 
 /// Returns the first `most` lines, followed by the number of the omitted ones.
 fn at_most(lines: impl ExactSizeIterator<Item = String>, most: usize) -> Vec<String> {
     let more = lines.len().saturating_sub(most);
-    lines.take(most).chain((more > 0).then(|| format!("and {more} more"))).collect()
+    let mut shown: Vec<String> = lines.take(most).collect();
+    if more > 0 {
+        shown.push(format!("and {more} more"));
+    }
+    shown
 }

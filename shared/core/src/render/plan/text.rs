@@ -16,8 +16,8 @@ use super::permission;
 use super::readable::readable;
 use super::summary::{ACCOUNT, PERMISSIONS, Row, STACKS, TOTAL, summary, totals};
 use super::words::{
-    automatic_export_in_words, automatic_output_in_words, comeback, moves_in_words, operation_in_words,
-    other_properties, repeats_export, risk_in_words, title, uncertainty_in_words,
+    automatic_export_in_words, automatic_output_in_words, moves_in_words, operation_in_words,
+    other_properties, repeats_export, reuse_or_empty_in_words, risk_in_words, title, uncertainty_in_words,
 };
 use crate::address::ResourceAddress;
 use crate::next_command::NextCommand;
@@ -32,48 +32,6 @@ use crate::stack_plan::view::stack_view::{ExportChange, ExportView, OutputView, 
 use crate::stack_plan::view::values::{shortened, written};
 use crate::text::listed;
 use crate::text::{WIDTH, several};
-
-/// Returns the character at the beginning of a resource's line.
-fn sign(operation: Option<Operation>) -> char {
-    match operation {
-        Some(Operation::Create) => '+',
-        Some(Operation::Adopt) => '*',
-        Some(Operation::Update) => '~',
-        Some(Operation::Replace) => '±',
-        Some(Operation::Delete) => '-',
-        Some(Operation::Retain) => '=',
-        Some(Operation::Note) => '·',
-        Some(Operation::Check) | None => '?',
-    }
-}
-
-/// The line of a property, a setting, an output or an export.
-#[derive(Clone, Copy)]
-struct ValueLine<'v> {
-    sign: char,
-    name: &'v str,
-    before: Option<&'v Value>,
-    after: Option<&'v Value>,
-}
-
-impl<'v> ValueLine<'v> {
-    fn new(name: &'v str, before: Option<&'v Value>, after: Option<&'v Value>) -> Self {
-        let sign = match (before, after) {
-            (None, _) => '+',
-            (_, None) => '-',
-            _ => '~',
-        };
-        Self { sign, name, before, after }
-    }
-
-    fn from_difference(difference: &'v Difference) -> Self {
-        Self::new(&difference.path, difference.before.as_ref(), difference.after.as_ref())
-    }
-
-    fn from_output(output: &'v OutputView) -> Self {
-        Self::new(&output.name, output.before.as_ref(), output.after.as_ref())
-    }
-}
 
 /// What is said about a run as a whole.
 #[derive(Clone, Copy, Debug, Default)]
@@ -91,8 +49,7 @@ pub struct Remarks<'a> {
 impl Remarks<'_> {
     /// Returns the warnings that are not in the plan of a stack.
     pub(super) fn run_warnings<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p String> {
-        let stack_warnings = || plans.iter().flat_map(|plan| &plan.warnings);
-        self.warnings.iter().filter(move |warning| stack_warnings().all(|shown| shown != *warning))
+        self.warnings.iter().filter(move |warning| !plans.iter().any(|plan| plan.warnings.contains(warning)))
     }
 
     /// Returns the warnings that say why a deploy would be refused.
@@ -107,40 +64,6 @@ impl Remarks<'_> {
 /// Writes the plans of a run, in their order.
 pub fn text(plans: &[StackView]) -> String {
     report(plans, Remarks::default())
-}
-
-/// Writes only the permissions that the plans widen.
-pub fn security(plans: &[StackView]) -> String {
-    security_in(plans, Some(WIDTH))
-}
-
-/// Like [`security`], in lines of at most `width` columns. With `None`, no line is wrapped.
-pub fn security_in(plans: &[StackView], width: Option<usize>) -> String {
-    let verbose = false;
-    permissions(&readable(plans, verbose), width)
-}
-
-/// Writes the wider permissions of plans that are [`readable`] already.
-pub(super) fn permissions(plans: &[StackView], width: Option<usize>) -> String {
-    let mut out = Lines::new(width);
-    for plan in plans.iter().filter(|plan| !plan.permissions.is_empty()) {
-        out.add(0, &format!("{} widens permissions:", title(plan, plans)));
-        add_grantees(&mut out, &plan.permissions);
-    }
-    if out.text.is_empty() {
-        return "No permissions are widened.\n".to_owned();
-    }
-    out.end_paragraph();
-    out.text
-}
-
-pub(super) fn add_grantees(out: &mut Lines, permissions: &[WidenedPermission]) {
-    let style = if out.has_width() { Actions::ByService } else { Actions::InFull };
-    for grantee in grantees(permissions, style) {
-        for (number, line) in grantee.lines().iter().enumerate() {
-            out.add(if number == 0 { 2 } else { 4 }, line);
-        }
-    }
 }
 
 /// Writes the plans of a run, and the remarks and the summary below them.
@@ -197,20 +120,54 @@ fn add_summary(out: &mut Lines, rows: &[Row]) {
 
     out.text.push_str("Summary\n");
     for row in rows {
-        // Only the first line of a row has the label: `take` leaves an empty one for the others.
-        let mut label = row.label;
-        for line in &row.lines {
-            let start =
-                format!("{} {:13}", if row.is_warning { "  !" } else { "   " }, std::mem::take(&mut label));
+        let mark = if row.is_warning { "  !" } else { "   " };
+        for (number, line) in row.lines.iter().enumerate() {
+            let label = if number == 0 { row.label } else { "" };
+            let start = format!("{mark} {label:13}");
             out.add_hanging(&start, start.len() + 2, line);
         }
     }
     out.text.push('\n');
 }
 
+/// Writes only the permissions that the plans widen.
+pub fn security(plans: &[StackView]) -> String {
+    security_in(plans, Some(WIDTH))
+}
+
+/// Like [`security`], in lines of at most `width` columns. With `None`, no line is wrapped.
+pub fn security_in(plans: &[StackView], width: Option<usize>) -> String {
+    let verbose = false;
+    permissions(&readable(plans, verbose), width)
+}
+
+/// Writes the wider permissions of plans that are [`readable`] already.
+pub(super) fn permissions(plans: &[StackView], width: Option<usize>) -> String {
+    let mut out = Lines::new(width);
+    for plan in plans.iter().filter(|plan| !plan.permissions.is_empty()) {
+        out.add(0, &format!("{} widens permissions:", title(plan, plans)));
+        add_grantees(&mut out, &plan.permissions);
+    }
+    if out.text.is_empty() {
+        return "No permissions are widened.\n".to_owned();
+    }
+    out.end_paragraph();
+    out.text
+}
+
+pub(super) fn add_grantees(out: &mut Lines, permissions: &[WidenedPermission]) {
+    let style = if out.has_width() { Actions::ByService } else { Actions::InFull };
+    for grantee in grantees(permissions, style) {
+        for (number, line) in grantee.lines().iter().enumerate() {
+            out.add(if number == 0 { 2 } else { 4 }, line);
+        }
+    }
+}
+
 /// Says how many stacks change.
 pub(super) fn headline(plans: &[StackView]) -> String {
-    match (plans.iter().filter(|plan| plan.changes).count(), plans.len()) {
+    let changing_count = plans.iter().filter(|plan| plan.changes).count();
+    match (changing_count, plans.len()) {
         (0, 0) => "No stack is planned.".to_owned(),
         (0, 1) => "Nothing to change.".to_owned(),
         (0, stack_count) => format!("Nothing to change in {stack_count} stacks."),
@@ -227,25 +184,7 @@ pub(super) fn details(plan: &StackView, verbose: bool) -> String {
 }
 
 fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
-    // The nested stack whose resources are being listed. It is empty for the stack itself. Each change of it gets a heading.
-    let mut current_nested_stack = "";
-    // Resources that all have the same change are written once, as a group. The others are in `single`.
-    let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
-    for group in &groups {
-        add_group(out, group);
-    }
-    for resource in single {
-        if resource.nested != current_nested_stack {
-            current_nested_stack = &resource.nested;
-            if current_nested_stack.is_empty() {
-                out.add(2, "in the stack itself");
-            } else {
-                out.add(2, &format!("in nested stack {}", name_of(plan, current_nested_stack)));
-            }
-        }
-        add_resource(out, resource, plan, if current_nested_stack.is_empty() { 2 } else { 4 }, verbose);
-    }
-
+    add_resources(out, plan, verbose);
     for moved in moves_in_words(plan) {
         out.add(2, &moved);
     }
@@ -264,25 +203,67 @@ fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
     }
 }
 
-/// Writes the settings, outputs and exports that change.
-fn add_values(out: &mut Lines, plan: &StackView, verbose: bool) {
-    add_section(out, "settings", plan.settings.iter(), |out, setting| {
-        add_value_line(out, 4, ValueLine::from_difference(setting));
-    });
-    let outputs = plan.outputs.iter().filter(|output| verbose || !repeats_export(output));
-    add_section(out, "outputs", outputs, |out, output| match automatic_output_in_words(output) {
-        Some(words) if !verbose => out.add(4, &words),
-        _ if verbose => add_value_line(out, 4, ValueLine::from_output(output)),
-        _ => add_output(out, output),
-    });
-    add_section(out, "exports", plan.exports.iter(), |out, entry| match automatic_export_in_words(entry) {
-        Some(words) if !verbose => out.add(4, &words),
-        _ => add_export(out, entry, plan),
-    });
+/// Writes the groups of resources with the same change, and then each other resource under the heading of its nested stack.
+fn add_resources(out: &mut Lines, plan: &StackView, verbose: bool) {
+    let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
+    for group in &groups {
+        add_group(out, group);
+    }
+
+    // The path is empty for the stack itself.
+    let mut current_nested_stack = "";
+    for resource in single {
+        if resource.nested != current_nested_stack {
+            current_nested_stack = &resource.nested;
+            if current_nested_stack.is_empty() {
+                out.add(2, "in the stack itself");
+            } else {
+                out.add(2, &format!("in nested stack {}", name_of(plan, current_nested_stack)));
+            }
+        }
+        let indent = if current_nested_stack.is_empty() { 2 } else { 4 };
+        add_resource(out, resource, plan, indent, verbose);
+    }
 }
 
-/// Writes an output. A new one takes one line as long as its value is not known.
-fn add_output(out: &mut Lines, output: &OutputView) {
+/// Writes the settings, outputs and exports that change.
+fn add_values(out: &mut Lines, plan: &StackView, verbose: bool) {
+    if !plan.settings.is_empty() {
+        out.add(2, "settings");
+    }
+    for setting in &plan.settings {
+        add_value_line(out, 4, ValueLine::from_difference(setting));
+    }
+
+    let outputs: Vec<&OutputView> =
+        plan.outputs.iter().filter(|output| verbose || !repeats_export(output)).collect();
+    if !outputs.is_empty() {
+        out.add(2, "outputs");
+    }
+    for output in outputs {
+        if verbose {
+            add_value_line(out, 4, ValueLine::from_output(output));
+        } else {
+            add_brief_output(out, output);
+        }
+    }
+
+    if !plan.exports.is_empty() {
+        out.add(2, "exports");
+    }
+    for export in &plan.exports {
+        match automatic_export_in_words(export) {
+            Some(purpose) if !verbose => out.add(4, &purpose),
+            _ => add_export(out, export, plan),
+        }
+    }
+}
+
+/// Writes an output. One that CDK has generated is described in words, and a new one whose value is not known is cut to one line.
+fn add_brief_output(out: &mut Lines, output: &OutputView) {
+    if let Some(purpose) = automatic_output_in_words(output) {
+        return out.add(4, &purpose);
+    }
     match (&output.before, &output.after) {
         (None, Some(after)) if has_unknown(after) => {
             out.add_clipped(4, &format!("+ {}: {}", output.name, written(after)));
@@ -354,28 +335,7 @@ pub(super) fn add_resource(
     indent: usize,
     verbose: bool,
 ) {
-    let operation = resource.operation.get().copied();
-    let id = &resource.id;
-    let name = resource.path.clone().unwrap_or_else(|| ResourceAddress::borrowed(id).logical_id().into());
-    let mut first_line_parts = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
-    if verbose && resource.path.is_some() {
-        first_line_parts.push(id.to_owned());
-    }
-
-    let remarks: Vec<String> = operation_in_words(resource).into_iter().chain(comeback(resource)).collect();
-    if !remarks.is_empty() {
-        first_line_parts.push(remarks.join("; "));
-    }
-    if resource.repoints {
-        first_line_parts.push("only its assets moved".to_owned());
-    }
-
-    // A new resource gets no properties, unless the output is verbose.
-    let is_brief = resource.is(Operation::Create) && !verbose;
-    match first_line_parts.as_slice() {
-        [name, type_name] if is_brief => out.add_named(indent, name, &format!("  {type_name}")),
-        _ => out.add(indent, &first_line_parts.join("  ")),
-    }
+    add_resource_line(out, resource, indent, verbose);
 
     let indent = indent + 4;
     if let Some(uncertainty) = uncertainty_in_words(resource) {
@@ -384,21 +344,78 @@ pub(super) fn add_resource(
     if let Some(risk) = risk_in_words(resource) {
         out.add(indent, &format!("! {risk}"));
     }
-    if is_brief {
+    if !is_brief(resource, verbose) {
+        add_statements(out, resource, plan, indent, verbose);
+        add_properties(out, resource, indent, verbose);
+    }
+}
+
+/// Whether a resource is shown without its properties. A new resource is, unless the output is verbose.
+fn is_brief(resource: &ResourceView, verbose: bool) -> bool {
+    resource.is(Operation::Create) && !verbose
+}
+
+/// Writes the first line of a resource: its sign, name and type, and remarks on the operation.
+fn add_resource_line(out: &mut Lines, resource: &ResourceView, indent: usize, verbose: bool) {
+    let operation = resource.operation.get().copied();
+    let id = &resource.id;
+    let name = resource.path.clone().unwrap_or_else(|| ResourceAddress::borrowed(id).logical_id().into());
+    let mut parts = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
+    if verbose && resource.path.is_some() {
+        parts.push(id.to_owned());
+    }
+
+    let remarks: Vec<String> =
+        operation_in_words(resource).into_iter().chain(reuse_or_empty_in_words(resource)).collect();
+    if !remarks.is_empty() {
+        parts.push(remarks.join("; "));
+    }
+    if resource.repoints {
+        parts.push("only its assets moved".to_owned());
+    }
+
+    match parts.as_slice() {
+        [name, type_name] if is_brief(resource, verbose) => {
+            out.add_named(indent, name, &format!("  {type_name}"));
+        }
+        _ => out.add(indent, &parts.join("  ")),
+    }
+}
+
+/// Returns the character at the beginning of a resource's line.
+fn sign(operation: Option<Operation>) -> char {
+    match operation {
+        Some(Operation::Create) => '+',
+        Some(Operation::Adopt) => '*',
+        Some(Operation::Update) => '~',
+        Some(Operation::Replace) => '±',
+        Some(Operation::Delete) => '-',
+        Some(Operation::Retain) => '=',
+        Some(Operation::Note) => '·',
+        Some(Operation::Check) | None => '?',
+    }
+}
+
+/// Writes the policy statements that change.
+fn add_statements(out: &mut Lines, resource: &ResourceView, plan: &StackView, indent: usize, verbose: bool) {
+    if resource.statements.is_empty() {
         return;
     }
 
     // If the statements only allow more, the list of wider permissions at the end already shows them.
-    let widens_statements = plan.permissions.iter().any(|permission| permission.id == resource.id)
-        && !resource.statements.is_empty();
-    if widens_statements && !verbose && permission::only_allows_more(&resource.statements) {
+    let has_wider_permissions = plan.permissions.iter().any(|permission| permission.id == resource.id);
+    let is_shown_at_end = has_wider_permissions && permission::only_allows_more(&resource.statements);
+    if is_shown_at_end && !verbose {
         out.add(indent, "+ wider permissions");
     } else {
         for statement in permission::statements_in_words(&resource.statements) {
             out.add(indent, &statement);
         }
     }
+}
 
+/// Writes the deletion policies and the properties that change, and warns of the manual changes in AWS that they overwrite.
+fn add_properties(out: &mut Lines, resource: &ResourceView, indent: usize, verbose: bool) {
     for property in resource.policies.iter().chain(other_properties(resource)) {
         if !verbose && is_new_code(property) {
             out.add(indent, "~ new code");
@@ -414,39 +431,59 @@ pub(super) fn add_resource(
     }
 }
 
+/// The line of a property, a setting, an output or an export.
+#[derive(Clone, Copy)]
+struct ValueLine<'v> {
+    sign: char,
+    name: &'v str,
+    before: Option<&'v Value>,
+    after: Option<&'v Value>,
+}
+
+impl<'v> ValueLine<'v> {
+    fn new(name: &'v str, before: Option<&'v Value>, after: Option<&'v Value>) -> Self {
+        let sign = match (before, after) {
+            (None, _) => '+',
+            (_, None) => '-',
+            _ => '~',
+        };
+        Self { sign, name, before, after }
+    }
+
+    fn from_difference(difference: &'v Difference) -> Self {
+        Self::new(&difference.path, difference.before.as_ref(), difference.after.as_ref())
+    }
+
+    fn from_output(output: &'v OutputView) -> Self {
+        Self::new(&output.name, output.before.as_ref(), output.after.as_ref())
+    }
+}
+
 /// Writes `sign name: before → after`, on one line if it fits.
 fn add_value_line(out: &mut Lines, indent: usize, line: ValueLine<'_>) {
     let ValueLine { sign, name, before, after } = line;
-    let values: Vec<String> = match (before.map(written), after.map(written)) {
-        // Two different secrets can be written alike.
-        (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
-        (Some(before), Some(after)) if indent + 4 + columns(&before).max(columns(&after)) > WIDTH => {
-            shortened(&before, &after).into()
-        }
-        (before, after) => before.into_iter().chain(after).collect(),
-    };
+    let values = values_as_text(before, after, indent + 4);
     let joined = format!("{sign} {name}: {}", values.join(" → "));
     if out.fits(indent, &joined) {
         return out.add(indent, &joined);
     }
+
+    // Otherwise each value gets a line of its own, and the second one has the arrow.
     out.add(indent, &format!("{sign} {name}:"));
     for (mark, value) in ["  ", "→ "].iter().zip(values) {
         out.add_hanging(&format!("{:indent$}  {mark}", ""), indent + 4, &value);
     }
 }
 
-/// Writes a title and its entries, or nothing if there are no entries.
-fn add_section<T>(
-    out: &mut Lines,
-    title: &str,
-    entries: impl Iterator<Item = T>,
-    add_entry: impl Fn(&mut Lines, T),
-) {
-    for (number, entry) in entries.enumerate() {
-        if number == 0 {
-            out.add(2, title);
+/// Returns the texts of the values that exist. If one of two is too long for a line at `indent`, both lose what they have in common.
+fn values_as_text(before: Option<&Value>, after: Option<&Value>, indent: usize) -> Vec<String> {
+    match (before.map(written), after.map(written)) {
+        // Two different secrets can be written alike.
+        (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
+        (Some(before), Some(after)) if indent + columns(&before).max(columns(&after)) > WIDTH => {
+            shortened(&before, &after).into()
         }
-        add_entry(out, entry);
+        (before, after) => before.into_iter().chain(after).collect(),
     }
 }
 

@@ -21,14 +21,11 @@ pub fn without_moves(moving: &[StackView], recreating: &[StackView], width: Opti
 
     let empty_plan = StackView::default();
     for plan in readable(recreating, verbose) {
-        let is_same_stack = |other: &&StackView| {
-            other.stack == plan.stack && other.region == plan.region && other.account == plan.account
-        };
-        let plan_with_moves = moving.iter().find(is_same_stack).unwrap_or(&empty_plan);
+        let plan_with_moves = moving.iter().find(|other| is_same_stack(&plan, other)).unwrap_or(&empty_plan);
 
         for resource in &plan.resources {
             let is_at_risk = resource.removes() || resource.loses_data || resource.has_hotfixes();
-            if is_at_risk && !plan_with_moves.resources.iter().any(|other| has_same_fate(resource, other)) {
+            if is_at_risk && !is_shown_in(plan_with_moves, resource) {
                 add_resource(&mut out, resource, &plan, 2, verbose);
             }
         }
@@ -45,7 +42,16 @@ pub fn without_moves(moving: &[StackView], recreating: &[StackView], width: Opti
     out.text
 }
 
-fn has_same_fate(resource: &ResourceView, other: &ResourceView) -> bool {
+fn is_same_stack(plan: &StackView, other: &StackView) -> bool {
+    plan.stack == other.stack && plan.region == other.region && plan.account == other.account
+}
+
+/// Whether a plan already shows the same operation on a resource, with the same risks.
+fn is_shown_in(plan: &StackView, resource: &ResourceView) -> bool {
+    plan.resources.iter().any(|other| has_same_outcome(resource, other))
+}
+
+fn has_same_outcome(resource: &ResourceView, other: &ResourceView) -> bool {
     resource.id == other.id
         && resource.operation == other.operation
         && resource.may_replace == other.may_replace

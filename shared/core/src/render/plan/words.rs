@@ -21,55 +21,73 @@ const LISTED_DEPARTURES: usize = 3;
 
 /// Returns the warning for a resource that may be replaced, or whose data the app loses.
 pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
+    // The special cases come first.
+    if resource.gives_up_store {
+        return Some(
+            "the app switches from a resource in another stack to a new, empty one; to keep the data, \
+             move the old resource with `--moves auto`",
+        );
+    }
+    let leaves_old_resource_untouched = resource.is(Operation::Create) || resource.is(Operation::Note);
+    if resource.loses_data && leaves_old_resource_untouched {
+        return Some(
+            "the app gets a new, empty resource instead of the old one, which is retained and stays in \
+             AWS with its data",
+        );
+    }
+
+    if resource.may_replace {
+        Some(possible_replacement_warning(resource))
+    } else if resource.loses_data {
+        Some(data_loss_warning(resource))
+    } else if resource.refuses_replacement {
+        Some("the update is tried; if AWS wants a replacement, the deploy fails and keeps the resource")
+    } else {
+        None
+    }
+}
+
+/// Says what would become of the old resource if the update turned into a replacement.
+fn possible_replacement_warning(resource: &ResourceView) -> &'static str {
     use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
 
-    // The first arm that matches wins, so the special cases come first. `may_replace` says that a replacement is possible but not
-    // certain, and `policy` says what happens to the old resource.
-    Some(match (resource.may_replace, resource.policy) {
-        _ if resource.gives_up_store => {
-            "the app switches from a resource in another stack to a new, empty one; to keep the data, \
-             move the old resource with `--moves auto`"
-        }
-        _ if resource.loses_data && (resource.is(Operation::Create) || resource.is(Operation::Note)) => {
-            "the app gets a new, empty resource instead of the old one, which is retained and stays in \
-             AWS with its data"
-        }
-        (false, _)
-            if resource.loses_data && resource.is(Operation::Update) && holds_data(&resource.type_name) =>
-        {
-            "its whole value is replaced, so fields that were filled in by hand are lost"
-        }
-        (true, Some(Retain | RetainExceptOnCreate)) if resource.loses_data => {
+    match resource.policy {
+        Some(Retain | RetainExceptOnCreate) if resource.loses_data => {
             "may be replaced by an empty one, the old one would stay in AWS"
         }
-        (true, Some(Retain | RetainExceptOnCreate)) => "may be replaced, the old one would stay in AWS",
-        (true, Some(Snapshot)) => "may be replaced, data would be left only in a snapshot",
-        (true, _) if !resource.loses_data => "may be replaced",
-        (true, _) => "may be replaced, data would be lost",
-        (false, _) if resource.refuses_replacement && !resource.loses_data => {
-            "the update is tried; if AWS wants a replacement, the deploy fails and keeps the resource"
-        }
-        (false, _) if !resource.loses_data => return None,
-        (false, _) if resource.is_retained() => {
-            "the app gets an empty one; the old one stays in AWS with its data"
-        }
-        (false, Some(Snapshot)) => "its data is left only in a snapshot",
-        (false, _) if is_custom(&resource.type_name) => {
-            "this custom resource deletes the data of another resource"
-        }
-        (false, _) => "its data is lost",
-    })
+        Some(Retain | RetainExceptOnCreate) => "may be replaced, the old one would stay in AWS",
+        Some(Snapshot) => "may be replaced, data would be left only in a snapshot",
+        _ if resource.loses_data => "may be replaced, data would be lost",
+        _ => "may be replaced",
+    }
+}
+
+/// Says how the app loses the data of a resource, and where that data is left.
+fn data_loss_warning(resource: &ResourceView) -> &'static str {
+    if resource.is(Operation::Update) && holds_data(&resource.type_name) {
+        "its whole value is replaced, so fields that were filled in by hand are lost"
+    } else if resource.is_retained() {
+        "the app gets an empty one; the old one stays in AWS with its data"
+    } else if matches!(resource.policy, Some(DeletionPolicy::Snapshot)) {
+        "its data is left only in a snapshot"
+    } else if is_custom(&resource.type_name) {
+        "this custom resource deletes the data of another resource"
+    } else {
+        "its data is lost"
+    }
 }
 
 /// Says that a rollback reuses an earlier resource (`returns` has its physical id), or that the app gets an empty resource although no
 /// data is deleted.
-pub(super) fn comeback(resource: &ResourceView) -> Option<String> {
+pub(super) fn reuse_or_empty_in_words(resource: &ResourceView) -> Option<String> {
     match &resource.returns {
         Some(id) if holds_data(&resource.type_name) => Some(format!("`{id}` returns with its data")),
         Some(id) => Some(format!("`{id}` returns")),
         None if resource.is_created_empty => Some("is created empty".to_owned()),
-        None => (leaves_data_behind(resource) && !resource.loses_data)
-            .then(|| "is created empty; the old one stays in AWS with its data".to_owned()),
+        None if leaves_data_behind(resource) && !resource.loses_data => {
+            Some("is created empty; the old one stays in AWS with its data".to_owned())
+        }
+        None => None,
     }
 }
 
@@ -81,14 +99,19 @@ fn leaves_data_behind(resource: &ResourceView) -> bool {
 
 /// Returns the changed properties of a resource, without the policy documents whose changed statements are listed separately.
 pub(super) fn other_properties(resource: &ResourceView) -> Vec<&Difference> {
-    let is_in_listed_policy = |difference: &Difference| {
-        let mut path = difference.path.split(['.', '[']);
-        let property = path.next().unwrap_or_default();
-        let is_policy_as_json_text = text_of(difference.after.as_ref()).contains("\"Statement\"");
-        (is_policy_as_json_text || path.any(|name| name == "Statement"))
-            && resource.statements.iter().any(|statement| statement.property == property)
-    };
-    resource.properties.iter().filter(|difference| !is_in_listed_policy(difference)).collect()
+    resource.properties.iter().filter(|difference| !is_shown_as_statements(resource, difference)).collect()
+}
+
+/// Whether a difference is inside a policy document whose changed statements the resource lists.
+fn is_shown_as_statements(resource: &ResourceView, difference: &Difference) -> bool {
+    let mut path = difference.path.split(['.', '[']);
+    let property = path.next().unwrap_or_default();
+    let is_inside_statement = path.any(|name| name == "Statement");
+    let is_policy_as_json_text = text_of(difference.after.as_ref()).contains("\"Statement\"");
+    if !is_inside_statement && !is_policy_as_json_text {
+        return false;
+    }
+    resource.statements.iter().any(|statement| statement.property == property)
 }
 
 /// Says what an operation means for its resource, unless its name says it all.
@@ -111,6 +134,8 @@ pub(super) fn operation_in_words(resource: &ResourceView) -> Option<String> {
 /// which of its own properties may replace it.
 pub(super) fn uncertainty_in_words(resource: &ResourceView) -> Option<String> {
     let Some(inputs) = &resource.uncertain_inputs else { return replacing_properties_in_words(resource) };
+
+    // For example: "also changes if any of Db.Port, Db.Address does, which is not expected".
     let also = if resource.is(Operation::Check) { "" } else { "also " };
     let any = if inputs.names.len() > 1 { "any of " } else { "" };
     let outlook = if inputs.expected_to_stay { ", which is not expected" } else { "" };
@@ -128,8 +153,10 @@ fn replacing_properties_in_words(resource: &ResourceView) -> Option<String> {
     let names: IndexSet<&str> =
         changed.filter(|name| schema.is_conditional_create_only(&PropertyPath::new([*name]))).collect();
     let names = Vec::from_iter(names);
-    (!names.is_empty())
-        .then(|| format!("only AWS can tell whether the new {} needs a new resource", listed(&names)))
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!("only AWS can tell whether the new {} needs a new resource", listed(&names)))
 }
 
 /// Returns the warning below the line of [`uncertainty_in_words`]. It begins with "then" if the risk exists only when those
@@ -143,39 +170,49 @@ pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
 
 /// Describes the moves of a plan: those that a deploy makes, and those that it does not.
 pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
-    let names_of = |ends: &[MoveEnd]| ends.iter().map(MoveEnd::name).collect::<Vec<_>>().join(", ");
-
-    // If many resources move to one stack, they are only counted here. The plan of that stack lists them.
-    let mut departures = IndexMap::<&str, usize>::new();
-    for moved in plan.moves.iter().filter(|moved| moved.to.stack != plan.stack) {
-        *departures.entry(moved.to.stack.as_str()).or_default() += 1;
-    }
-    departures.retain(|_, count| *count > LISTED_DEPARTURES);
-
-    let listed_moves = plan.moves.iter().filter(|moved| !departures.contains_key(moved.to.stack.as_str()));
-
-    let made = listed_moves
-        .map(|moved| format!("> {} moves to {}  {}", moved.from.name(), moved.to.name(), moved.type_name))
-        .chain(departures.iter().map(|(stack, count)| format!("> {count} resources move to {stack}")));
-
-    let offered = plan.offered_moves.iter().map(|offer| {
-        format!(
+    let mut lines = planned_moves_in_words(plan);
+    for offer in &plan.offered_moves {
+        lines.push(format!(
             "! {} is equal to {}: if you only renamed or moved it, `--moves auto` keeps the resource \
-         instead of creating a new one",
+             instead of creating a new one",
             offer.from.name(),
             offer.to.name()
-        )
-    });
-
-    let ambiguous = plan.ambiguous_moves.iter().map(|ambiguous_move| {
-        format!(
+        ));
+    }
+    for ambiguous_move in &plan.ambiguous_moves {
+        lines.push(format!(
             "! which of {} becomes which of {} is ambiguous: if you renamed or moved them, list the \
              pairs in a file for `--moves FILE`; otherwise new resources are created",
-            names_of(&ambiguous_move.from),
-            names_of(&ambiguous_move.to)
-        )
-    });
-    made.chain(offered).chain(ambiguous).collect()
+            joined_names(&ambiguous_move.from),
+            joined_names(&ambiguous_move.to)
+        ));
+    }
+    lines
+}
+
+/// Describes the moves that a deploy makes. If many resources move to one other stack, they are only counted, because the plan of
+/// that stack lists them.
+fn planned_moves_in_words(plan: &StackView) -> Vec<String> {
+    let mut counts_by_destination = IndexMap::<&str, usize>::new();
+    for moved in plan.moves.iter().filter(|moved| moved.to.stack != plan.stack) {
+        *counts_by_destination.entry(moved.to.stack.as_str()).or_default() += 1;
+    }
+    counts_by_destination.retain(|_, count| *count > LISTED_DEPARTURES);
+
+    let mut lines = Vec::new();
+    for moved in &plan.moves {
+        if !counts_by_destination.contains_key(moved.to.stack.as_str()) {
+            lines.push(format!("> {} moves to {}  {}", moved.from.name(), moved.to.name(), moved.type_name));
+        }
+    }
+    for (stack, count) in counts_by_destination {
+        lines.push(format!("> {count} resources move to {stack}"));
+    }
+    lines
+}
+
+fn joined_names(ends: &[MoveEnd]) -> String {
+    ends.iter().map(MoveEnd::name).collect::<Vec<_>>().join(", ")
 }
 
 /// Names the stack of a plan with its region, and with its account if the plans of the run are of several.
@@ -194,7 +231,8 @@ pub(super) fn automatic_export_in_words(export: &ExportView) -> Option<String> {
 
     // A stack may be written as `Stack (region)`. Keep only its name.
     let users: IndexSet<&str> = users.filter_map(|user| user.split(' ').next()).collect();
-    automatic_value_in_words(&export.output, &Vec::from_iter(users), export.because.is_some())
+    let is_replaced = export.because.is_some();
+    automatic_value_in_words(&export.output, &Vec::from_iter(users), is_replaced)
 }
 
 /// Says what becomes of an output that CDK has made. Returns `None` for other outputs.
@@ -203,7 +241,7 @@ pub(super) fn automatic_output_in_words(output: &OutputView) -> Option<String> {
     automatic_value_in_words(output, &[], is_replaced)
 }
 
-/// Words the change of an automatic output or export. `is_replaced` says that its value names a resource that is replaced or deleted.
+/// Describes the change of an automatic output or export. `is_replaced` says that its value names a resource that is replaced or deleted.
 fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bool) -> Option<String> {
     // Only an automatic output has `holds`, which says in words what its value is.
     let holds = output.holds.as_ref()?;
@@ -212,9 +250,6 @@ fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bo
         1 => format!("{} uses {holds}", listed(users)),
         _ => format!("{} use {holds}", listed(users)),
     };
-    // A pending value is a `Ref` or an attribute that the deploy has yet to produce. Any other unknown value may stay the same.
-    let is_pending =
-        |value: &serde_json::Value| unknowns(value).any(|reason| reason.pending_value().is_some());
     Some(match (&output.before, &output.after) {
         (None, _) => format!("+ {who_uses_it}"),
         (_, Some(_)) if is_replaced => format!("~ {who_uses_it}, which is replaced"),
@@ -226,6 +261,11 @@ fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bo
             format!("- {holds} is no longer exported, and is currently imported by {}", listed(users))
         }
     })
+}
+
+/// Whether a value has a `Ref` or an attribute that the deploy has yet to produce. Any other unknown value may stay the same.
+fn is_pending(value: &serde_json::Value) -> bool {
+    unknowns(value).any(|reason| reason.pending_value().is_some())
 }
 
 /// Whether an output only repeats an export that CDK has made. That is so for every automatic output, except those for

@@ -13,11 +13,11 @@ use crate::run::documents::done::DoneStep;
 use crate::run::documents::result::{RunResult, StackResult};
 use crate::run::id_in_run;
 
-/// Returns the page for a run, or `None` if the run did nothing to any resource. `levels` has the stacks of
-/// the run, as its configuration orders them, or nothing if that is not known.
+/// Returns the page for a run, or `None` if the run did nothing to any resource. `levels` says which stacks of the run depend on
+/// which. It is empty if that is not known.
 pub fn page(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Option<String> {
     let timeline = Timeline::new(result, levels);
-    (!timeline.bars.is_empty()).then(|| page::html(result, &timeline))
+    if timeline.bars.is_empty() { None } else { Some(page::html(result, &timeline)) }
 }
 
 /// The steps of all stacks in the order in which they started.
@@ -47,9 +47,12 @@ impl<'r> Timeline<'r> {
     fn new(result: &'r RunResult, levels: &[Vec<StackOfLevel>]) -> Self {
         let mut bars = Vec::new();
         for (stack, stack_result) in result.stacks.iter().enumerate() {
-            let done = stack_result.steps.iter().flatten().map(|step| (step, false));
-            let failed = stack_result.failed.iter().map(|step| (step, true));
-            bars.extend(done.chain(failed).map(|(step, failed)| Bar { step, failed, stack }));
+            for step in stack_result.steps.iter().flatten() {
+                bars.push(Bar { step, failed: false, stack });
+            }
+            for step in &stack_result.failed {
+                bars.push(Bar { step, failed: true, stack });
+            }
         }
         bars.sort_by_key(|bar| (bar.step.started, bar.end()));
         let related_stacks = related_stacks(result, levels);
@@ -71,14 +74,8 @@ type Pairs = BTreeSet<(usize, usize)>;
 /// Returns each pair of stacks in which one depends on the other, directly or indirectly. Both orders of a pair are included.
 fn related_stacks(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
     let ids: Vec<String> = result.stacks.iter().map(|stack| id_in_run(&stack.summary.key())).collect();
-    let positions_of_needs = |stack: &StackResult| {
-        let is_this_stack = |stack_of_level: &&StackOfLevel| {
-            stack.summary.stack == stack_of_level.stack && stack.summary.region == stack_of_level.region
-        };
-        let needs = levels.iter().flatten().filter(is_this_stack).flat_map(|stack| &stack.needs);
-        needs.filter_map(|need| ids.iter().position(|id| id == need)).collect()
-    };
-    let direct_needs: Vec<Vec<usize>> = result.stacks.iter().map(positions_of_needs).collect();
+    let direct_needs: Vec<Vec<usize>> =
+        result.stacks.iter().map(|stack| direct_dependencies(stack, levels, &ids)).collect();
 
     let mut pairs = Pairs::new();
     for stack in 0..ids.len() {
@@ -92,39 +89,63 @@ fn related_stacks(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
     pairs
 }
 
+/// Returns the positions in `ids` of the stacks on which `stack` depends directly.
+fn direct_dependencies(stack: &StackResult, levels: &[Vec<StackOfLevel>], ids: &[String]) -> Vec<usize> {
+    let mut positions = Vec::new();
+    for entry in levels.iter().flatten() {
+        if stack.summary.stack == entry.stack && stack.summary.region == entry.region {
+            for need in &entry.needs {
+                positions.extend(ids.iter().position(|id| id == need));
+            }
+        }
+    }
+    positions
+}
+
 /// Returns the critical path in the order of time. It is found backwards: the step that ended last, the step that it waited for,
 /// and so on.
 fn critical_path(bars: &[Bar<'_>], related_stacks: &Pairs) -> Vec<usize> {
-    let last = (0..bars.len()).max_by_key(|position| bars.get(*position).map(Bar::end));
-    let mut path: Vec<usize> =
-        std::iter::successors(last, |position| blocking_step(bars, related_stacks, *position)).collect();
+    let mut path = Vec::new();
+    let mut next = last_to_end(bars, 0..bars.len());
+    while let Some(position) = next {
+        path.push(position);
+        next = blocking_step(bars, related_stacks, position);
+    }
     path.reverse();
     path
 }
 
 /// Returns the position of the step that kept the step at `position` from starting earlier.
 fn blocking_step(bars: &[Bar<'_>], related_stacks: &Pairs, position: usize) -> Option<usize> {
-    let (earlier, later) = bars.split_at_checked(position)?;
-    let bar = later.first()?;
-
-    let waited_for = bar.step.waited_for.as_ref();
-    let is_dependency =
-        |other: &Bar<'_>| other.stack == bar.stack && Some(&other.step.logical_id) == waited_for;
-    let dependency = earlier.iter().enumerate().rfind(|(_, other)| is_dependency(other));
+    let bar = bars.get(position)?;
+    let earlier_bars = bars.get(..position)?;
+    let dependency = earlier_bars.iter().rposition(|earlier| has_waited_for(bar, earlier));
 
     // A step without a dependency has waited for its turn, or for the deletes or the rollback to begin. Any step may also have
     // waited for a related stack, even if its dependency was created early. Each of these waits ends when another step ends.
-    let may_have_blocked = |other: &Bar<'_>| {
-        let is_candidate = if other.stack == bar.stack {
+    let mut candidates = Vec::new();
+    for (earlier_position, earlier) in earlier_bars.iter().enumerate() {
+        let may_have_blocked = if earlier.stack == bar.stack {
             dependency.is_none()
         } else {
-            related_stacks.contains(&(other.stack, bar.stack))
+            related_stacks.contains(&(earlier.stack, bar.stack))
         };
-        is_candidate && other.end() <= bar.step.started
-    };
+        if may_have_blocked && earlier.end() <= bar.step.started {
+            candidates.push(earlier_position);
+        }
+    }
+    candidates.extend(dependency);
+    last_to_end(bars, candidates)
+}
 
-    let candidates = earlier.iter().enumerate().filter(|(_, other)| may_have_blocked(other));
-    candidates.chain(dependency).max_by_key(|(_, other)| other.end()).map(|(position, _)| position)
+/// Whether the step of `bar` names the resource of `earlier` as the dependency that it waited for.
+fn has_waited_for(bar: &Bar<'_>, earlier: &Bar<'_>) -> bool {
+    earlier.stack == bar.stack && bar.step.waited_for.as_ref() == Some(&earlier.step.logical_id)
+}
+
+/// Returns the one of these `positions` whose step ended last.
+fn last_to_end(bars: &[Bar<'_>], positions: impl IntoIterator<Item = usize>) -> Option<usize> {
+    positions.into_iter().max_by_key(|position| bars.get(*position).map(Bar::end))
 }
 
 #[cfg(test)]

@@ -26,7 +26,11 @@ const NOTABLE_WAIT: i64 = 200;
 pub(super) fn html(result: &RunResult, timeline: &Timeline<'_>) -> String {
     let scale = Scale { start: timeline.start(), length: (timeline.end() - timeline.start()).max(1) };
     let grid_interval = scale.grid_interval();
-    let stacks = result.stacks.iter().enumerate();
+    let mut stack_rows = String::new();
+    for (position, stack) in result.stacks.iter().enumerate() {
+        stack_rows.push_str(&rows(position, stack, timeline, &scale));
+    }
+
     fill(
         PAGE,
         &[
@@ -34,8 +38,8 @@ pub(super) fn html(result: &RunResult, timeline: &Timeline<'_>) -> String {
             ("{legend}", legend(timeline)),
             ("{grid}", percent(scale.share(grid_interval))),
             ("{axis}", axis(&scale, grid_interval)),
-            ("{stacks}", stacks.map(|(position, stack)| rows(position, stack, timeline, &scale)).collect()),
-            ("{idle}", idle(result)),
+            ("{stacks}", stack_rows),
+            ("{idle}", idle_stacks(result)),
         ],
     )
 }
@@ -104,15 +108,14 @@ fn axis_label(milliseconds: i64, grid_interval: i64) -> String {
 }
 
 fn axis(scale: &Scale, grid_interval: i64) -> String {
-    let times = (0..=scale.length / grid_interval).map(|number| number * grid_interval);
-    let label = |time: i64| {
-        format!(
-            "<span style=\"left:{}%\">{}</span>",
-            percent(scale.share(time)),
-            axis_label(time, grid_interval)
-        )
-    };
-    times.map(label).collect()
+    let mut out = String::new();
+    for number in 0..=scale.length / grid_interval {
+        let time = number * grid_interval;
+        let left_percent = percent(scale.share(time));
+        let _ =
+            write!(out, "<span style=\"left:{left_percent}%\">{}</span>", axis_label(time, grid_interval));
+    }
+    out
 }
 
 /// Whether all of these steps leave their resources in AWS.
@@ -168,64 +171,79 @@ fn bar_class(bar: &Bar<'_>) -> &'static str {
 
 fn legend(timeline: &Timeline<'_>) -> String {
     let used_classes: BTreeSet<&str> = timeline.bars.iter().map(bar_class).collect();
-    let legend_entry =
-        |bar_class: &str| format!("<span class=\"key\"><i class=\"{bar_class}\"></i>{bar_class}</span>\n");
-    BAR_CLASSES.into_iter().filter(|bar_class| used_classes.contains(bar_class)).map(legend_entry).collect()
+    let mut out = String::new();
+    for class in BAR_CLASSES {
+        if used_classes.contains(class) {
+            let _ = writeln!(out, "<span class=\"key\"><i class=\"{class}\"></i>{class}</span>");
+        }
+    }
+    out
 }
 
 /// Returns the rows of a stack, in the order in which its steps started.
 fn rows(stack_position: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) -> String {
-    let bars_of_stack = timeline.bars.iter().enumerate().filter(|(_, bar)| bar.stack == stack_position);
-    let positions: Vec<usize> = bars_of_stack.map(|(position, _)| position).collect();
-    let bars = || positions.iter().filter_map(|position| timeline.bars.get(*position));
-    let (Some(start), Some(end)) = (bars().map(|bar| bar.step.started).min(), bars().map(Bar::end).max())
-    else {
-        return String::new();
-    };
-    let mut out = format!(
+    // The positions of the stack's bars in the timeline, in ascending order. Each of them gets one row.
+    let mut positions = Vec::new();
+    let mut bars = Vec::new();
+    for (position, bar) in timeline.bars.iter().enumerate() {
+        if bar.stack == stack_position {
+            positions.push(position);
+            bars.push(bar);
+        }
+    }
+
+    let Some(mut out) = stack_heading(stack, &bars, scale) else { return String::new() };
+    for row in 0..positions.len() {
+        add_step_row(&mut out, row, &positions, timeline, scale);
+    }
+    out.push_str("</tbody>\n");
+    out
+}
+
+/// Opens the rows of a stack with a heading, whose bar spans all steps. Returns `None` if the stack has no steps.
+fn stack_heading(stack: &StackResult, bars: &[&Bar<'_>], scale: &Scale) -> Option<String> {
+    let start = bars.iter().map(|bar| bar.step.started).min()?;
+    let end = bars.iter().copied().map(Bar::end).max()?;
+    Some(format!(
         "<tbody>\n<tr class=\"stack\"><th colspan=\"2\" scope=\"rowgroup\"><label><input type=\"checkbox\" class=\"fold\" checked> {} \
          <small>{} · {} · {}</small></label></th><td><div class=\"area\">{}</div></td></tr>\n",
         escaped(stack.summary.stack.as_str()),
         escaped(stack.summary.region.as_str()),
-        stack.summary.outcome.in_words_of_run(only_retain(bars())),
-        count_resources(bars()),
+        stack.summary.outcome.in_words_of_run(only_retain(bars.iter().copied())),
+        count_resources(bars.iter().copied()),
         bar_html(scale, start, end),
-    );
+    ))
+}
 
-    for (row, position) in positions.iter().enumerate() {
-        let Some(bar) = timeline.bars.get(*position) else { continue };
+/// Adds the row with the number `row` of a stack. `positions` has the position in the timeline for each row of that stack.
+fn add_step_row(out: &mut String, row: usize, positions: &[usize], timeline: &Timeline<'_>, scale: &Scale) {
+    let Some(&position) = positions.get(row) else { return };
+    let Some(bar) = timeline.bars.get(position) else { return };
+    let is_critical = timeline.critical_path.binary_search(&position).is_ok();
 
-        // The blocker is the step that kept this one from starting earlier. On the critical path, a line links the two if they
-        // are in the same stack.
-        let blocker = blocking_step(&timeline.bars, &timeline.related_stacks, *position);
-        let is_critical = timeline.critical_path.binary_search(position).is_ok();
-        let row_of_blocker = if is_critical {
-            blocker.and_then(|blocker| positions.binary_search(&blocker).ok())
-        } else {
-            None
-        };
-        let blocker = blocker.and_then(|blocker| timeline.bars.get(blocker));
+    // The blocker is the step that kept this one from starting earlier.
+    let blocker_position = blocking_step(&timeline.bars, &timeline.related_stacks, position);
+    let blocker = blocker_position.and_then(|index| timeline.bars.get(index));
+    let blocker_row = blocker_position.and_then(|index| positions.binary_search(&index).ok());
 
-        let link = match (row_of_blocker, blocker) {
-            (Some(above), Some(blocker)) => link(scale, bar, blocker, row - above),
-            _ => String::new(),
-        };
+    // On the critical path, a line links the two steps if they are in the same stack.
+    let link = match (blocker, blocker_row) {
+        (Some(blocker), Some(row_above)) if is_critical => link(scale, bar, blocker, row - row_above),
+        _ => String::new(),
+    };
 
-        let type_name = escaped(bar.step.type_name.as_deref().unwrap_or_default());
-        let name = escaped(&bar.step.logical_id);
-        let left_percent = percent(scale.position(bar.step.started));
-        let _ = writeln!(
-            out,
-            "<tr class=\"step {}{}\" tabindex=\"0\"><th scope=\"row\"><bdi>{name}</bdi></th><td>{type_name}</td><td><div class=\"area\">{link}{}\
+    let type_name = escaped(bar.step.type_name.as_deref().unwrap_or_default());
+    let name = escaped(&bar.step.logical_id);
+    let left_percent = percent(scale.position(bar.step.started));
+    let _ = writeln!(
+        out,
+        "<tr class=\"step {}{}\" tabindex=\"0\"><th scope=\"row\"><bdi>{name}</bdi></th><td>{type_name}</td><td><div class=\"area\">{link}{}\
              <div class=\"tip\" style=\"left:min({left_percent}%,100% - 280px)\"><strong>{name}</strong><br>{type_name}<br>{}</div></div></td></tr>",
-            bar_class(bar),
-            if is_critical { " path" } else { "" },
-            bar_html(scale, bar.step.started, bar.end()),
-            explanation(bar, blocker, scale, is_critical),
-        );
-    }
-    out.push_str("</tbody>\n");
-    out
+        bar_class(bar),
+        if is_critical { " path" } else { "" },
+        bar_html(scale, bar.step.started, bar.end()),
+        explanation(bar, blocker, scale, is_critical),
+    );
 }
 
 /// Returns a bar and its duration.
@@ -273,8 +291,10 @@ fn explanation(bar: &Bar<'_>, blocker: Option<&Bar<'_>>, scale: &Scale, is_criti
 
     if let Some(dependency) = &bar.step.waited_for {
         let _ = write!(out, "<br>It waited for {}", escaped(dependency));
-        let blocker = blocker.filter(|blocker| blocker.step.logical_id == *dependency);
-        let wait_for_turn = blocker.map_or(0, |blocker| bar.step.started - blocker.end());
+        let wait_for_turn = match blocker {
+            Some(blocker) if blocker.step.logical_id == *dependency => bar.step.started - blocker.end(),
+            _ => 0,
+        };
         if wait_for_turn >= NOTABLE_WAIT {
             let _ = write!(out, ", and then {} for its turn", duration(wait_for_turn));
         }
@@ -289,18 +309,18 @@ fn explanation(bar: &Bar<'_>, blocker: Option<&Bar<'_>>, scale: &Scale, is_criti
 }
 
 /// Lists the stacks in which nothing was done.
-fn idle(result: &RunResult) -> String {
-    let is_idle = |stack: &&StackResult| stack.steps.iter().flatten().chain(&stack.failed).next().is_none();
-    let describe = |stack: &StackResult| {
-        // `true` words a destroy as one that has retained everything, because a stack without steps has deleted no resource.
-        format!(
-            "{} ({}, {})",
-            stack.summary.stack,
-            stack.summary.region,
-            stack.summary.outcome.in_words_of_run(true)
-        )
-    };
-    let names: Vec<String> = result.stacks.iter().filter(is_idle).map(describe).collect();
+fn idle_stacks(result: &RunResult) -> String {
+    // A stack without steps has deleted no resource, so a destroy has retained all of them.
+    let retains_all = true;
+
+    let mut names = Vec::new();
+    for stack in &result.stacks {
+        let has_done_steps = stack.steps.as_ref().is_some_and(|steps| !steps.is_empty());
+        if !has_done_steps && stack.failed.is_empty() {
+            let outcome = stack.summary.outcome.in_words_of_run(retains_all);
+            names.push(format!("{} ({}, {outcome})", stack.summary.stack, stack.summary.region));
+        }
+    }
     if names.is_empty() {
         return String::new();
     }
