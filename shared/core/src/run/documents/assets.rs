@@ -94,18 +94,24 @@ pub struct Listing(BTreeMap<String, String>);
 impl Listing {
     /// Creates a listing from the keys of the objects, without the prefix, and their `ETag`s.
     pub fn new<'o>(objects: impl IntoIterator<Item = (&'o str, &'o str)>) -> Self {
-        // An invalid path can stay as it is, because no asset has one.
-        let canonical_path = |path: &str| canonical(path.as_bytes()).unwrap_or_else(|_| path.to_owned());
-        Self(objects.into_iter().map(|(key, etag)| (canonical_path(key), etag.to_owned())).collect())
+        let mut etags = BTreeMap::new();
+        for (key, etag) in objects {
+            // An invalid path can stay as it is, because no asset has one.
+            let path = canonical(key.as_bytes()).unwrap_or_else(|_| key.to_owned());
+            etags.insert(path, etag.to_owned());
+        }
+        Self(etags)
     }
 
     /// Returns the digest of a file, or of all files in a folder.
     fn digest(&self, path: &str) -> Digest {
+        let file = self.0.get_key_value(path);
         let folder = format!("{path}/");
         let objects_in_folder =
             self.0.range(folder.clone()..).take_while(|(key, _)| key.starts_with(&folder));
+
         let mut keys_and_etags = String::new();
-        for (key, etag) in self.0.get_key_value(path).into_iter().chain(objects_in_folder) {
+        for (key, etag) in file.into_iter().chain(objects_in_folder) {
             // Writing to a string cannot fail.
             let _ = writeln!(keys_and_etags, "{key:?} {etag:?}");
         }
@@ -136,8 +142,13 @@ impl Upload {
         let version = match &self.version {
             UploadVersion::Zip(etag) => UploadVersion::Zip(etag.clone()),
             UploadVersion::Prefix(digests) => {
-                let path_and_digest = |path: &str| Some((path.to_owned(), digests.get(path)?.clone()));
-                UploadVersion::Prefix(paths.into_iter().filter_map(path_and_digest).collect())
+                let mut selected = BTreeMap::new();
+                for path in paths {
+                    if let Some(digest) = digests.get(path) {
+                        selected.insert(path.to_owned(), digest.clone());
+                    }
+                }
+                UploadVersion::Prefix(selected)
             }
         };
         Self { address: self.address.clone(), version }
@@ -151,8 +162,12 @@ impl Upload {
         match (&self.version, found) {
             (UploadVersion::Zip(expected), FoundUpload::Zip(etag)) if expected == etag => Ok(()),
             (UploadVersion::Prefix(expected), FoundUpload::Prefix(listing)) => {
-                let changed = expected.iter().find(|(path, digest)| listing.digest(path) != **digest);
-                changed.map_or(Ok(()), |(path, _)| Err(upload_changed(&format!("{}{path}", self.address))))
+                for (path, digest) in expected {
+                    if listing.digest(path) != *digest {
+                        return Err(upload_changed(&format!("{}{path}", self.address)));
+                    }
+                }
+                Ok(())
             }
             _ => Err(upload_changed(&self.address)),
         }
@@ -167,11 +182,13 @@ pub fn missing_assets<'f>(
     let mut missing: BTreeSet<&str> =
         asset_paths.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
     for file in files {
-        // Tick off the file itself, and each folder above it.
-        for prefix_end in file.match_indices('/').map(|(index, _)| index).chain([file.len()]) {
-            missing.remove(file.get(..prefix_end).unwrap_or_default());
+        // The file is present, and so is each folder above it.
+        missing.remove(file);
+        for (slash_index, _) in file.match_indices('/') {
+            missing.remove(file.get(..slash_index).unwrap_or_default());
         }
     }
+
     let warning = |path: &str| {
         format!(
             "the assembly lacks the asset `{path}`: a deploy fails unless it is published already. Synthesize the app \
@@ -202,6 +219,7 @@ pub fn together(lists: Vec<StackAssets>) -> Result<Option<(Upload, Assets)>> {
     let Some(StackAssets { mut upload, mut assets, .. }) = lists.next() else { return Ok(None) };
 
     for list in lists {
+        // All stacks share one upload. But if it is a prefix, each list has the digests of only its own assets.
         if let (UploadVersion::Prefix(digests), UploadVersion::Prefix(other_digests)) =
             (&mut upload.version, list.upload.version)
         {

@@ -15,7 +15,7 @@ use crate::references::extract::by_export;
 use crate::references::imports::Reads;
 use crate::run::document;
 use crate::schema;
-use crate::stack_plan::Plan;
+use crate::stack_plan::{Plan, Step};
 use crate::state::stack_records::StackRecords;
 use crate::state::{CURRENT_VERSION, DeletionPolicy, Record};
 use crate::timestamp::Timestamp;
@@ -70,15 +70,21 @@ impl Begun {
     ///
     /// The step `begin` then sets `recovers`, `has_failed_deploy`, `at` and `earlier_expiry`.
     pub fn new(execution: &str, records: &StackRecords, new_stack_id: &str) -> Self {
-        let withdrawing = |record: &Record| by_export(record.withdrawing()).into_keys().collect();
+        let mut withdrawing = BTreeMap::new();
+        let mut reads = BTreeMap::new();
+        for (path, record) in records.all_records() {
+            let export_names: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
+            withdrawing.insert(path.to_owned(), export_names);
+            if let Ok(reads_of_stack) = Reads::from_record(record) {
+                reads.insert(path.to_owned(), reads_of_stack);
+            }
+        }
+
         Self {
             execution: execution.to_owned(),
             stack_id: stack_id_of(&records.record, new_stack_id),
             version: records.stored(&StackPath::ROOT).map(Record::version),
-            withdrawing: records
-                .all_records()
-                .map(|(path, record)| (path.to_owned(), withdrawing(record)))
-                .collect(),
+            withdrawing,
             recovers: false,
             has_failed_deploy: false,
             is_moving: records.record.has_unfinished_moves(),
@@ -87,10 +93,7 @@ impl Begun {
             earlier_expiry: None,
             retained: retained(&records.record),
             revision: records.revision(),
-            reads: records
-                .all_records()
-                .filter_map(|(path, record)| Some((path.to_owned(), Reads::from_record(record).ok()?)))
-                .collect(),
+            reads,
         }
     }
 
@@ -107,13 +110,7 @@ impl Begun {
     /// Whether the run may call the handler of a custom resource in this stack. This is derived from the plan,
     /// because the reports of the steps can be lost.
     pub fn may_call_handlers(&self, plan: &Plan) -> bool {
-        let previous_type_names = plan.steps().filter_map(|step| Some(step.before.as_ref()?.type_name()));
-        self.recovers
-            || plan
-                .steps()
-                .map(|step| &step.type_name)
-                .chain(previous_type_names)
-                .any(|type_name| schema::is_custom(type_name))
+        self.recovers || plan.steps().any(concerns_custom_resource)
     }
 
     /// Returns a text such as `8→9` if this run raises the record to the current version.
@@ -121,6 +118,12 @@ impl Begun {
         let old_version = self.version.filter(|version| *version < CURRENT_VERSION)?;
         Some(format!("{old_version}→{CURRENT_VERSION}"))
     }
+}
+
+/// Whether the resource of a step is a custom resource, before or after the step.
+fn concerns_custom_resource(step: &Step) -> bool {
+    let was_custom = step.before.as_ref().is_some_and(|state| schema::is_custom(state.type_name()));
+    was_custom || schema::is_custom(&step.type_name)
 }
 
 /// Returns the ids of the resources with the deletion policy `Retain`.
@@ -132,7 +135,10 @@ pub(crate) fn retained(record: &Record) -> BTreeSet<ResourceAddress> {
 
 /// Returns the recorded `AWS::StackId`, or `new_id` if there is none.
 pub fn stack_id_of(record: &Record, new_id: &str) -> String {
-    record.deploy().map_or_else(|| new_id.to_owned(), |deploy| deploy.stack_id)
+    match record.deploy() {
+        Some(deploy) => deploy.stack_id,
+        None => new_id.to_owned(),
+    }
 }
 
 #[cfg(test)]

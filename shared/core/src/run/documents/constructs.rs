@@ -33,10 +33,11 @@ impl Constructs {
 
     /// Returns the construct path of a resource, or else its logical id. `stack_id` is `name/region`.
     pub fn name<'a>(&'a self, stack_id: &str, logical_id: &'a str) -> &'a str {
-        self.stacks
-            .get(stack_id)
-            .and_then(|constructs| constructs.get(logical_id))
-            .map_or(logical_id, |construct| &construct.path)
+        let Some(constructs) = self.stacks.get(stack_id) else { return logical_id };
+        match constructs.get(logical_id) {
+            Some(construct) => &construct.path,
+            None => logical_id,
+        }
     }
 
     /// Adds construct paths by the ids of resources. A path that is known already stays. `stack_id` is `name/region`.
@@ -49,22 +50,20 @@ impl Constructs {
 
     /// Returns the construct paths of a stack's resources by their ids.
     pub fn paths(&self, key: &RecordKey) -> impl Iterator<Item = (ResourceAddress, String)> {
-        self.stacks
-            .get(&id_in_run(key))
-            .into_iter()
-            .flatten()
-            .map(|(id, construct)| (id.clone(), construct.path.clone()))
+        let constructs = self.stacks.get(&id_in_run(key)).into_iter().flatten();
+        constructs.map(|(id, construct)| (id.clone(), construct.path.clone()))
     }
 
     /// If an error is about a resource, adds the construct path and the place in the app's source that creates it.
     pub fn locate(&self, error: Error) -> Error {
-        // An error that combines several errors is located part by part.
-        if error.each().len() > 1 {
-            return Error::all(
-                error.each().iter().map(|single_error| self.locate(single_error.clone())).collect(),
-            )
-            .err()
-            .unwrap_or(error);
+        // An error that combines several errors is located part by part, and then combined again.
+        let parts = error.each();
+        if parts.len() > 1 {
+            let located_parts = parts.iter().map(|part| self.locate(part.clone())).collect();
+            return match Error::all(located_parts) {
+                Err(combined) => combined,
+                Ok(()) => error,
+            };
         }
 
         let Some(Construct { path, source }) = self.construct_in_error(&Cause::from(&error)) else {
@@ -89,15 +88,27 @@ impl Constructs {
         }
         let stack = detail_text("stack")?;
         let logical_id = detail_text("logicalId")?;
+
         let (root_stack_name, nested_path) = StackPath::split_stack_name(stack);
-        let is_stack_of_error = |stack_id: &str| {
-            stack_id.split_once('/').is_some_and(|(name, region)| {
-                name == root_stack_name
-                    && detail_text("region").is_none_or(|error_region| error_region == region)
-            })
-        };
-        let (_, constructs) = self.stacks.iter().find(|(stack_id, _)| is_stack_of_error(stack_id))?;
+        let constructs = self.constructs_of_stack(root_stack_name, detail_text("region"))?;
+        // An error of a nested stack may have the logical id within that stack, or the whole address.
         constructs.get(&nested_path.join(logical_id)).or_else(|| constructs.get(logical_id))
+    }
+
+    /// Returns the constructs of a stack. Without a region, the first stack with the name is taken.
+    fn constructs_of_stack(
+        &self,
+        wanted_name: &str,
+        wanted_region: Option<&str>,
+    ) -> Option<&BTreeMap<ResourceAddress, Construct>> {
+        for (stack_id, constructs) in &self.stacks {
+            let Some((name, region)) = stack_id.split_once('/') else { continue };
+            let region_matches = wanted_region.is_none_or(|wanted| wanted == region);
+            if name == wanted_name && region_matches {
+                return Some(constructs);
+            }
+        }
+        None
     }
 
     /// Returns a result whose steps have construct paths instead of logical ids. It is only for pages that people read.
@@ -106,8 +117,9 @@ impl Constructs {
         for stack in &mut result.stacks {
             let stack_id = id_in_run(&stack.summary.key());
             for step in stack.steps.iter_mut().flatten().chain(&mut stack.failed) {
-                for name in std::iter::once(&mut step.logical_id).chain(&mut step.waited_for) {
-                    *name = self.name(&stack_id, name).to_owned();
+                step.logical_id = self.name(&stack_id, &step.logical_id).to_owned();
+                if let Some(waited_for) = &mut step.waited_for {
+                    *waited_for = self.name(&stack_id, waited_for).to_owned();
                 }
             }
         }

@@ -71,6 +71,20 @@ pub struct LoggedStack {
 }
 
 impl LoggedStack {
+    /// Describes a stack that the run does not change, and of which nothing else is known.
+    fn unchanged(place: StackOfLevel) -> Self {
+        Self {
+            place,
+            app: None,
+            stage: String::new(),
+            is_dependency: false,
+            is_new: false,
+            leaves: false,
+            changes: false,
+            depended_on: BTreeSet::new(),
+        }
+    }
+
     pub fn key(&self) -> RecordKey {
         self.place.key()
     }
@@ -82,16 +96,8 @@ impl DeploySummary {
         let mut summary = Self::default();
 
         for place in config.levels.iter().flatten() {
-            summary.stacks.push(LoggedStack {
-                place: StackOfLevel::new(&place.key(), []),
-                app: None,
-                stage: String::new(),
-                is_dependency: false,
-                is_new: false,
-                leaves: false,
-                changes: false,
-                depended_on: BTreeSet::new(),
-            });
+            let without_needs = StackOfLevel::new(&place.key(), []);
+            summary.stacks.push(LoggedStack::unchanged(without_needs));
         }
         summary
     }
@@ -100,15 +106,19 @@ impl DeploySummary {
         self.stacks.iter().map(LoggedStack::key).collect()
     }
 
-    /// Whether a later run includes all stacks that this run was to change. Stacks that were to be created or pruned
-    /// are exempt, because the app may no longer have them.
+    /// Whether a later run shares a stack with this run, and includes all stacks that this run was to change. Stacks
+    /// that were to be created or pruned are exempt, because the app may no longer have them.
     pub(crate) fn is_covered_by(&self, later: &Self) -> bool {
         let later_stacks = later.keys();
-        let mut stacks_to_change =
-            self.stacks.iter().filter(|stack| stack.changes && !stack.is_new && !stack.leaves);
+        if later_stacks.is_disjoint(&self.keys()) {
+            return false;
+        }
 
-        stacks_to_change.all(|stack| later_stacks.contains(&stack.key()))
-            && !later_stacks.is_disjoint(&self.keys())
+        let mut changing_stacks = self.stacks.iter().filter(|stack| stack.changes);
+        changing_stacks.all(|stack| {
+            let is_exempt = stack.is_new || stack.leaves;
+            is_exempt || later_stacks.contains(&stack.key())
+        })
     }
 
     /// Parses the object at the [key](LoggedRun::object_key) of a run.
@@ -127,19 +137,20 @@ impl DeploySummary {
 
     /// Builds the summary of a run that is not in the log from an entry in the history of one of its stacks.
     fn from_entry(run: &LoggedRun, entry: Entry) -> Self {
+        // The entry of a large run lists no stacks, so those that the run is known to have changed are added.
         let listed: BTreeSet<RecordKey> = entry.keys().collect();
         let unlisted = run.changed.difference(&listed).map(|key| StackOfLevel::new(key, []));
-        let to_logged_stack = |place: StackOfLevel| LoggedStack {
-            changes: run.changed.contains(&place.key()),
-            place,
-            app: entry.app.clone(),
-            stage: entry.stage.clone(),
-            is_dependency: false,
-            is_new: false,
-            leaves: false,
-            depended_on: BTreeSet::new(),
-        };
-        let stacks = entry.stacks.iter().cloned().chain(unlisted).map(to_logged_stack).collect();
+
+        let mut stacks = Vec::new();
+        for place in entry.stacks.iter().cloned().chain(unlisted) {
+            let changes = run.changed.contains(&place.key());
+            stacks.push(LoggedStack {
+                changes,
+                app: entry.app.clone(),
+                stage: entry.stage.clone(),
+                ..LoggedStack::unchanged(place)
+            });
+        }
         Self { claims: entry.claims, app: entry.app, stacks, ..Self::default() }
     }
 
@@ -155,12 +166,13 @@ impl DeploySummary {
     /// Returns the direct dependencies of a stack in this run. Returns none for a stack that leaves the app, because
     /// such a stack waits for all others regardless of its dependencies.
     pub fn needs_of(&self, key: &RecordKey) -> Vec<RecordKey> {
-        let Some(stack) = self.stack(key).filter(|stack| !stack.leaves) else { return Vec::new() };
-        self.stacks
-            .iter()
-            .map(LoggedStack::key)
-            .filter(|other| stack.place.needs.contains(&id_in_run(other)))
-            .collect()
+        let Some(stack) = self.stack(key) else { return Vec::new() };
+        if stack.leaves {
+            return Vec::new();
+        }
+
+        let stacks_of_run = self.stacks.iter().map(LoggedStack::key);
+        stacks_of_run.filter(|candidate| stack.place.needs.contains(&id_in_run(candidate))).collect()
     }
 
     /// Maps each stack to the stacks on which it depended before the run.
@@ -173,18 +185,23 @@ impl DeploySummary {
     pub fn order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let keys: BTreeMap<String, RecordKey> =
             self.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.key())).collect();
+
         let mut order = BTreeMap::<RecordKey, BTreeSet<RecordKey>>::new();
         for stack in self.stacks.iter().filter(|stack| !stack.leaves) {
-            let direct_dependencies = stack.place.needs.iter().filter_map(|need| keys.get(need));
-            // The stacks are in deploy order, so `order` already has the dependencies of each direct dependency.
-            let all_dependencies = direct_dependencies
-                .flat_map(|need| order.get(need).into_iter().flatten().chain([need]))
-                .cloned()
-                .collect();
-            order.insert(stack.key(), all_dependencies);
+            let mut dependencies = BTreeSet::new();
+            for direct_dependency in stack.place.needs.iter().filter_map(|need| keys.get(need)) {
+                dependencies.insert(direct_dependency.clone());
+                // The stacks are in deploy order, so `order` already has the entry of each direct dependency.
+                if let Some(indirect_dependencies) = order.get(direct_dependency) {
+                    dependencies.extend(indirect_dependencies.iter().cloned());
+                }
+            }
+            order.insert(stack.key(), dependencies);
         }
-        let leaving = self.stacks.iter().filter(|stack| stack.leaves);
-        order.extend(leaving.map(|stack| (stack.key(), stack.depended_on.clone())));
+
+        for stack in self.stacks.iter().filter(|stack| stack.leaves) {
+            order.insert(stack.key(), stack.depended_on.clone());
+        }
         order
     }
 }

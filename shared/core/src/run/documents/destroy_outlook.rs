@@ -45,9 +45,9 @@ impl DestroyOutlook {
                 };
 
                 let RecordKey { stack, region } = plan.key.clone();
-                let logical_id = step.address.clone();
+                let address = step.address.clone();
                 let type_name = step.type_name.clone();
-                list.push(Resource { stack, region, address: logical_id, type_name });
+                list.push(Resource { stack, region, address, type_name });
             }
         }
         outlook

@@ -42,7 +42,7 @@ impl Done {
 #[serde(rename_all = "camelCase")]
 pub struct DoneStep {
     pub logical_id: String,
-    /// What the step did. A failed step was to do this.
+    /// What the step did or, if it failed, what it tried to do.
     pub operation: Work,
     #[serde(rename = "type")]
     pub type_name: Option<String>,
@@ -129,7 +129,8 @@ impl From<&RollbackStep> for PlannedStep {
 }
 
 impl From<Operation> for Work {
-    /// Returns what a planned step does. A check that takes time is an update.
+    /// Returns what a planned step does. A check (a step that updates its resource only if an input turns out to have
+    /// changed) is reported as an update.
     fn from(planned: Operation) -> Self {
         match planned {
             Operation::Create => Self::Create,

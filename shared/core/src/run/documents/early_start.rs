@@ -15,7 +15,7 @@ use crate::name::RecordKey;
 pub struct EarlyStart {
     /// The resources to create early, each with the values of other stacks that it needs, directly or indirectly.
     pub creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>>,
-    /// The stacks that have to end before anything is created.
+    /// The stacks that have to be deployed before this stack creates anything.
     pub barriers: BTreeSet<RecordKey>,
     /// The direct dependencies of the stack that have changes. Its turn comes when they are deployed.
     pub needs: BTreeSet<RecordKey>,

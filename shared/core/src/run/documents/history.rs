@@ -82,7 +82,7 @@ pub struct StoredEntry {
     /// The alarms of a stack that leaves the app. A rollback restores them from here, because no revision has them.
     #[serde(default, rename = "rollbackTriggers", skip_serializing_if = "Option::is_none")]
     pub rollback_triggers: Option<RollbackTriggers>,
-    /// The expiry of such a stack, in milliseconds since 1970.
+    /// The expiry of a stack that leaves the app, in milliseconds since 1970.
     #[serde(default, rename = "expiresAt", skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<i64>,
 }
@@ -115,29 +115,37 @@ impl Entry {
 }
 
 impl StoredEntry {
-    /// Returns the resources that were to leave the stack and stay in AWS. The resources that a redeploy has released
-    /// on request are left out, because they no longer belong to any stack.
+    /// Returns the resources that were to leave the stack and stay in AWS. `kind` is the kind of the entry's run.
+    ///
+    /// The resources that a redeploy has given up on request are left out, because they no longer belong to any stack.
     pub fn retained(&self, kind: RunKind) -> impl Iterator<Item = Retained<'_>> {
         self.removed.iter().filter_map(move |(identity, removal)| {
             let Removal::Retained(state) = removal else { return None };
-            let address_before_run = self
-                .found
-                .iter()
-                .flatten()
-                .find(|(_, found_identity)| *found_identity == identity)
-                .map(|(address, _)| address);
+            let address_before_run = self.address_before_run(identity);
 
-            // If a redeploy retains a resource that the last deploy had, or may have had, the user has released it.
-            if kind == RunKind::Redeploy && (address_before_run.is_some() || self.found.is_none()) {
+            // A redeploy repeats the last deploy, so it removes a resource of that deploy only if the user has asked for it.
+            let may_be_of_last_deploy = address_before_run.is_some() || self.found.is_none();
+            if kind == RunKind::Redeploy && may_be_of_last_deploy {
                 return None;
             }
 
-            let change =
-                self.entry.changes.iter().find(|change| change.retained.as_deref() == Some(state.id()));
-            Some(Retained {
-                id: address_before_run.or(change.map(|change| ResourceAddress::borrowed(&change.logical_id))),
-                state,
-            })
+            let id = address_before_run.or_else(|| self.address_in_changes(state));
+            Some(Retained { id, state })
         })
+    }
+
+    /// Returns the address that the resource with this identity had in the stack before the run.
+    fn address_before_run(&self, identity: &str) -> Option<&ResourceAddress> {
+        let resources = self.found.as_ref()?;
+        let (address, _) =
+            resources.iter().find(|(_, found_identity)| found_identity.as_str() == identity)?;
+        Some(address)
+    }
+
+    /// Returns the address of the change that retains this resource.
+    fn address_in_changes(&self, state: &ResourceState) -> Option<&ResourceAddress> {
+        let change =
+            self.entry.changes.iter().find(|change| change.retained.as_deref() == Some(state.id()))?;
+        Some(ResourceAddress::borrowed(&change.logical_id))
     }
 }

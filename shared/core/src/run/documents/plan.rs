@@ -68,6 +68,7 @@ pub struct PlanDocument {
     pub follows_permissions: bool,
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
+    /// The outputs that later stacks need as soon as possible, to create resources early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offers: Option<BTreeSet<String>>,
     /// For a stack that has created resources early, the time at which its ordinary deploy began.
@@ -100,9 +101,10 @@ impl PlanDocument {
     /// Creates the document of a plan. Only a deploy has `outputs`.
     pub fn new(execution: &str, plan: Plan, outputs: Option<IndexMap<String, PlannedOutput>>) -> Self {
         let counts = plan.counts();
-        let replaced_steps = plan.coordination.steps_replacing_held.iter().map(String::from);
-        let replaced =
-            plan.coordination.exports_of_replaced.iter().map(String::from).chain(replaced_steps).collect();
+        let mut replaced: Vec<String> =
+            plan.coordination.exports_of_replaced.iter().map(String::from).collect();
+        replaced.extend(plan.coordination.steps_replacing_held.iter().map(String::from));
+
         let RecordKey { stack, region } = plan.key;
         Self {
             execution: execution.to_owned(),
@@ -139,7 +141,7 @@ impl PlanDocument {
     }
 
     pub fn into_plan(self) -> Plan {
-        // Split the list again: a name is the id of a step if the plan has such a step, and otherwise an export.
+        // `replaced` mixes two lists: a name is the id of a step if the plan has such a step, and otherwise an export.
         let (step_ids, export_names): (Vec<String>, Vec<String>) =
             self.replaced.into_iter().partition(|name| self.applies.iter().any(|step| step.id == *name));
         let coordination = Coordination {

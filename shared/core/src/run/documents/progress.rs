@@ -48,7 +48,7 @@ pub struct RunningStep {
     pub type_name: Option<ResourceType>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<Work>,
-    /// A time for people, such as `2026-11-30 20:25:52 UTC`.
+    /// When the step started, as a text for people, such as `2026-11-30 20:25:52 UTC`.
     pub since: String,
     /// The same time.
     pub started: Timestamp,
@@ -75,6 +75,8 @@ pub struct WaitingStep {
 impl Progress {
     /// Describes the current state of a schedule. `planned` has the work of each step, and `start_times` the start time
     /// of each running step, both by step id. `ended` lists the steps that succeeded, and `failed` those that failed.
+    ///
+    /// A step id is an address, with a number if the step deletes an old resource (`Db#1`). Users see no number.
     pub fn from_schedule(
         execution: &str,
         schedule: &Schedule,
@@ -83,27 +85,29 @@ impl Progress {
         ended: &[DoneStep],
         failed: &[DoneStep],
     ) -> Self {
-        let type_name = |address: &ResourceAddress| planned.get(address).map(|step| step.type_name.clone());
-        let running: Vec<RunningStep> = start_times
-            .iter()
-            .map(|(address, since)| RunningStep {
-                address: address.without_number(),
-                type_name: type_name(address),
-                operation: planned.get(address).map(|step| step.operation),
-                since: format_time(*since),
-                started: *since,
+        let mut running = Vec::new();
+        for (step_id, started) in start_times {
+            let planned_step = planned.get(step_id);
+            running.push(RunningStep {
+                address: step_id.without_number(),
+                type_name: planned_step.map(|step| step.type_name.clone()),
+                operation: planned_step.map(|step| step.operation),
+                since: format_time(*started),
+                started: *started,
                 deadline: None,
                 awaits_service: false,
-            })
-            .collect();
-        let waiting: Vec<WaitingStep> = schedule
-            .waiting()
-            .map(|(address, needs)| WaitingStep {
-                address: address.without_number(),
-                type_name: type_name(address),
-                waits_for: needs.into_iter().map(crate::address::ResourceAddress::without_number).collect(),
-            })
-            .collect();
+            });
+        }
+
+        let mut waiting = Vec::new();
+        for (step_id, needs) in schedule.waiting() {
+            waiting.push(WaitingStep {
+                address: step_id.without_number(),
+                type_name: planned.get(step_id).map(|step| step.type_name.clone()),
+                waits_for: needs.into_iter().map(ResourceAddress::without_number).collect(),
+            });
+        }
+
         let left = running.len() + waiting.len();
         Self {
             execution: execution.to_owned(),
@@ -124,7 +128,8 @@ impl Progress {
 }
 
 fn newest_steps(steps: &[DoneStep]) -> Vec<DoneStep> {
-    steps.iter().rev().take(MAX_LISTED_STEPS).rev().cloned().collect()
+    let older_count = steps.len().saturating_sub(MAX_LISTED_STEPS);
+    steps.iter().skip(older_count).cloned().collect()
 }
 
 #[cfg(test)]

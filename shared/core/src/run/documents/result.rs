@@ -39,8 +39,8 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Returns the words for the outcome of a run that may have retained all resources, as the destroy within a release does.
-    /// "Destroyed" would make people fear for these.
+    /// Like [`Self::in_words`], but does not say "destroyed" if the run has left all resources in AWS (`retains_all`),
+    /// as the destroy within a release does. Users would fear that their resources are gone.
     pub const fn in_words_of_run(self, retains_all: bool) -> &'static str {
         match self {
             Self::Destroyed if retains_all => "no longer managed, kept in AWS",

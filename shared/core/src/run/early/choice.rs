@@ -3,6 +3,9 @@
 //! The step `prepare` calls [`choose`] once for the whole run. A resource qualifies if creating it affects nothing
 //! else, and if a rollback would delete it. The *producers* (the stacks whose values it uses) are asked to *offer*
 //! those values as soon as they exist. A *barrier* is a stack that has to finish before any early create.
+//!
+//! For example, the new stack `Api` imports the id of a VPC from the new stack `Network`. `Api` can create its IAM
+//! role at once, and its security group as soon as `Network` offers the id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +16,7 @@ use crate::error::{Result, TemplateLocation};
 use crate::name::RecordKey;
 use crate::references::export_state::root_stack_of;
 use crate::resource_types::{attached_roles, is_passive};
+use crate::run::documents::config::StackOfLevel;
 use crate::run::documents::early_start::{EarlyStart, OutputKey};
 use crate::run::plan::{Deployment, PreparedStack, RunPlan};
 use crate::run::{Action, id_in_run};
@@ -34,16 +38,11 @@ struct Upstream {
 /// # Errors
 /// Returns the errors of the templates.
 pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>) -> Result<()> {
-    // Nothing starts early with alarms, which roll stacks back in their own order, or with moves, because a stack
-    // that gets resources from another stack is not new.
-    if plan.config.action() != Action::Deploy || plan.watches_alarms() || !plan.moves.decided.is_empty() {
+    if !allows_early_starts(plan) {
         return Ok(());
     }
 
-    let mut changing_deployments: BTreeMap<String, &Deployment> =
-        plan.deployments().map(|deployment| (id_in_run(deployment.stack.key()), deployment)).collect();
-    changing_deployments
-        .retain(|id, _| prepared.get(id).is_none_or(|prepared_stack| !prepared_stack.unchanged));
+    let changing_deployments = changing_deployments(plan, prepared);
 
     // Producers come before their consumers, so each stack can inherit the upstream stacks and barriers of its
     // producers.
@@ -51,39 +50,76 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
     for stack in plan.config.levels.iter().flatten() {
         let stack_id = id_in_run(&stack.key());
 
-        let mut upstream = Upstream::default();
-        for inherited in stack.needs.iter().filter_map(|need| upstreams.get(need)) {
-            upstream.stacks.extend(inherited.stacks.iter().cloned());
-            upstream.barriers.extend(inherited.barriers.iter().cloned());
-        }
-
-        let producers = stack.needs.iter().filter_map(|need| changing_deployments.get(need));
-        let changing_producers: BTreeSet<RecordKey> =
-            producers.map(|producer| producer.stack.key().clone()).collect();
+        let changing_producers = changing_producers(stack, &changing_deployments);
+        let mut upstream = inherited_upstream(stack, &upstreams);
         upstream.stacks.extend(changing_producers.iter().cloned());
 
-        if let Some(deployment) =
-            changing_deployments.get(&stack_id).filter(|deployment| is_new_stack(deployment))
-        {
-            upstream.barriers.extend(dependencies_without_values(
-                deployment,
-                &changing_producers,
-                &upstream.stacks,
-            ));
-            if let Some(start) = early_start(deployment, changing_producers, &upstream)? {
-                request_offers(&start, &upstream, prepared);
-                prepared.entry(stack_id.clone()).or_default().early = Some(start);
+        match changing_deployments.get(&stack_id) {
+            Some(deployment) if is_new_stack(deployment) => {
+                let barriers = dependencies_without_values(deployment, &changing_producers, &upstream.stacks);
+                upstream.barriers.extend(barriers);
+
+                if let Some(start) = early_start(deployment, changing_producers, &upstream)? {
+                    request_offers(&start, &upstream, prepared);
+                    prepared.entry(stack_id.clone()).or_default().early = Some(start);
+                }
             }
-        } else if changing_deployments.contains_key(&stack_id) {
-            // An update can change which resource a name refers to, so later stacks wait for it.
-            upstream.barriers = BTreeSet::from([stack.key()]);
-        } else {
-            // This stack is unchanged. The stacks after it wait for all changing stacks before it.
-            upstream.barriers.extend(upstream.stacks.iter().cloned());
+            // The stack is updated. That can change which resource a name refers to, so later stacks wait for it.
+            Some(_) => upstream.barriers = BTreeSet::from([stack.key()]),
+            // The stack is unchanged. The stacks after it wait for all changing stacks before it.
+            None => upstream.barriers.extend(upstream.stacks.iter().cloned()),
         }
         upstreams.insert(stack_id, upstream);
     }
     Ok(())
+}
+
+/// Whether any stack of the run may start early.
+fn allows_early_starts(plan: &RunPlan<'_>) -> bool {
+    if plan.config.action() != Action::Deploy {
+        return false;
+    }
+    // An alarm rolls the stacks back in an order of its own.
+    if plan.watches_alarms() {
+        return false;
+    }
+    // A stack that gets resources from another stack is not new.
+    plan.moves.decided.is_empty()
+}
+
+/// Returns the deployments of the stacks that have changes, by the ids of the stacks.
+fn changing_deployments<'p>(
+    plan: &'p RunPlan<'_>,
+    prepared: &BTreeMap<String, PreparedStack>,
+) -> BTreeMap<String, &'p Deployment> {
+    let mut deployments = BTreeMap::new();
+    for deployment in plan.deployments() {
+        let stack_id = id_in_run(deployment.stack.key());
+        let is_unchanged = prepared.get(&stack_id).is_some_and(|stack| stack.unchanged);
+        if !is_unchanged {
+            deployments.insert(stack_id, deployment);
+        }
+    }
+    deployments
+}
+
+/// Returns the changing stacks on which a stack depends directly.
+fn changing_producers(
+    stack: &StackOfLevel,
+    changing_deployments: &BTreeMap<String, &Deployment>,
+) -> BTreeSet<RecordKey> {
+    let producers = stack.needs.iter().filter_map(|need| changing_deployments.get(need));
+    producers.map(|producer| producer.stack.key().clone()).collect()
+}
+
+/// Returns the upstream stacks and the barriers of all stacks on which a stack depends directly.
+fn inherited_upstream(stack: &StackOfLevel, upstreams: &BTreeMap<String, Upstream>) -> Upstream {
+    let mut upstream = Upstream::default();
+    for inherited in stack.needs.iter().filter_map(|need| upstreams.get(need)) {
+        upstream.stacks.extend(inherited.stacks.iter().cloned());
+        upstream.barriers.extend(inherited.barriers.iter().cloned());
+    }
+    upstream
 }
 
 /// Whether the stack has no record, and its plan only creates new resources.
@@ -100,13 +136,13 @@ fn dependencies_without_values(
     upstream_stacks: &BTreeSet<RecordKey>,
 ) -> BTreeSet<RecordKey> {
     let reads = deployment.stack.reads();
-    let producers_of_used_values = uses_of_upstream_values(deployment, &reads, upstream_stacks)
-        .iter()
-        .map(|value_use| root_stack_of(&value_use.key.producer))
-        .collect();
-    let declared_dependencies = &deployment.stack.stack.inputs.config.depends_on & upstream_stacks;
-    // `|` is the union of the sets, and `-` their difference.
-    &(&declared_dependencies | direct_producers) - &producers_of_used_values
+    let value_uses = uses_of_upstream_values(deployment, &reads, upstream_stacks);
+    let producers_of_used_values: BTreeSet<RecordKey> =
+        value_uses.iter().map(|value_use| root_stack_of(&value_use.key.producer)).collect();
+
+    let declared_dependencies = deployment.stack.stack.inputs.config.depends_on.intersection(upstream_stacks);
+    let dependencies = declared_dependencies.chain(direct_producers);
+    dependencies.filter(|dependency| !producers_of_used_values.contains(*dependency)).cloned().collect()
 }
 
 /// Notes in `prepared` which outputs each producer has to offer for this early start.
@@ -128,76 +164,97 @@ fn early_start(
     upstream: &Upstream,
 ) -> Result<Option<EarlyStart>> {
     let Deployment { stack, planned } = deployment;
-    // No early start if all dependencies are barriers, if a producer may write an SSM parameter on which a condition
-    // depends, or if a proxy stack has to register the imports in CloudFormation before they are used.
-    if needs.is_subset(&upstream.barriers)
-        || stack.stack.lookups.reads_writable_parameters()
-        || planned.plan.proxy.is_some()
-    {
+
+    // All dependencies have to finish first anyway.
+    if needs.is_subset(&upstream.barriers) {
+        return Ok(None);
+    }
+    // A producer may write an SSM parameter on which a condition depends.
+    if stack.stack.lookups.reads_writable_parameters() {
+        return Ok(None);
+    }
+    // A proxy stack has to register the imports in CloudFormation before they are used.
+    if planned.plan.proxy.is_some() {
         return Ok(None);
     }
 
-    let tree = stack.tree()?;
     // The result of a macro is certain only once all values are known.
-    if Expansion::kept_in(&tree)
-        .get(StackPath::root())
-        .is_some_and(|expansion| expansion.own_macros().next().is_some())
+    let tree = stack.tree()?;
+    let expansions = Expansion::kept_in(&tree);
+    if let Some(root_expansion) = expansions.get(StackPath::root())
+        && root_expansion.own_macros().next().is_some()
     {
         return Ok(None);
     }
 
-    let template = &tree.stack(&StackPath::ROOT)?.template;
-
-    // The empty path is that of the root template. Resources of nested stacks are never created early.
-    let root_uses = stack
-        .own_reads
-        .get("")
-        .map(|reads| uses_of_upstream_values(deployment, reads, &upstream.stacks))
-        .unwrap_or_default();
-
-    // A resource qualifies only if all its dependencies do. It needs the values that it uses itself, and those that its
-    // dependencies need.
-    let mut creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>> = BTreeMap::new();
-    for step in planned.plan.applies.iter().filter(|step| is_harmless(step, template)) {
-        let values_of_dependencies: Option<Vec<_>> =
-            step.needs.iter().map(|need| creates.get(need)).collect();
-        let Some(values_of_dependencies) = values_of_dependencies else { continue };
-        let direct_values = root_uses
-            .iter()
-            .filter(|value_use| value_use.is_in(&step.address))
-            .map(|value_use| &value_use.key);
-        let values = direct_values.chain(values_of_dependencies.into_iter().flatten()).cloned().collect();
-        creates.insert(step.id.clone(), values);
-    }
-
+    let root_template = &tree.stack(&StackPath::ROOT)?.template;
+    let creates = early_creates(deployment, root_template, &upstream.stacks);
     if creates.is_empty() {
         return Ok(None);
     }
 
     let reads = stack.reads();
-    let all_uses = uses_of_upstream_values(deployment, &reads, &upstream.stacks);
-    Ok(Some(EarlyStart {
-        creates,
-        barriers: upstream.barriers.clone(),
-        needs,
-        exports: all_uses
-            .iter()
-            .filter(|value_use| value_use.is_export)
-            .map(|value_use| value_use.key.clone())
-            .collect(),
-        sources: all_uses.iter().map(|value_use| value_use.key.producer.clone()).collect(),
-    }))
+    let mut exports = BTreeSet::new();
+    let mut sources = BTreeSet::new();
+    for value_use in uses_of_upstream_values(deployment, &reads, &upstream.stacks) {
+        sources.insert(value_use.key.producer.clone());
+        if value_use.is_export {
+            exports.insert(value_use.key);
+        }
+    }
+    Ok(Some(EarlyStart { creates, barriers: upstream.barriers.clone(), needs, exports, sources }))
+}
+
+/// Returns the resources that can be created early, each with the values of other stacks that it needs: those that it
+/// uses itself, and those that its dependencies need. Resources of nested stacks are never created early.
+fn early_creates(
+    deployment: &Deployment,
+    root_template: &Template,
+    upstream_stacks: &BTreeSet<RecordKey>,
+) -> BTreeMap<ResourceAddress, BTreeSet<OutputKey>> {
+    // The empty path is that of the root template.
+    let root_uses = match deployment.stack.own_reads.get("") {
+        Some(reads) => uses_of_upstream_values(deployment, reads, upstream_stacks),
+        None => Vec::new(),
+    };
+
+    // The plan lists a step after its dependencies, so `creates` has those that qualify by then.
+    let mut creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>> = BTreeMap::new();
+    for step in deployment.planned.plan.applies.iter().filter(|step| is_harmless(step, root_template)) {
+        let are_dependencies_early = step.needs.iter().all(|need| creates.contains_key(need));
+        if !are_dependencies_early {
+            continue;
+        }
+
+        let mut values = BTreeSet::new();
+        for value_use in root_uses.iter().filter(|value_use| value_use.is_in(&step.address)) {
+            values.insert(value_use.key.clone());
+        }
+        for values_of_dependency in step.needs.iter().filter_map(|need| creates.get(need)) {
+            values.extend(values_of_dependency.iter().cloned());
+        }
+        creates.insert(step.id.clone(), values);
+    }
+    creates
 }
 
 /// Whether a resource of the root template affects nothing else when it is created, and is deleted by both a rollback
 /// and a destroy.
 fn is_harmless(step: &Step, template: &Template) -> bool {
     let Some(resource) = template.resources.get(step.address.as_str()) else { return false };
-    let is_role_of_template =
-        |role: &Value| role["Ref"].as_str().is_some_and(|id| template.resources.contains_key(id));
-    is_passive(&step.type_name, &step.desired)
-        && !resource.deletion_policy.is_some_and(DeletionPolicy::retains)
-        && attached_roles(&resource.properties).iter().all(is_role_of_template)
+    if !is_passive(&step.type_name, &step.desired) {
+        return false;
+    }
+    if resource.deletion_policy.is_some_and(DeletionPolicy::retains) {
+        return false;
+    }
+    // A policy that is attached to a role from elsewhere would change what that role may do.
+    attached_roles(&resource.properties).iter().all(|role| is_ref_to_resource(role, template))
+}
+
+/// Whether a value is a `Ref` to a resource of the template.
+fn is_ref_to_resource(value: &Value, template: &Template) -> bool {
+    value["Ref"].as_str().is_some_and(|id| template.resources.contains_key(id))
 }
 
 /// A value of another stack, with the places that use it.
@@ -223,6 +280,7 @@ fn uses_of_upstream_values<'r>(
     let account = deployment.stack.routing.account.as_str();
     let mut uses = Vec::new();
     for (name, locations) in &reads.exports {
+        // An export that does not exist yet is among the `later_exports`, which this run is going to publish.
         let current_producer = imports.exports.get(name).map(|found| &found.producer);
         if let Some(producer) = current_producer.or_else(|| imports.later_exports.get(name)) {
             let key = OutputKey { producer: producer.clone(), name: name.to_string() };

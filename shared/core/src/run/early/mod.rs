@@ -1,9 +1,10 @@
 //! Lets a new stack create passive resources (which affect nothing else) while its *producers*, the stacks that it
 //! depends on, are still deploying (requirement P37). The stack's *turn* comes when they have finished.
 //!
-//! `prepare` [chooses](choose) these resources. The stack then works in rounds. In each, `resolve` writes an [`EarlyPlan`] with the
-//! values that the producers [offer](EarlyValues) so far, and `provision` carries it out until further values exist or the turn of
-//! the stack has come. The ordinary steps follow, and continue the calls that are open.
+//! `prepare` [chooses](choose) these resources. The stack then works in rounds. In each round, `resolve` writes an
+//! [`EarlyPlan`] with the values that the producers [offer](EarlyValues) so far. `provision` carries it out until
+//! further values exist, or the turn has come. The ordinary deploy follows, and continues the unfinished AWS calls.
+//!
 //! `docs/contributing/decisions/runs.md#new-stacks-start-early` says why this is safe.
 
 mod choice;

@@ -52,10 +52,18 @@ impl Producers {
 
     /// Whether an output can be used: its stack has been deployed, or offers it already.
     fn has_value(&self, output: &OutputKey) -> bool {
-        self.has_succeeded(&root_stack_of(&output.producer))
-            || self
-                .offered(&output.producer)
-                .is_some_and(|offered| offered.outputs.contains_key(&output.name))
+        if self.has_succeeded(&root_stack_of(&output.producer)) {
+            return true;
+        }
+        self.offered(&output.producer).is_some_and(|offered| offered.outputs.contains_key(&output.name))
+    }
+
+    fn have_all_succeeded(&self, keys: &BTreeSet<RecordKey>) -> bool {
+        keys.iter().all(|key| self.has_succeeded(key))
+    }
+
+    fn has_any_failed(&self) -> bool {
+        self.0.values().any(|status| *status == ProducerStatus::Failed)
     }
 }
 
@@ -71,8 +79,10 @@ pub enum NextStep {
 impl EarlyStart {
     /// Returns the stacks whose status has to be polled, because their progress lets this stack do more.
     pub fn watched(&self) -> BTreeSet<RecordKey> {
-        let sources = self.sources.iter().map(root_stack_of);
-        sources.chain(self.needs.iter().chain(&self.barriers).cloned()).collect()
+        let mut stacks: BTreeSet<RecordKey> = self.sources.iter().map(root_stack_of).collect();
+        stacks.extend(self.needs.iter().cloned());
+        stacks.extend(self.barriers.iter().cloned());
+        stacks
     }
 
     /// Whether the early creates need a value of the stack `key`.
@@ -82,20 +92,25 @@ impl EarlyStart {
 
     /// Whether the early start is over: all producers have succeeded, or one has failed.
     pub fn is_over(&self, producers: &Producers) -> bool {
-        producers.0.values().any(|status| *status == ProducerStatus::Failed)
-            || self.needs.iter().chain(&self.barriers).all(|key| producers.has_succeeded(key))
+        if producers.has_any_failed() {
+            return true;
+        }
+        producers.have_all_succeeded(&self.needs) && producers.have_all_succeeded(&self.barriers)
     }
 
     /// Returns the ids of the resources that have all their values.
     pub fn ready(&self, producers: &Producers) -> BTreeSet<ResourceAddress> {
-        if !self.barriers.iter().all(|key| producers.has_succeeded(key)) {
+        if !producers.have_all_succeeded(&self.barriers) {
             return BTreeSet::new();
         }
-        let ready = self
-            .creates
-            .iter()
-            .filter(|(_, needed_outputs)| needed_outputs.iter().all(|output| producers.has_value(output)));
-        ready.map(|(id, _)| id.clone()).collect()
+
+        let mut ready = BTreeSet::new();
+        for (id, needed_outputs) in &self.creates {
+            if needed_outputs.iter().all(|output| producers.has_value(output)) {
+                ready.insert(id.clone());
+            }
+        }
+        ready
     }
 
     /// Returns the offered values of the unfinished producers. The values of finished producers are in their state
@@ -104,8 +119,9 @@ impl EarlyStart {
         let mut stacks = PlannedStacks::default();
         for key in self.sources.iter().filter(|key| !producers.has_succeeded(&root_stack_of(key))) {
             let exports = self.exports.iter().filter(|export| export.producer == *key);
-            let names = exports.map(|export| export.name.as_str().into()).collect();
-            stacks.add_pending(key.clone(), names, producers.offered(key).cloned().unwrap_or_default());
+            let export_names = exports.map(|export| export.name.as_str().into()).collect();
+            let offered_values = producers.offered(key).cloned().unwrap_or_default();
+            stacks.add_pending(key.clone(), export_names, offered_values);
         }
         stacks
     }
@@ -123,7 +139,8 @@ impl EarlyStart {
             part.difference = Difference::default();
             // The record has no import from some producers yet. So all dependencies are recorded explicitly: if the
             // run dies, a destroy still has to know the order of the stacks.
-            part.reads.depends_on = Imported::default().unread(&stack.stack.inputs.config.depends_on);
+            let no_imports = Imported::default();
+            part.reads.depends_on = no_imports.unread(&stack.stack.inputs.config.depends_on);
         }
     }
 }
@@ -163,8 +180,11 @@ impl EarlyPlan {
         if self.start.is_over(producers) {
             return Some(NextStep::Turn);
         }
-        let has_newly_ready_resources =
-            !self.is_last() && !self.start.ready(producers).is_subset(&self.ready);
+        if self.is_last() {
+            return None;
+        }
+
+        let has_newly_ready_resources = !self.start.ready(producers).is_subset(&self.ready);
         has_newly_ready_resources.then_some(NextStep::Round)
     }
 }

@@ -19,13 +19,15 @@ pub enum AlarmProblem {
 }
 
 impl AlarmProblem {
-    /// Returns the error of a deploy that has not changed anything yet. `deployed` are those of its stacks that exist.
+    /// Returns the error of a deploy that has not changed anything yet. `deployed` lists the stacks of the run that
+    /// exist already.
     pub(crate) fn before_deploy(&self, deployed: &[RecordKey]) -> Error {
         let mut hint =
             "to deploy anyway, pass other alarms or `none` to `--rollback-trigger-alarm-arns`".to_owned();
 
         // A rollback helps neither with an alarm that does not exist, nor before the first deploy.
-        if !matches!(self, Self::Missing(_)) && !deployed.is_empty() {
+        let alarm_exists = !matches!(self, Self::Missing(_));
+        if alarm_exists && !deployed.is_empty() {
             hint = format!("{hint}; to undo the last deploy, run {}", NextCommand::rollback(deployed));
         }
         let message = format!("{self}. It is a rollback trigger of the stacks, so nothing is deployed");

@@ -83,18 +83,23 @@ impl Guards {
         self.rules.needs_saved_plan(key)
     }
 
-    /// Whether every step of a stack must be in the plan of the whole run, even when the stack is planned again
-    /// later.
+    /// Whether a stack may take only the steps that the plan of the whole run has, although it is planned again when
+    /// its dependencies are deployed.
     pub(crate) fn binds_every_step(&self, key: &RecordKey) -> bool {
-        self.approved.is_some()
-            || self.stops_to_ask
-            || self.approval == Approval::AnyChange
-            || self.needs_saved_plan(key)
-            || self.rules.reviewer(std::slice::from_ref(key)).is_some()
+        let names_approved_plan = self.approved.is_some();
+        let asks_user = self.stops_to_ask || self.approval == Approval::AnyChange;
+        names_approved_plan || asks_user || self.rules_require_review(key)
+    }
+
+    /// Whether the rules of the installation demand a saved plan for the stack, or the consent of the review function.
+    fn rules_require_review(&self, key: &RecordKey) -> bool {
+        self.needs_saved_plan(key) || self.rules.reviewer(std::slice::from_ref(key)).is_some()
     }
 
     /// Whether `judge` has to build the views of the plan (what users see of it), to check an approval, a rule or alarms.
     pub(crate) fn need_views(&self) -> bool {
-        self.approval != Approval::Never || self.rules != Rules::default() || self.triggers.is_some()
+        let may_need_approval = self.approval != Approval::Never;
+        let has_rules = self.rules != Rules::default();
+        may_need_approval || has_rules || self.triggers.is_some()
     }
 }

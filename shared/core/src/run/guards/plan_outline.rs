@@ -3,6 +3,9 @@
 //! The stopped run may have left *open calls*: AWS calls that were sent, but whose outcome is not recorded. A deploy
 //! finishes them first. That changes the state record and the steps, so their digests no longer match the saved plan.
 //! Instead, two outlines are compared: the saved plan still holds if it allows every remaining step.
+//!
+//! For example, the saved plan creates a queue whose create is an open call. Once that call is finished, the queue
+//! exists, and an update of it is allowed. An update of a resource that has neither a step nor an open call is not.
 
 use std::collections::BTreeSet;
 
@@ -82,41 +85,48 @@ impl PlanOutline {
         self.steps.iter().filter(|approved| approved.address == step.address)
     }
 
-    /// Whether the operation of a current step was approved. The approved step must have started from the same state,
-    /// unless an open call has changed that state since.
+    /// Whether the approved plan allows the operation of a current step.
     fn allows_operation(&self, step: &StepOutline) -> bool {
         use Operation::{Adopt, Check, Create, Delete, Note, Replace, Retain, Update};
-
-        let is_unfinished = self.unfinished.contains(&step.address);
-        let was_approved_as = |operations: &[Operation]| {
-            self.steps_for(step).any(|approved| {
-                operations.contains(&approved.operation) && (is_unfinished || approved.start == step.start)
-            })
-        };
 
         match step.operation {
             // A check changes its resource only if another step does. Deletes and retains are left to
             // `allows_removal`.
             Check | Note | Delete | Retain => true,
-            Update => is_unfinished || was_approved_as(&[Update, Check, Replace]),
-            Create => was_approved_as(&[Create, Replace]),
-            Replace => was_approved_as(&[Replace, Create, Update, Check]),
-            Adopt => was_approved_as(&[Adopt]),
+            Update => self.has_open_call(step) || self.was_approved_as(step, &[Update, Check, Replace]),
+            Create => self.was_approved_as(step, &[Create, Replace]),
+            Replace => self.was_approved_as(step, &[Replace, Create, Update, Check]),
+            Adopt => self.was_approved_as(step, &[Adopt]),
         }
+    }
+
+    /// Whether one of the `operations` was approved for the resource of a current step. The approved step must have
+    /// started from the same state, unless an open call has changed that state since.
+    fn was_approved_as(&self, step: &StepOutline, operations: &[Operation]) -> bool {
+        let mut approved_steps =
+            self.steps_for(step).filter(|approved| operations.contains(&approved.operation));
+        approved_steps.any(|approved| approved.start == step.start || self.has_open_call(step))
+    }
+
+    /// Whether the resource of a step had an open call when this outline was made.
+    fn has_open_call(&self, step: &StepOutline) -> bool {
+        self.unfinished.contains(&step.address)
     }
 
     /// Whether the approved plan allows what a current step does to the resource that it replaces or removes.
     fn allows_removal(&self, step: &StepOutline) -> bool {
         let Some(removal) = &step.removal else { return true };
 
-        let was_made_by_open_call =
-            self.unfinished.contains(&step.address) && !self.known_resources.contains(&removal.identity);
-        let mut approved_removals = self.steps_for(step).filter_map(|approved| approved.removal.as_ref());
-
         // A resource that the stopped run has created may be removed, unless it holds data: no plan has shown that
         // loss.
-        was_made_by_open_call && !removal.loses_data
-            || approved_removals.any(|approved| approved.covers(removal))
+        let was_made_by_open_call =
+            self.has_open_call(step) && !self.known_resources.contains(&removal.identity);
+        if was_made_by_open_call && !removal.loses_data {
+            return true;
+        }
+
+        let mut approved_removals = self.steps_for(step).filter_map(|approved| approved.removal.as_ref());
+        approved_removals.any(|approved| approved.covers(removal))
     }
 }
 
@@ -148,9 +158,9 @@ impl Removal {
     /// Whether this approved removal allows the current one: it concerns the same resource in the same way, and loses
     /// no more data.
     fn covers(&self, current: &Self) -> bool {
-        self.identity == current.identity
-            && self.is_retained == current.is_retained
-            && (self.loses_data || !current.loses_data)
+        let is_same_removal = self.identity == current.identity && self.is_retained == current.is_retained;
+        let has_unapproved_loss = current.loses_data && !self.loses_data;
+        is_same_removal && !has_unapproved_loss
     }
 }
 

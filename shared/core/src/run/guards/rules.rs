@@ -4,6 +4,8 @@
 //! response of, the *review function*: the administrator's Lambda function that allows or refuses a plan.
 //! `docs/reference/installation-rules.md` describes the rules.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -20,9 +22,13 @@ use crate::text::one_line;
 
 /// The version of the document that the review function gets.
 const FORMAT_VERSION: u64 = 1;
-/// How many stacks or reasons a refusal names, and how many characters a reason may have.
+/// How many stacks or reasons a refusal names.
 const MAX_LISTED: usize = 10;
+/// How many characters of a reason are shown.
 const MAX_REASON_LENGTH: usize = 500;
+
+const FIX_FUNCTION_HINT: &str =
+    "ask an administrator to fix the Lambda function in the installation's parameter `ReviewFunction`";
 
 /// The rules of an installation. Each list has glob patterns of stack names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +50,7 @@ fn matches_any(patterns: &[String], key: &RecordKey) -> bool {
 
 /// Whether a pattern can match any valid stack name. A construct path such as `Prod/*` cannot.
 pub fn can_match_stack(pattern: &str) -> bool {
+    // Any letter would do in place of the wildcards.
     pattern.replace(['*', '?'], "a").parse::<StackName>().is_ok()
 }
 
@@ -75,9 +82,12 @@ impl Rules {
     pub(crate) fn refuse_unsaved(&self, changed: &[RecordKey], hint: &str) -> Option<Error> {
         let names: Vec<_> =
             changed.iter().filter(|key| self.needs_saved_plan(key)).map(ToString::to_string).collect();
+        if names.is_empty() {
+            return None;
+        }
+
         let message = saved_plan_rule_in_words(&names);
-        (!names.is_empty())
-            .then(|| Error::new(Code::RefusedByRule, message).hint(hint).detail("rule", "savedPlan"))
+        Some(Error::new(Code::RefusedByRule, message).hint(hint).detail("rule", "savedPlan"))
     }
 }
 
@@ -91,19 +101,16 @@ pub fn saved_plan_rule_in_words(stacks: &[String]) -> String {
 
 /// Returns the plan id of a destroy. It is a digest of the steps of all stacks, so nothing has to be stored.
 pub(crate) fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
-    let key_and_sorted_steps = |plan: &Plan| {
-        let mut steps: Vec<_> = plan
+    let mut steps_by_stack = BTreeMap::new();
+    for plan in plans {
+        let mut steps: Vec<String> = plan
             .steps()
             .map(|step| json!([step.address, step.operation, step.identifier]).to_string())
             .collect();
         steps.sort();
-        (plan.key.to_string(), steps)
-    };
-    id_of(
-        json!(plans.into_iter().map(key_and_sorted_steps).collect::<std::collections::BTreeMap<_, _>>())
-            .to_string()
-            .as_bytes(),
-    )
+        steps_by_stack.insert(plan.key.to_string(), steps);
+    }
+    id_of(json!(steps_by_stack).to_string().as_bytes())
 }
 
 /// Returns the event of the review function.
@@ -117,35 +124,41 @@ pub fn review_request(run: &Run, action: Action, claims: &Claims, stack_views: &
 /// Interprets the response of the review function, or the reason why it failed. Only `"allow": true` lets the run
 /// continue.
 pub fn verdict(response: std::result::Result<Value, String>) -> Result<()> {
-    let refuse = |message: String, hint: &str| {
-        Err(Error::new(Code::RefusedByRule, message).hint(hint).detail("rule", "review"))
-    };
-    let fix_function_hint =
-        "ask an administrator to fix the Lambda function in the installation's parameter `ReviewFunction`";
     match response {
         Ok(response) if response["allow"] == true => Ok(()),
         Ok(response) if response["allow"] == false => {
-            let raw_reasons = response["reasons"].as_array().into_iter().flatten().filter_map(Value::as_str);
-            let reasons: Vec<String> =
-                raw_reasons.map(|reason| one_line(reason).chars().take(MAX_REASON_LENGTH).collect()).collect();
-            let why = if reasons.is_empty() {
-                "it gives no reason".to_owned()
-            } else {
-                abridged(&reasons, MAX_LISTED, "; ")
-            };
-
-            refuse(
-                format!("the review function, which your administrators have set up to check deploys, refuses the plan: {why}"),
-                "change the app, or ask the administrators of the cdkd installation",
-            )
+            let why = reasons_in_words(&response);
+            let message = format!(
+                "the review function, which your administrators have set up to check deploys, refuses the plan: {why}"
+            );
+            Err(review_refusal(message, "change the app, or ask the administrators of the cdkd installation"))
         }
-        Ok(_) => refuse(
-            "the review function, which has to allow each deploy, returned no decision: its response has no `allow` \
-             that is true or false".to_owned(),
-            fix_function_hint,
-        ),
-        Err(why) => refuse(format!("the review function, which has to allow each deploy, returned no decision: {why}"), fix_function_hint),
+        Ok(_) => {
+            let message = "the review function, which has to allow each deploy, returned no decision: its response has no `allow` \
+                           that is true or false";
+            Err(review_refusal(message.to_owned(), FIX_FUNCTION_HINT))
+        }
+        Err(why) => {
+            let message =
+                format!("the review function, which has to allow each deploy, returned no decision: {why}");
+            Err(review_refusal(message, FIX_FUNCTION_HINT))
+        }
     }
+}
+
+fn review_refusal(message: String, hint: &str) -> Error {
+    Error::new(Code::RefusedByRule, message).hint(hint).detail("rule", "review")
+}
+
+/// Returns the reasons in a response of the review function, as one line of limited length.
+fn reasons_in_words(response: &Value) -> String {
+    let listed_reasons = response["reasons"].as_array().into_iter().flatten();
+    let mut reasons: Vec<String> = Vec::new();
+    for reason in listed_reasons.filter_map(Value::as_str) {
+        reasons.push(one_line(reason).chars().take(MAX_REASON_LENGTH).collect());
+    }
+
+    if reasons.is_empty() { "it gives no reason".to_owned() } else { abridged(&reasons, MAX_LISTED, "; ") }
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::input::forms;
 use crate::input::options::{Approval, OnDataLoss, Options};
 use crate::name::RecordKey;
 use crate::references::export_state::root_stack_of;
-use crate::references::resolve::FoundValue;
+use crate::references::imported::Imported;
 use crate::run::id_in_run;
 use crate::stack_plan::Plan;
 use crate::state::Record;
@@ -60,7 +60,7 @@ pub struct Basis {
     /// of earlier versions of cdkd lack this field.
     #[serde(default, rename = "losingReaders", skip_serializing_if = "Option::is_none")]
     pub losing_readers: Option<BTreeSet<String>>,
-    /// Is compared instead of `record` and `steps` if the deploy first had to finish the calls of a stopped run.
+    /// The outline is compared instead of `record` and `steps` if the deploy first had to finish the calls of a stopped run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outline: Option<PlanOutline>,
 }
@@ -74,35 +74,45 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
         return Ok(None);
     }
 
-    let (mut request, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
-    let id = request.start.plan_id.clone().filter(|id| is_plan_id(id));
-    let id = id.ok_or_else(|| {
-        forms::DEPLOY.wrong_field("planId", "a plan id of 40 characters, as printed with the plan")
-    })?;
+    let (request, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
+    let id = match &request.start.plan_id {
+        Some(id) if is_plan_id(id) => id.to_ascii_lowercase(),
+        _ => {
+            let expected = "a plan id of 40 characters, as printed with the plan";
+            return Err(forms::DEPLOY.wrong_field("planId", expected));
+        }
+    };
 
-    // Reduce the input to the fields that are forbidden beside `planId`: those that decide what changes, except the
-    // ones about data loss. Fields with default values are not serialized, so any field that remains in the JSON is an
-    // error.
-    let Options { dry_run, publish_only, .. } = request.start.options;
-    request.start.allow_data_loss.clear();
-
-    let mut forbidden = planned_part(request);
-    forbidden.start.options =
-        Options { dry_run, publish_only, on_data_loss: OnDataLoss::Allow, ..forbidden.start.options };
-    let forbidden = json!(forbidden);
-    let forbidden_option_names =
-        forbidden["options"].as_object().into_iter().flat_map(|options| options.keys());
-    match forbidden_option_names
-        .chain(forbidden.as_object().into_iter().flat_map(|fields| fields.keys()))
-        .next()
-    {
-        Some(field) => Err(Error::new(
-            Code::InvalidInput,
-            format!("`{field}` cannot be set when a saved plan is deployed"),
-        )
-        .hint("make a new plan with that setting, and deploy the new plan")),
-        None => Ok(Some(id.to_ascii_lowercase())),
+    if let Some(field) = first_forbidden_field(request) {
+        let message = format!("`{field}` cannot be set when a saved plan is deployed");
+        return Err(Error::new(Code::InvalidInput, message)
+            .hint("make a new plan with that setting, and deploy the new plan"));
     }
+    Ok(Some(id))
+}
+
+/// Returns the name of an option or a field that the input must not have beside `planId`.
+///
+/// It resets all that is allowed to its default. Defaults are not serialized, so whatever remains in the JSON is
+/// forbidden.
+fn first_forbidden_field(request: DeployRequest) -> Option<String> {
+    let Options { dry_run, publish_only, .. } = request.start.options;
+
+    // Whatever decides the changes is forbidden, and so are `dryRun` and `publishOnly`.
+    let mut forbidden = planned_part(request);
+    forbidden.start.options.dry_run = dry_run;
+    forbidden.start.options.publish_only = publish_only;
+
+    // The settings about data loss are allowed.
+    forbidden.start.allow_data_loss.clear();
+    forbidden.start.options.on_data_loss = OnDataLoss::Allow;
+
+    let forbidden = json!(forbidden);
+    first_field_name(&forbidden["options"]).or_else(|| first_field_name(&forbidden))
+}
+
+fn first_field_name(object: &Value) -> Option<String> {
+    object.as_object()?.keys().next().cloned()
 }
 
 /// Removes the fields of an input that only affect how a plan is carried out, not what it changes.
@@ -130,20 +140,28 @@ impl SavedPlan {
         (id_of(&body), body)
     }
 
-    /// Returns the id, and the keys and texts of the objects to store. If the input has values that may turn out to be secrets, an
-    /// empty object for each stack tells `cdkd-scrub` whose secrets it has to look for.
+    /// Returns the plan id, and the objects to store in the runs bucket, each as its key and its text.
     pub fn objects(&self) -> (String, Vec<(String, String)>) {
         let (id, body) = self.write();
-        let may_have_secrets =
-            ["parameters", "stackTags", "adopt"].iter().any(|field| self.input.get(field).is_some());
-        let scrub_marker = |stack| (format!("runs/~{id}/{stack}/planned.json"), "{}".to_owned());
-        let mut objects =
-            if may_have_secrets { self.stacks.keys().map(scrub_marker).collect() } else { Vec::new() };
+
+        let mut objects = Vec::new();
+        if self.may_have_secrets() {
+            // An empty object for each stack tells `cdkd-scrub` whose secrets it has to look for.
+            for stack in self.stacks.keys() {
+                objects.push((format!("runs/~{id}/{stack}/planned.json"), "{}".to_owned()));
+            }
+        }
         objects.push((Self::key(&id), String::from_utf8_lossy(&body).into_owned()));
         (id, objects)
     }
 
-    /// Parses the object at the key of an id, if there is one.
+    /// Whether the saved input has values that may turn out to be secrets.
+    fn may_have_secrets(&self) -> bool {
+        ["parameters", "stackTags", "adopt"].iter().any(|field| self.input.get(field).is_some())
+    }
+
+    /// Parses `body`, the object at the [key](Self::key) of the plan `id`. An object whose digest does not match the id
+    /// counts as missing.
     pub fn read(id: &str, body: Option<&[u8]>) -> Result<Self> {
         let Some(body) = body.filter(|body| id_of(body) == id) else {
             let message = format!("there is no saved plan `{id}` in this account and region");
@@ -202,9 +220,12 @@ pub(crate) fn with_changed_stack(error: Error, key: &RecordKey) -> Error {
 /// Returns the first stack that `with_changed_stack` has noted in an error, or in one of its parts.
 pub fn changed_stack(error: &Error) -> Option<RecordKey> {
     let details = error.details();
-    let mut parts = details.get("errors").and_then(Value::as_array).into_iter().flatten();
-    let stack =
-        details.get("changedStack").or_else(|| parts.find_map(|part| part["details"].get("changedStack")))?;
+    if let Some(stack) = details.get("changedStack") {
+        return RecordKey::deserialize(stack).ok();
+    }
+
+    let parts = details.get("errors")?.as_array()?;
+    let stack = parts.iter().find_map(|part| part["details"].get("changedStack"))?;
     RecordKey::deserialize(stack).ok()
 }
 
@@ -237,42 +258,25 @@ fn without_doubts(mut record: Value) -> Value {
             _ => Vec::new(),
         };
 
-        for cdkd_metadata in
-            states.into_iter().filter_map(|state| state.pointer_mut("/metadata/cdkd")?.as_object_mut())
-        {
-            cdkd_metadata.shift_remove("doubtful");
+        for state in states {
+            if let Some(Value::Object(cdkd_metadata)) = state.pointer_mut("/metadata/cdkd") {
+                cdkd_metadata.shift_remove("doubtful");
+            }
         }
     }
     record
 }
 
 impl Basis {
-    /// `record` is the digest of the stack's records, and `settings` has its templates and other settings. `stacks_of_run`
-    /// lists all stacks of the run. Values from those stacks are left out, because their own plans determine them.
+    /// `record` is the digest of the stack's records, and `settings` has its templates and other settings.
     pub fn new(record: Digest, settings: Value, plan: &Plan, stacks_of_run: &[RecordKey]) -> Self {
-        let value_if_outside_run = |found: &FoundValue| {
-            (!stacks_of_run.contains(&root_stack_of(&found.producer))).then(|| found.value.clone())
-        };
-        let imported = &plan.imports;
-        let exports = imported
-            .exports
-            .iter()
-            .filter_map(|(name, found)| Some(json!([name, value_if_outside_run(found)?])));
-        let outputs = imported
-            .outputs
-            .iter()
-            .filter_map(|(read, found)| Some(json!([read.to_string(), value_if_outside_run(found)?])));
-        let foreign = imported.foreign_exports.iter().map(|(name, found)| json!([name, found.value]));
-        let foreign = foreign
-            .chain(imported.foreign_outputs.iter().map(|(read, value)| json!([read.to_string(), value])));
+        let steps = plan.steps().map(|step| json!([step.id, step.operation, step.may_replace]));
         Self {
             record,
-            imports: digest(exports.chain(outputs).chain(foreign).collect()),
+            imports: digest_of_imports(&plan.imports, stacks_of_run),
             lookups: digest(json!(plan.lookups)),
             templates: digest(settings),
-            steps: digest(
-                plan.steps().map(|step| json!([step.id, step.operation, step.may_replace])).collect(),
-            ),
+            steps: digest(steps.collect()),
             losing_readers: None,
             outline: None,
         }
@@ -280,25 +284,73 @@ impl Basis {
 
     /// Describes the first difference between this approved basis and the current one.
     fn first_difference(&self, current: &Self) -> Option<&'static str> {
-        let readers = self.losing_readers.as_ref().zip(current.losing_readers.as_ref());
-        let has_new_losing_readers = readers.is_some_and(|(approved, current)| !current.is_subset(approved));
-        let (has_other_record, has_other_steps) = match (&self.outline, &current.outline) {
-            (Some(approved), Some(current)) => {
-                (!approved.has_same_deploy(current), !approved.covers(current))
-            }
-            _ => (self.record != current.record, self.steps != current.steps),
-        };
-
-        let differences = [
-            (has_other_record, RECORD_HAS_CHANGED),
-            (self.imports != current.imports, "a value that it imports has changed"),
-            (self.lookups != current.lookups, "a value that it looks up in the AWS account has changed"),
-            (self.templates != current.templates, "its template or the location of its assets has changed"),
-            (has_other_steps, "it now needs different changes"),
-            (has_new_losing_readers, "another stack now reads a value that the plan removes"),
-        ];
-        differences.into_iter().find(|(differs, _)| *differs).map(|(_, change)| change)
+        if !self.has_same_record(current) {
+            return Some(RECORD_HAS_CHANGED);
+        }
+        if self.imports != current.imports {
+            return Some("a value that it imports has changed");
+        }
+        if self.lookups != current.lookups {
+            return Some("a value that it looks up in the AWS account has changed");
+        }
+        if self.templates != current.templates {
+            return Some("its template or the location of its assets has changed");
+        }
+        if !self.allows_steps_of(current) {
+            return Some("it now needs different changes");
+        }
+        if !self.allows_losing_readers_of(current) {
+            return Some("another stack now reads a value that the plan removes");
+        }
+        None
     }
+
+    fn has_same_record(&self, current: &Self) -> bool {
+        match (&self.outline, &current.outline) {
+            (Some(approved), Some(current)) => approved.has_same_deploy(current),
+            _ => self.record == current.record,
+        }
+    }
+
+    fn allows_steps_of(&self, current: &Self) -> bool {
+        match (&self.outline, &current.outline) {
+            (Some(approved), Some(current)) => approved.covers(current),
+            _ => self.steps == current.steps,
+        }
+    }
+
+    fn allows_losing_readers_of(&self, current: &Self) -> bool {
+        match (&self.losing_readers, &current.losing_readers) {
+            (Some(approved), Some(current)) => current.is_subset(approved),
+            _ => true,
+        }
+    }
+}
+
+/// Returns the digest of the values that a stack reads from other stacks. Values from the `stacks_of_run` are left out,
+/// because the plans of those stacks determine them.
+fn digest_of_imports(imported: &Imported, stacks_of_run: &[RecordKey]) -> Digest {
+    let mut names_and_values = Vec::new();
+    for (name, found) in &imported.exports {
+        if !stacks_of_run.contains(&root_stack_of(&found.producer)) {
+            names_and_values.push(json!([name, found.value]));
+        }
+    }
+    for (output, found) in &imported.outputs {
+        if !stacks_of_run.contains(&root_stack_of(&found.producer)) {
+            names_and_values.push(json!([output.to_string(), found.value]));
+        }
+    }
+
+    // Foreign values come from stacks that cdkd does not manage, and so never from the run.
+    for (name, found) in &imported.foreign_exports {
+        names_and_values.push(json!([name, found.value]));
+    }
+    for (output, value) in &imported.foreign_outputs {
+        names_and_values.push(json!([output.to_string(), value]));
+    }
+
+    digest(Value::Array(names_and_values))
 }
 
 /// Refuses a deploy whose stacks are not as they were when the plan was approved.
@@ -306,12 +358,17 @@ pub(crate) fn check_bases(approved: &BTreeMap<String, Basis>, current: &[(Record
     if approved.len() != current.len() {
         return Err(outdated("the deploy would now include different stacks"));
     }
-    let errors = current.iter().filter_map(|(key, current)| {
-        let change = approved
-            .get(&id_in_run(key))
-            .map_or(Some("it was not planned"), |planned| planned.first_difference(current))?;
+
+    let mut errors = Vec::new();
+    for (key, current_basis) in current {
+        let difference = match approved.get(&id_in_run(key)) {
+            Some(approved_basis) => approved_basis.first_difference(current_basis),
+            None => Some("it was not planned"),
+        };
+        let Some(change) = difference else { continue };
+
         let error = outdated(&format!("{key}: {change}"));
-        Some(if change == RECORD_HAS_CHANGED { with_changed_stack(error, key) } else { error })
-    });
-    Error::all(errors.collect())
+        errors.push(if change == RECORD_HAS_CHANGED { with_changed_stack(error, key) } else { error });
+    }
+    Error::all(errors)
 }

@@ -106,7 +106,7 @@ impl ResourceRequests {
 pub struct DestroyTask {
     /// The resources to leave in AWS, in whichever stacks have them.
     pub retain: Vec<LogicalId>,
-    /// Whether all resources stay there.
+    /// Whether all resources stay in AWS.
     #[serde(default)]
     pub retain_all: bool,
     /// Whether the stacks were released to CloudFormation, so that their consumers lose nothing.
@@ -169,8 +169,8 @@ pub struct StackConfig {
     /// The digest of the stored revision that the run [deploys again](crate::run::stack::redeploy). It is `None` if
     /// the templates come from an app.
     pub repeated_revision: Option<Digest>,
-    /// The revision that the record named when a rollback or a prune was decided. The run fails if another one has deployed
-    /// the stack since. An empty string expects a record without a revision, and `None` expects nothing.
+    /// The revision that the record named when a rollback or a prune was decided. This run fails if another run has
+    /// deployed the stack since. An empty string expects a record without a revision, and `None` expects nothing.
     pub expected_revision: Option<String>,
     /// In a rollback, the resources to which the stack goes back.
     pub rollback_resources: Option<RollbackResources>,
@@ -243,8 +243,8 @@ impl RunConfig {
 
     /// Whether a stack depends on others of the run.
     pub fn reads_from_run(&self, key: &RecordKey) -> bool {
-        let mut stacks = self.levels.iter().flatten();
-        stacks.any(|stack| stack.stack == key.stack && stack.region == key.region && !stack.needs.is_empty())
+        let mut dependent_stacks = self.levels.iter().flatten().filter(|stack| !stack.needs.is_empty());
+        dependent_stacks.any(|stack| stack.stack == key.stack && stack.region == key.region)
     }
 
     /// Returns the stacks of the run for which the stack `key` waits, directly or indirectly.
@@ -338,9 +338,9 @@ impl DeployTask {
     /// Whether the run deploys an app and has *followers*: stacks that are redeployed only to get new values from the
     /// others. The run then also watches the alarms of the followers that change.
     pub fn watches_followers(&self) -> bool {
-        self.kind == RunKind::Deploy
-            && self.stacks.iter().any(|stack| stack.reason == StackReason::Follower)
-            && self.stacks.iter().any(|stack| stack.repeated_revision.is_none())
+        let has_followers = self.stacks.iter().any(|stack| stack.reason == StackReason::Follower);
+        let has_templates_from_app = self.stacks.iter().any(|stack| stack.repeated_revision.is_none());
+        self.kind == RunKind::Deploy && has_followers && has_templates_from_app
     }
 
     /// Returns the errors that a dry run collected while it read the assembly. A real deploy would have failed with
@@ -351,10 +351,10 @@ impl DeployTask {
 
     /// Whether the run needs the step `prepare` even if it has a single stack, because later steps depend on what that decides.
     pub fn needs_preparing(&self) -> bool {
-        self.guards != Guards::default()
-            || self.requests != ResourceRequests::default()
-            || self.retires()
-            || self.stacks.iter().any(|stack| stack.expected_revision.is_some())
+        let has_guards = self.guards != Guards::default();
+        let has_requests = self.requests != ResourceRequests::default();
+        let expects_revisions = self.stacks.iter().any(|stack| stack.expected_revision.is_some());
+        has_guards || has_requests || self.retires() || expects_revisions
     }
 
     /// Whether a dry run has found that the stack is managed by CloudFormation.
@@ -364,16 +364,22 @@ impl DeployTask {
         refusals.any(|refusal| refusal.details.get("stack").is_some_and(|name| name == key.stack.as_str()))
     }
 
-    /// Returns the edges of the deploy `order` that apply to the clean-up too: in a run with moves, those whose consumer leaves
-    /// the app. That stack may move resources to the producer, and has to give them up before the producer may delete any.
+    /// Returns the edges of the deploy `order` that the clean-up has to follow too.
+    ///
+    /// These are the edges whose consumer leaves the app in a run with moves. The consumer may move resources to the
+    /// producer, and has to give them up before the producer may delete any.
     pub fn emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
-        let leaves = |key: &RecordKey| self.stack(key).is_ok_and(|stack| stack.reason.leaves());
-        let moves_back = |stack: &StackConfig| {
-            stack.rollback_resources.as_ref().is_some_and(|rollback_resources| rollback_resources.has_moves)
-        };
-        let has_moves = self.requests.moves != MoveResources::default() || self.stacks.iter().any(moves_back);
-        order.retain(|edge| has_moves && leaves(&edge.consumer));
+        if !self.has_moves() {
+            return Vec::new();
+        }
+        order.retain(|edge| self.stack(&edge.consumer).is_ok_and(|consumer| consumer.reason.leaves()));
         order
+    }
+
+    /// Whether the input asks for moves, or the run is a rollback that moves resources back.
+    fn has_moves(&self) -> bool {
+        let mut rollbacks = self.stacks.iter().filter_map(|stack| stack.rollback_resources.as_ref());
+        self.requests.moves != MoveResources::default() || rollbacks.any(|rollback| rollback.has_moves)
     }
 
     pub fn leaving_stacks(&self) -> Vec<RecordKey> {
@@ -454,26 +460,43 @@ impl StackConfig {
         }
     }
 
-    /// Returns the alarms that the stack has after the deploy.
+    /// Returns the alarms that the stack has after the deploy, or `None` if it has none. An empty list in the input
+    /// removes the recorded alarms.
     pub fn rollback_triggers(&self, record: &Record) -> Option<RollbackTriggers> {
-        let given_or_adopted =
-            self.new_triggers.clone().or_else(|| self.adopted.as_ref()?.rollback_triggers.clone());
-        given_or_adopted.or_else(|| record.deploy()?.rollback_triggers)?.if_any()
+        if let Some(from_input) = &self.new_triggers {
+            return from_input.clone().if_any();
+        }
+        if let Some(adopted) = &self.adopted
+            && let Some(from_cloudformation) = &adopted.rollback_triggers
+        {
+            return from_cloudformation.clone().if_any();
+        }
+        let recorded = record.deploy()?.rollback_triggers?;
+        recorded.if_any()
     }
 
-    /// Returns when the stack expires after the deploy. A stack that starts with adopted, imported or moved resources
-    /// is not treated as new.
+    /// Returns when the stack expires after the deploy. Only a new stack can get its first expiry.
     pub fn expires_at(&self, record: &Record) -> Option<Timestamp> {
-        let deploy = record.deploy().unwrap_or_default();
-        // An expiry applies only to the app that set it. Another app that takes the stack over may want to keep it.
-        let stays_in_same_app =
-            deploy.app.as_ref().map(|app| &app.name) == self.app.as_ref().map(|app| &app.name);
-        let recorded_expiry = if stays_in_same_app { deploy.expiry() } else { None };
+        let recorded_expiry = self.recorded_expiry(record);
         let Some(ExpiryRequest { lifetime, requested_at }) = self.expiry else { return recorded_expiry };
-        let has_existing_resources = self.adopted.is_some()
-            || !self.existing.is_empty()
-            || record.arrived_resources().next().is_some();
-        lifetime.applied(recorded_expiry, record.is_new() && !has_existing_resources, requested_at)
+
+        let is_new = record.is_new() && !self.takes_over_resources(record);
+        lifetime.applied(recorded_expiry, is_new, requested_at)
+    }
+
+    /// Returns the expiry on record, unless the deploy gives the stack to another app, which may want to keep it.
+    fn recorded_expiry(&self, record: &Record) -> Option<Timestamp> {
+        let deploy = record.deploy().unwrap_or_default();
+        let recorded_app = deploy.app.as_ref().map(|app| &app.name);
+        let deploying_app = self.app.as_ref().map(|app| &app.name);
+        if recorded_app == deploying_app { deploy.expiry() } else { None }
+    }
+
+    /// Whether the stack gets resources that exist already, by an adoption, an import or a move.
+    fn takes_over_resources(&self, record: &Record) -> bool {
+        let has_imported_resources = !self.existing.is_empty();
+        let has_moved_resources = record.arrived_resources().next().is_some();
+        self.adopted.is_some() || has_imported_resources || has_moved_resources
     }
 
     /// Returns the expiry from the input, if the stack already has an expiry and the requested one takes its place.
@@ -481,8 +504,12 @@ impl StackConfig {
         let ExpiryRequest { lifetime, requested_at } = self.expiry?;
 
         // The requested expiry by itself: the one that a new stack without an earlier expiry would get.
-        let requested = lifetime.applied(None, true, requested_at)?;
-        (record.expiry().is_some() && self.expires_at(record) == Some(requested)).then_some(requested)
+        let as_new_stack = true;
+        let requested = lifetime.applied(None, as_new_stack, requested_at)?;
+
+        let replaces_recorded_expiry =
+            record.expiry().is_some() && self.expires_at(record) == Some(requested);
+        replaces_recorded_expiry.then_some(requested)
     }
 
     /// Stores the digest of each template, given by stack path. Returns each template with the S3 key to write it to.
@@ -491,7 +518,7 @@ impl StackConfig {
         run: &Run,
         templates: impl IntoIterator<Item = (StackPath, Vec<u8>)>,
     ) -> Vec<(String, Vec<u8>)> {
-        let root_key = RecordKey::new(self.stack.clone(), self.region.clone());
+        let root_key = self.key();
         let mut objects = Vec::new();
         self.templates.digests.clear();
         for (path, template) in templates {

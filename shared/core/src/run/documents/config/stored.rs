@@ -34,7 +34,7 @@ use crate::state::AppMembership;
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct StoredTask {
-    #[serde(flatten, serialize_with = "with_required_options", deserialize_with = "required_options")]
+    #[serde(flatten, serialize_with = "serialize_options", deserialize_with = "deserialize_options")]
     options: Options,
     #[serde(default, skip_serializing_if = "is_default")]
     review: StoredGuardsAndRequests,
@@ -54,7 +54,7 @@ pub(super) struct StoredTask {
 struct StoredGuardsAndRequests {
     require_approval: Approval,
     refuses_data_loss: bool,
-    /// Is only written. This version of cdkd derives it from the options.
+    /// Written for earlier versions of cdkd. This version derives it from the options.
     retires: bool,
     only_forgets: bool,
     allow_data_loss: Vec<String>,
@@ -69,7 +69,7 @@ struct StoredGuardsAndRequests {
     rules: Rules,
     #[serde(skip_serializing_if = "is_default")]
     triggers: Option<RollbackTriggers>,
-    /// Is only written. This version of cdkd looks at the `expected_revision` of the stacks instead.
+    /// Written for earlier versions of cdkd. This version looks at the `expected_revision` of the stacks instead.
     #[serde(skip_serializing_if = "is_default")]
     expects_revisions: bool,
     #[serde(skip_serializing_if = "is_default")]
@@ -125,8 +125,14 @@ impl From<DeployTask> for StoredTask {
             to_save,
             refusals,
         } = task;
-        let id_and_unnamed_stage =
-            |stack: &StackConfig| Some((id_in_run(&stack.key()), stack.unnamed_stage.clone()?));
+
+        let mut unnamed_stages = BTreeMap::new();
+        for stack in &stacks {
+            if let Some(stage) = &stack.unnamed_stage {
+                unnamed_stages.insert(id_in_run(&stack.key()), stage.clone());
+            }
+        }
+
         let review = StoredGuardsAndRequests {
             require_approval: guards.approval,
             stops_to_ask: guards.stops_to_ask,
@@ -143,7 +149,7 @@ impl From<DeployTask> for StoredTask {
             },
             to_save,
             refusals,
-            unnamed_stages: stacks.iter().filter_map(id_and_unnamed_stage).collect(),
+            unnamed_stages,
             rules: guards.rules,
             triggers: guards.triggers,
             expects_revisions: stacks.iter().any(|stack| stack.expected_revision.is_some()),
@@ -152,8 +158,8 @@ impl From<DeployTask> for StoredTask {
     }
 }
 
-/// Writes the options together with those that earlier versions of cdkd require even if they have their defaults.
-fn with_required_options<S: serde::Serializer>(
+/// Writes the options. Defaults are normally left out, but earlier versions of cdkd require some fields anyway.
+fn serialize_options<S: serde::Serializer>(
     options: &Options,
     serializer: S,
 ) -> std::result::Result<S::Ok, S::Error> {
@@ -163,14 +169,16 @@ fn with_required_options<S: serde::Serializer>(
         "rollback": rollback, "fail": fail, "cfnFallback": cfn_fallback, "onExportChange": on_export_change, "wait": wait,
         "serviceCalls": service_calls, "lockWaitSeconds": lock_timeout.lock_wait_seconds, "supersede": lock_timeout.supersede,
     });
-    for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
-        fields[name] = value.clone();
+    if let Value::Object(set_options) = serde_json::json!(options) {
+        for (name, value) in set_options {
+            fields[name] = value;
+        }
     }
     fields.serialize(serializer)
 }
 
 /// Reads the options. Those that decide whether a run may change or roll back something are required, not defaulted.
-fn required_options<'de, D: serde::Deserializer<'de>>(
+fn deserialize_options<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> std::result::Result<Options, D::Error> {
     let fields = Map::deserialize(deserializer)?;
@@ -221,6 +229,7 @@ pub(super) struct StoredStack {
     ownership: StoredOwnership,
 }
 
+/// The settings of a stack that the JSON groups in the object `tenure`.
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
