@@ -3,8 +3,8 @@
 //! CloudFormation passes the template's properties to the delete handler, but Cloud Control passes only the identifier.
 //! If a delete needs such a property, cdkd deletes the resource through a temporary CloudFormation stack.
 
-/// The properties with write-only parts in `schema/types.txt` that only a create or an update uses. A language model has chosen them
-/// by their names and types. A property of a later schema is treated as needed until it is added.
+/// The properties with write-only parts in `schema/types.txt` that only a create or an update uses. The list is model-labelled,
+/// from their names and types. A property of a later schema is treated as needed until it is added.
 const UNUSED: &str = include_str!("unused_by_deletes.txt");
 
 /// Without one of these, a delete does less, waits longer, or fails.
