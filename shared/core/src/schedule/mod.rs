@@ -12,7 +12,6 @@ pub use rate::{CallRate, backoff, backoff_from, is_throttled};
 
 use crate::address::ResourceAddress;
 use std::collections::{HashMap, HashSet};
-use std::iter;
 
 /// The steps of a plan with their state.
 #[derive(Clone, Debug, Default)]
@@ -75,13 +74,21 @@ impl Schedule {
     /// Returns what a step needs, each with the moment at which it became done or usable, if it has.
     fn needs<'s>(&'s self, step: &'s Step) -> impl Iterator<Item = (&'s ResourceAddress, Option<usize>)> {
         let done = step.needs.done.iter().map(|need| (need, self.done.get(need).copied()));
-        let usable = step.needs.usable.iter().map(|need| {
-            let moments = [&self.usable, &self.done]
-                .into_iter()
-                .filter_map(|moments_by_step| moments_by_step.get(need).copied());
-            (need, moments.min())
-        });
+        let usable = step.needs.usable.iter().map(|need| (need, self.usable_since(need)));
         done.chain(usable)
+    }
+
+    /// Returns the moment from which the resource of a step could be used, which is at the latest when the step was done.
+    fn usable_since(&self, address: &ResourceAddress) -> Option<usize> {
+        let moments = [self.usable.get(address), self.done.get(address)];
+        moments.into_iter().flatten().min().copied()
+    }
+
+    fn may_start(&self, step: &Step) -> bool {
+        if self.done.contains_key(&step.id) || self.started.contains(&step.id) {
+            return false;
+        }
+        self.needs(step).all(|(_, moment)| moment.is_some())
     }
 
     /// Starts the next step and returns its id. Of the steps that need nothing more, it chooses the one with the
@@ -90,11 +97,7 @@ impl Schedule {
         if self.stopped {
             return None;
         }
-        let ready = self.steps.iter().enumerate().filter(|(_, step)| {
-            !self.done.contains_key(&step.id)
-                && !self.started.contains(&step.id)
-                && self.needs(step).all(|(_, moment)| moment.is_some())
-        });
+        let ready = self.steps.iter().enumerate().filter(|(_, step)| self.may_start(step));
         let (_, step) = ready.max_by_key(|(position, step)| (step.weight, std::cmp::Reverse(*position)))?;
         let id = step.id.clone();
         self.running.insert(id.clone());
@@ -132,18 +135,32 @@ impl Schedule {
         self.idle.insert(address.to_owned());
     }
 
-    /// Returns the step because of which another one did not start earlier: of those that it needs, the one that
-    /// became done or usable last. If that one had nothing to do itself, it only passed on what it waited for.
+    /// Returns the step that has held another one up: of the steps that it needs, the one that became done or usable
+    /// last. If that step had nothing to do, the search goes on with what that step has waited for.
     pub fn waited_for(&self, address: &ResourceAddress) -> Option<&ResourceAddress> {
-        let last_need = |address: &ResourceAddress| {
-            let step = self.steps.iter().find(|step| step.id == address)?;
-            let needs = self.needs(step).filter(|(need, _)| self.steps.iter().any(|step| step.id == **need));
-            let fulfilled = needs.filter_map(|(need, moment)| Some((moment?, need)));
-            fulfilled.max_by_key(|(moment, _)| *moment).map(|(_, need)| need)
-        };
-        let direct_reason = last_need(address)?;
-        let mut reasons = iter::successors(Some(direct_reason), |address| last_need(address));
-        reasons.find(|address| !self.idle.contains(*address)).or(Some(direct_reason))
+        let direct_reason = self.last_fulfilled_need(address)?;
+
+        let mut reason = direct_reason;
+        while self.idle.contains(reason) {
+            let Some(earlier_reason) = self.last_fulfilled_need(reason) else { return Some(direct_reason) };
+            reason = earlier_reason;
+        }
+        Some(reason)
+    }
+
+    /// Of the steps that a step needs, returns the one that became done or usable last.
+    fn last_fulfilled_need(&self, address: &ResourceAddress) -> Option<&ResourceAddress> {
+        let step = self.steps.iter().find(|step| step.id == address)?;
+
+        let mut fulfilled = Vec::new();
+        for (need, moment) in self.needs(step) {
+            let is_step = self.steps.iter().any(|step| step.id == *need);
+            if is_step && let Some(moment) = moment {
+                fulfilled.push((need, moment));
+            }
+        }
+        let (last_need, _) = fulfilled.into_iter().max_by_key(|(_, moment)| *moment)?;
+        Some(last_need)
     }
 
     /// Returns the steps that have not started, each with those that it still needs.

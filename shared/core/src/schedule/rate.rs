@@ -15,11 +15,18 @@ use std::time::Duration;
 pub struct CallRate {
     /// The most calls a second, if there is such a limit.
     most: Option<f64>,
-    /// When the service has last throttled a call, and the calls a second that it got then.
-    throttled: Option<(Timestamp, f64)>,
+    last_throttling: Option<Throttling>,
     /// The calls that the service has accepted within a second before now, by the times of their responses.
     accepted: VecDeque<Timestamp>,
     last_call: Timestamp,
+}
+
+/// A throttled call that has lowered the rate.
+#[derive(Clone, Copy, Debug)]
+struct Throttling {
+    at: Timestamp,
+    /// The calls a second that the service got then.
+    rate: f64,
 }
 
 /// The part by which the rate falls after a call that was throttled.
@@ -58,19 +65,25 @@ impl CallRate {
             self.accepted.pop_front();
         }
 
-        // Only the throttling of a call that was sent after the rate last fell lowers it again. Earlier calls say nothing about the new
-        // rate.
         if !throttled {
             self.accepted.push_back(now);
-        } else if self.throttled.is_none_or(|(at, _)| sent >= at) {
-            let accepted = u32::try_from(self.accepted.len()).map_or(f64::MAX, f64::from);
-            self.throttled = Some((now, self.limit(now).unwrap_or(f64::MAX).min(accepted).max(LOWEST)));
+            return;
         }
+
+        // A call that was sent before the rate last fell says nothing about the new rate.
+        if self.last_throttling.is_some_and(|throttling| sent < throttling.at) {
+            return;
+        }
+
+        let accepted_rate = u32::try_from(self.accepted.len()).map_or(f64::MAX, f64::from);
+        let allowed_rate = self.limit(now).unwrap_or(f64::MAX);
+        let rate = allowed_rate.min(accepted_rate).max(LOWEST);
+        self.last_throttling = Some(Throttling { at: now, rate });
     }
 
     /// Returns how many calls a second the service gets now, if there is a limit.
     fn limit(&self, now: Timestamp) -> Option<f64> {
-        let Some((at, throttled_rate)) = self.throttled else { return self.most };
+        let Some(Throttling { at, rate: throttled_rate }) = self.last_throttling else { return self.most };
         let seconds = now.since(at).as_secs_f64();
 
         // The cubic curve starts at `DECREASE` below the throttled rate, is flat when it is back at that rate, and then rises above it.

@@ -159,43 +159,54 @@ pub fn close_unfinished(
     begun: Option<&Begun>,
     open: &[Open],
 ) -> ClosedStack {
-    let mut exports_again = false;
+    let begun_to_restore = if unfinished_state == Some(UnfinishedState::RolledBack) { begun } else { None };
 
     // A moved or retained resource and a pending delete survive the rollback, and may use one of the new imports.
     let has_no_surviving_resources = !records.record.has_unfinished_moves()
         && records.record.pending_resources().next().is_none()
         && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
 
+    let mut exports_again = false;
     for (path, record) in records.all_records_mut() {
         export_state::unclaim(record);
-        if let (Some(UnfinishedState::RolledBack), Some(begun)) = (unfinished_state, begun) {
-            exports_again |= !export_state::republish_except(record, begun.withdrawn(path)).is_empty();
-            if has_no_surviving_resources && let Some(earlier_reads) = begun.reads.get(path) {
-                record_imports(record, earlier_reads, Save::RolledBack);
-            }
+
+        let Some(begun) = begun_to_restore else { continue };
+        let restored_exports = export_state::republish_except(record, begun.withdrawn(path));
+        exports_again |= !restored_exports.is_empty();
+        if has_no_surviving_resources && let Some(earlier_reads) = begun.reads.get(path) {
+            record_imports(record, earlier_reads, Save::RolledBack);
         }
     }
 
-    let record = &mut records.record;
-    if let (Some(UnfinishedState::RolledBack), Some(begun)) = (unfinished_state, begun) {
-        // A stack is *staged* if a deploy has applied its changes, but ended while it watched alarms, and so did not publish them.
-        record.set_staged(begun.is_staged);
+    let root = &mut records.record;
+    if let Some(begun) = begun_to_restore {
+        // A stack is *staged* if a deploy has applied its changes, but ended while it watched alarms, and so did not
+        // publish them.
+        root.set_staged(begun.is_staged);
     }
+    update_deploy_status(root, unfinished_state);
+    ClosedStack { exports_again, gone: is_nothing_left(root, open) }
+}
 
-    // A stack whose deletes are pending counts as deployed, and one that is rolled back has no failed attempt.
-    match (unfinished_state, record.deploy()) {
-        (Some(UnfinishedState::DeletesPending), Some(deploy)) => {
-            record.set_deploy(&Deploy { deployed: true, ..deploy });
-        }
-        (Some(UnfinishedState::RolledBack), Some(deploy)) if deploy.attempt.is_some() => {
+/// A stack whose deletes are pending counts as deployed, and one that is rolled back has no failed attempt.
+fn update_deploy_status(record: &mut Record, unfinished_state: Option<UnfinishedState>) {
+    let Some(deploy) = record.deploy() else { return };
+    match unfinished_state {
+        Some(UnfinishedState::DeletesPending) => record.set_deploy(&Deploy { deployed: true, ..deploy }),
+        Some(UnfinishedState::RolledBack) if deploy.attempt.is_some() => {
             record.set_deploy(&Deploy { attempt: None, ..deploy });
         }
         _ => {}
     }
+}
 
-    let has_unanswered_call =
-        !open.is_empty() || record.deploy().is_some_and(|deploy| !deploy.unanswered_calls.is_empty());
-    ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() && !has_unanswered_call }
+/// Whether a stack was never deployed, and certainly has no resources.
+fn is_nothing_left(record: &Record, open: &[Open]) -> bool {
+    if record.was_deployed() || !record.is_empty() {
+        return false;
+    }
+    // A call without an outcome, of this run or an earlier one, may have created a resource.
+    open.is_empty() && record.deploy().is_none_or(|deploy| deploy.unanswered_calls.is_empty())
 }
 
 #[cfg(test)]

@@ -89,35 +89,8 @@ impl RollbackReport {
     /// Returns the report on a deploy that ends with these stacks. `staged` lists the stacks that still have
     /// unpublished changes of an earlier run.
     pub fn new(deploy: &Run, stacks: &[StackSummary], staged: &[RecordKey]) -> Self {
-        let is_as_before = |stack: &&StackSummary| {
-            matches!(stack.outcome, Outcome::RolledBack | Outcome::NotStarted | Outcome::Unchanged)
-        };
-        let not_restored: Vec<RecordKey> =
-            stacks.iter().filter(|stack| !is_as_before(stack)).map(StackSummary::key).collect();
-        let list_stacks = |keys: &[RecordKey]| {
-            abridged(&keys.iter().map(ToString::to_string).collect::<Vec<_>>(), 10, ", ")
-        };
+        let error = error_of_rollback(deploy, stacks, staged).as_ref().map(Cause::from);
 
-        let failure = if !not_restored.is_empty() {
-            let hint = format!(
-                "{} shows why; to try the rollback again, run {}",
-                NextCommand::logs(&deploy.name),
-                rollback::before_run(&not_restored, &deploy.name)
-            );
-            Some((format!("the rollback is not complete in {}", list_stacks(&not_restored)), hint))
-        } else if !staged.is_empty() {
-            let message = format!(
-                "this deploy was rolled back. An earlier deploy of {} was interrupted while it monitored its alarms, and its \
-                 changes are still live",
-                list_stacks(staged)
-            );
-            Some((message, format!("to undo the earlier deploy too, run {}", NextCommand::rollback(staged))))
-        } else {
-            None
-        };
-
-        let error =
-            failure.map(|(message, hint)| Cause::from(&Error::new(Code::CannotRollBack, message).hint(hint)));
         // The reporting run has the input of an equivalent rollback. `RUN~1` means the state before that run.
         let input = StartDeploy {
             rollback_to: Some(format!("{}~1", deploy.name)),
@@ -135,11 +108,45 @@ impl RollbackReport {
 
     /// Says in words how the rollback has ended.
     pub fn hint(&self) -> String {
-        self.error.as_ref().map(Cause::to_error).map_or_else(
-            || Self::SUCCESS.to_owned(),
-            |error| format!("{}; {}", error.message(), error.hint_text().unwrap_or_default()),
-        )
+        let Some(cause) = &self.error else { return Self::SUCCESS.to_owned() };
+        let error = cause.to_error();
+        format!("{}; {}", error.message(), error.hint_text().unwrap_or_default())
     }
+}
+
+/// Returns why the stacks are not as they should be after the rollback, or `None` if it has succeeded.
+fn error_of_rollback(deploy: &Run, stacks: &[StackSummary], staged: &[RecordKey]) -> Option<Error> {
+    let not_restored: Vec<RecordKey> =
+        stacks.iter().filter(|stack| !is_as_before(stack)).map(StackSummary::key).collect();
+    if !not_restored.is_empty() {
+        let message = format!("the rollback is not complete in {}", list_stacks(&not_restored));
+        let hint = format!(
+            "{} shows why; to try the rollback again, run {}",
+            NextCommand::logs(&deploy.name),
+            rollback::before_run(&not_restored, &deploy.name)
+        );
+        return Some(Error::new(Code::CannotRollBack, message).hint(hint));
+    }
+
+    if !staged.is_empty() {
+        let message = format!(
+            "this deploy was rolled back. An earlier deploy of {} was interrupted while it monitored its alarms, and its \
+             changes are still live",
+            list_stacks(staged)
+        );
+        let hint = format!("to undo the earlier deploy too, run {}", NextCommand::rollback(staged));
+        return Some(Error::new(Code::CannotRollBack, message).hint(hint));
+    }
+    None
+}
+
+fn is_as_before(stack: &StackSummary) -> bool {
+    matches!(stack.outcome, Outcome::RolledBack | Outcome::NotStarted | Outcome::Unchanged)
+}
+
+fn list_stacks(keys: &[RecordKey]) -> String {
+    let names: Vec<String> = keys.iter().map(ToString::to_string).collect();
+    abridged(&names, 10, ", ")
 }
 
 #[cfg(test)]

@@ -29,7 +29,8 @@ pub fn after_failure(error: &Error, rollback: bool) -> AfterFailure {
 
 /// Whether an error ends the invocation: see [`AfterFailure::Raise`].
 pub fn ends_invocation(error: &Error) -> bool {
-    after_failure(error, false) == AfterFailure::Raise
+    let rollback = false;
+    after_failure(error, rollback) == AfterFailure::Raise
 }
 
 /// What the other steps do after one has failed.
@@ -51,15 +52,23 @@ const MAX_REPORTED_ERRORS: usize = 50;
 /// Returns the error with which an invocation reports its failed steps: the first error, or all of them if the other
 /// steps went on. In the latter case an interrupted invocation reports none, because the next one retries them.
 pub(crate) fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrupted: bool) -> Result<()> {
-    let raised = errors.iter().find(|error| ends_invocation(error));
-    if let Some(raised) = raised {
-        return Err(raised.clone());
+    if let Some(fatal_error) = errors.iter().find(|error| ends_invocation(error)) {
+        return Err(fatal_error.clone());
     }
-    match others {
-        OtherSteps::Stop => errors.into_iter().next().map_or(Ok(()), Err),
-        _ if is_interrupted => Ok(()),
-        _ => Error::collect(errors.into_iter().take(MAX_REPORTED_ERRORS).map(Err::<(), _>)).map(drop),
+
+    if others == OtherSteps::Stop {
+        return match errors.into_iter().next() {
+            Some(first_error) => Err(first_error),
+            None => Ok(()),
+        };
     }
+    if is_interrupted {
+        return Ok(());
+    }
+
+    let reported_failures = errors.into_iter().take(MAX_REPORTED_ERRORS).map(Err::<(), _>);
+    Error::collect(reported_failures)?;
+    Ok(())
 }
 
 #[cfg(test)]

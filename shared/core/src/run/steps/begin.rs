@@ -26,8 +26,12 @@ pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
 pub fn note_first_ownership(records: &mut StackRecords, config: &StackConfig, stack_id: &str) -> bool {
     let is_stored = records.stored(&StackPath::ROOT).is_some();
     let record = &mut records.record;
-    let is_new = record.deploy().map_or(!is_stored, |deploy| !deploy.deployed && deploy.revision.is_none());
-    if !is_new {
+    let was_never_deployed = match record.deploy() {
+        Some(deploy) => !deploy.deployed && deploy.revision.is_none(),
+        // A stored record without deploy settings was written by another tool.
+        None => !is_stored,
+    };
+    if !was_never_deployed {
         return false;
     }
 

@@ -55,24 +55,27 @@ pub fn all_deletes(plan: &Plan, record: &Record) -> DeletedResources {
 /// Returns the resources of the included steps that the clean-up deletes: those that have left the template, and the
 /// old resources of replacements, which are pending deletes by now.
 fn deletes_of(plan: &Plan, record: &Record, is_included: fn(&Step) -> bool) -> DeletedResources {
-    let has_old_resource_pending = |step: &&Step| {
-        step.before.as_ref().is_some_and(|old| {
-            record.pending_resources().any(|(id, state)| id == step.address && state.is_same_resource(old))
-        })
-    };
+    let mut steps: Vec<&Step> = Vec::new();
+    for step in &plan.applies {
+        // The old resource of a replacement stays if a leftover of another stack uses its value (`is_held`).
+        if is_old_resource_pending(step, record) && !plan.spared_leftovers.is_held(step) {
+            steps.push(step);
+        }
+    }
+    for step in &plan.deletes {
+        // A delete is no longer pending if another step has reused its resource.
+        let was_reused = step.is_pending_delete() && !is_old_resource_pending(step, record);
+        if !was_reused {
+            steps.push(step);
+        }
+    }
+    DeletedResources::from_steps(steps.into_iter().filter(|step| is_included(step)), record)
+}
 
-    // The step of a pending delete is left out if another step has reused that
-    // resource.
-    let deletes =
-        plan.deletes.iter().filter(|step| !step.is_pending_delete() || has_old_resource_pending(step));
-    // The old resource of a replacement stays if a leftover of another stack uses its value (`is_held`).
-    let replaced = plan
-        .applies
-        .iter()
-        .filter(has_old_resource_pending)
-        .filter(|step| !plan.spared_leftovers.is_held(step));
-    let steps = replaced.chain(deletes);
-    DeletedResources::from_steps(steps.filter(|step| is_included(step)), record)
+/// Whether the resource that a step started from waits for its delete.
+fn is_old_resource_pending(step: &Step, record: &Record) -> bool {
+    let Some(old) = &step.before else { return false };
+    record.pending_resources().any(|(id, state)| id == step.address && state.is_same_resource(old))
 }
 
 /// Describes, for the scan for consumers, that a stack removes the exports `names` and deletes the resources `deleted`.

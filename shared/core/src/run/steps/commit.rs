@@ -28,11 +28,13 @@ pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, 
     let held_exports: &[ExportName] =
         if cleaned { &[] } else { &plan.coordination.exports_kept_until_clean_up };
     let has_exports_left = record_outputs(records, plan, evaluation, held_exports);
-    // A stack is complete if no resource is left that may use an earlier import. That can be so without a clean-up: if a run that
-    // watches alarms fails, no stack is cleaned up. A stack that has nothing to clean up is complete anyway.
+
+    // A stack is complete if no resource is left that may use an earlier import. A stack that has nothing to clean up
+    // is complete even if the clean-up was skipped, as it is for all stacks when a run that watches alarms fails.
     let awaits_clean_up = !cleaned && (has_exports_left || plan.awaits_exports());
     let is_complete = !awaits_clean_up && !evaluation.left_over;
     record_reads(records, plan, evaluation, is_complete);
+
     let has_succeeded = true;
     record_deploy(records, plan, evaluation, has_succeeded);
     // The moves into this stack are finished, because its deployed templates now have the new logical ids.
@@ -81,8 +83,11 @@ pub fn without_revived_leftovers(mut warnings: Vec<String>, steps: &[DoneStep]) 
 
 fn warning_of_expiry(key: &RecordKey, evaluation: &Evaluation) -> Option<String> {
     let deploy = &evaluation.stacks.get(StackPath::root())?.deploy;
-    // A dissolving stack needs no warning, because its record is deleted once it is empty.
-    let date = format_time(deploy.expiry().filter(|_| !deploy.is_dissolving)?);
+    // A stack that is being emptied needs no warning, because its record is deleted once it is empty.
+    if deploy.is_dissolving {
+        return None;
+    }
+    let date = format_time(deploy.expiry()?);
     Some(format!("{key} expires at {date}, {END_OF_EXPIRY_WARNING}"))
 }
 

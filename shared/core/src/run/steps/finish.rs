@@ -34,8 +34,9 @@ impl Ending<'_> {
     pub fn succeeded(self) -> (ExecutionOutput, RunResult) {
         let notices = self.notices();
         let warnings = self.warnings();
+        let has_failed = false;
         let response = ExecutionOutput {
-            outcome: outcome(self.run.operation, &self.summaries(), false),
+            outcome: outcome(self.run.operation, &self.summaries(), has_failed),
             stacks: self.summaries(),
             notices: first_items(&notices),
             warnings: first_items(&warnings),
@@ -56,7 +57,7 @@ impl Ending<'_> {
 
     fn result(self, response: Option<ExecutionOutput>, error: Option<Cause>) -> RunResult {
         let mut reports = self.stacks.iter().filter_map(|(_, report)| report.as_ref());
-        let did_anything = reports.any(|report| !(report.steps.is_empty() && report.failed.is_empty()));
+        let did_anything = reports.any(|report| !report.steps.is_empty() || !report.failed.is_empty());
         RunResult {
             run: self.run.without_documents(),
             response,
@@ -106,39 +107,19 @@ pub fn outcome(operation: RunOperation, summaries: &[StackSummary], failed: bool
 
     match operation {
         RunOperation::Destroy => Outcome::Destroyed,
-        _ if [Outcome::Deployed, Outcome::DeletesPending, Outcome::Destroyed]
-            .into_iter()
-            .any(any_stack_is) =>
-        {
-            Outcome::Deployed
-        }
+        _ if summaries.iter().any(has_published) => Outcome::Deployed,
         RunOperation::Deploy | RunOperation::Scrub | RunOperation::Drift => Outcome::Unchanged,
     }
 }
 
 /// Whether a deploy has changed a stack, and all of its stacks have published. Deletes may still be pending.
 pub fn is_complete(summaries: &[StackSummary]) -> bool {
-    let has_published = |summary: &StackSummary| {
-        matches!(summary.outcome, Outcome::Deployed | Outcome::DeletesPending | Outcome::Destroyed)
-    };
-
     summaries.iter().any(has_published)
         && summaries.iter().all(|summary| has_published(summary) || summary.outcome == Outcome::Unchanged)
 }
 
-/// Halves the list `errors` in the details of an error until they fit.
-fn halve_errors_until_fit(
-    details: &Map<String, Value>,
-    fits: impl Fn(&Map<String, Value>) -> bool,
-) -> Map<String, Value> {
-    let mut details = details.clone();
-    while !fits(&details) {
-        match details.get_mut("errors") {
-            Some(Value::Array(errors)) if !errors.is_empty() => errors.truncate(errors.len() / 2),
-            _ => break,
-        }
-    }
-    details
+fn has_published(summary: &StackSummary) -> bool {
+    matches!(summary.outcome, Outcome::Deployed | Outcome::DeletesPending | Outcome::Destroyed)
 }
 
 /// Returns the cause with which an execution fails: `{code, message, hint, details}`, with the summaries of its
@@ -149,63 +130,111 @@ fn halve_errors_until_fit(
 /// many there are. `result.json` has all of it.
 pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String {
     let full_cause = Cause::from(error);
-    let build_cause =
-        |message: &str, hint: Option<&str>, details: &Map<String, Value>, summaries: &[StackSummary]| {
-            let mut details = details.clone();
-            if !summaries.is_empty() {
-                details.insert("stacks".into(), json!(summaries));
-            }
-            let hint = hint.map(str::to_owned);
-            json!(Cause { code: full_cause.code.clone(), message: message.to_owned(), hint, details })
-        };
-    let fits = |cause: &Value| utf16_length(&cause.to_string()) <= limit;
-
-    let message = full_cause.message.as_str();
-    let all_details = &full_cause.details;
-    let no_details = Map::new();
-    let short_summaries: Vec<StackSummary> =
-        summaries.iter().map(|summary| StackSummary::new(&summary.key(), summary.outcome)).collect();
-    // In the shorter forms, the hint may take an eighth of the limit, and the message a quarter.
-    let short_hint = full_cause.hint.as_deref().map(|hint| cut(hint, limit / 8));
-    let shortened_with_details = |details: &Map<String, Value>| {
-        build_cause(&cut(message, limit / 4), short_hint.as_deref(), details, summaries)
+    let shortener = CauseShortener {
+        short_hint: full_cause.hint.as_deref().map(|hint| cut(hint, limit / 8)),
+        full_cause,
+        summaries,
+        short_summaries: summaries
+            .iter()
+            .map(|summary| StackSummary::new(&summary.key(), summary.outcome))
+            .collect(),
+        limit,
     };
 
-    // The forms of the cause, from the longest to the shortest. The first that fits is used.
-    let forms = [
-        build_cause(message, full_cause.hint.as_deref(), all_details, summaries),
-        build_cause(&cut(message, limit / 2), full_cause.hint.as_deref(), all_details, summaries),
-        // Of the list `errors` in the details, this keeps only as many as fit.
-        shortened_with_details(&halve_errors_until_fit(all_details, |details| {
-            fits(&shortened_with_details(details))
-        })),
-        build_cause(&cut(message, limit / 4), short_hint.as_deref(), &no_details, summaries),
-        build_cause(&cut(message, limit / 4), short_hint.as_deref(), &no_details, &short_summaries),
-    ];
-    if let Some(cause) = forms.into_iter().find(fits) {
-        return cause.to_string();
+    for form in shortener.forms_with_all_stacks() {
+        if shortener.fits(&form) {
+            return form.to_string();
+        }
+    }
+    shortener.form_with_first_stacks().to_string()
+}
+
+/// Makes ever shorter forms of the cause of a failed execution.
+struct CauseShortener<'a> {
+    full_cause: Cause,
+    /// The hint, cut to an eighth of the limit.
+    short_hint: Option<String>,
+    summaries: &'a [StackSummary],
+    /// The summaries with only names and outcomes.
+    short_summaries: Vec<StackSummary>,
+    limit: usize,
+}
+
+impl CauseShortener<'_> {
+    fn fits(&self, cause: &Value) -> bool {
+        utf16_length(&cause.to_string()) <= self.limit
     }
 
-    // JSON escapes make the text longer than `cut` has counted, so less of it is kept until it fits.
-    let mut message_limit = limit / 4;
-    loop {
-        let shortest_message = cut(message, message_limit);
-        let shortest_hint = short_hint.as_deref().map(|hint| cut(hint, message_limit / 2));
-        let with_first_summaries = |count: usize| {
-            let first_summaries = short_summaries.get(..count).unwrap_or(&short_summaries);
+    /// Returns the forms that list every stack, from the longest to the shortest.
+    fn forms_with_all_stacks(&self) -> [Value; 5] {
+        let Cause { message, hint, details, .. } = &self.full_cause;
+        let no_details = Map::new();
+        [
+            self.form(message, hint.as_deref(), details, self.summaries),
+            self.form(&cut(message, self.limit / 2), hint.as_deref(), details, self.summaries),
+            self.short_form(&self.details_with_fewer_errors(), self.summaries),
+            self.short_form(&no_details, self.summaries),
+            self.short_form(&no_details, &self.short_summaries),
+        ]
+    }
 
-            let mut cause =
-                build_cause(&shortest_message, shortest_hint.as_deref(), &no_details, first_summaries);
-            cause["details"]["stackCount"] = json!(summaries.len());
-            cause
-        };
-        if fits(&with_first_summaries(0)) || message_limit == 0 {
-            // `counts` begins at 1, so the number of counts that fit is also the highest number of summaries that fits.
-            let counts: Vec<usize> = (1..=short_summaries.len()).collect();
-            return with_first_summaries(counts.partition_point(|count| fits(&with_first_summaries(*count))))
-                .to_string();
+    /// Halves the list `errors` in the details until the short form fits, or the list is empty.
+    fn details_with_fewer_errors(&self) -> Map<String, Value> {
+        let mut details = self.full_cause.details.clone();
+        while !self.fits(&self.short_form(&details, self.summaries)) {
+            match details.get_mut("errors") {
+                Some(Value::Array(errors)) if !errors.is_empty() => errors.truncate(errors.len() / 2),
+                _ => break,
+            }
         }
-        message_limit /= 2;
+        details
+    }
+
+    /// Returns the last resort: a form that lists only as many stacks as fit.
+    fn form_with_first_stacks(&self) -> Value {
+        // JSON escapes make the text longer than `cut` has counted, so less of it is kept until it fits without stacks.
+        let mut message_limit = self.limit / 4;
+        while message_limit > 0 && !self.fits(&self.shortest_form(message_limit, 0)) {
+            message_limit /= 2;
+        }
+
+        // `counts` begins at 1, so the number of counts that fit is also the highest count that fits.
+        let counts: Vec<usize> = (1..=self.short_summaries.len()).collect();
+        let highest_count =
+            counts.partition_point(|count| self.fits(&self.shortest_form(message_limit, *count)));
+        self.shortest_form(message_limit, highest_count)
+    }
+
+    /// Returns a form with the short hint, and with a message that takes at most a quarter of the limit.
+    fn short_form(&self, details: &Map<String, Value>, summaries: &[StackSummary]) -> Value {
+        let message = cut(&self.full_cause.message, self.limit / 4);
+        self.form(&message, self.short_hint.as_deref(), details, summaries)
+    }
+
+    /// Returns a form whose only details are the first `listed_stacks` short summaries, and the number of all stacks.
+    fn shortest_form(&self, message_limit: usize, listed_stacks: usize) -> Value {
+        let message = cut(&self.full_cause.message, message_limit);
+        let hint = self.short_hint.as_deref().map(|hint| cut(hint, message_limit / 2));
+        let first_summaries = self.short_summaries.get(..listed_stacks).unwrap_or(&self.short_summaries);
+
+        let mut cause = self.form(&message, hint.as_deref(), &Map::new(), first_summaries);
+        cause["details"]["stackCount"] = json!(self.summaries.len());
+        cause
+    }
+
+    fn form(
+        &self,
+        message: &str,
+        hint: Option<&str>,
+        details: &Map<String, Value>,
+        summaries: &[StackSummary],
+    ) -> Value {
+        let mut details = details.clone();
+        if !summaries.is_empty() {
+            details.insert("stacks".into(), json!(summaries));
+        }
+        let hint = hint.map(str::to_owned);
+        json!(Cause { code: self.full_cause.code.clone(), message: message.to_owned(), hint, details })
     }
 }
 
@@ -220,14 +249,14 @@ fn cut(text: &str, most: usize) -> String {
         return text.to_owned();
     }
     let mut remaining_length = most.saturating_sub(1);
-    let mut kept: String = text
-        .chars()
-        .take_while(|c| {
-            let fits = c.len_utf16() <= remaining_length;
-            remaining_length = remaining_length.saturating_sub(c.len_utf16());
-            fits
-        })
-        .collect();
+    let mut kept = String::new();
+    for character in text.chars() {
+        if character.len_utf16() > remaining_length {
+            break;
+        }
+        remaining_length -= character.len_utf16();
+        kept.push(character);
+    }
     kept.push('…');
     kept
 }

@@ -8,8 +8,8 @@
 //! A *held* export has left the template, but stays until the deletes. A *leftover* is a recorded resource that waits
 //! for its delete; it may still use earlier imports, so these stay recorded too.
 //!
-//! The caller first makes an `Evaluation`. Then `record_outputs`, `record_reads` and `record_deploy` each write one of the three parts.
-//! A *fingerprint* is a digest that identifies a physical resource.
+//! The caller first makes an [`Evaluation`] of the templates. Then `record_outputs`, `record_reads` and `record_deploy`
+//! each write one of the three parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,8 +48,8 @@ pub struct Evaluation {
     leftovers: BTreeSet<ResourceAddress>,
     /// As `leftovers`, for the snapshots (such as Lambda versions) that still have earlier values of their sources.
     outdated_snapshots: BTreeSet<ResourceAddress>,
-    /// The fingerprints of the existing resources that the deploy has imported. Other stacks may already use their
-    /// values.
+    /// The *fingerprints* (digests that identify physical resources) of the existing resources that the deploy has
+    /// imported. Other stacks may already use their values.
     imported_fingerprints: BTreeSet<String>,
     /// The addresses that wait for a delete, as the record lists them in [`Deploy::left_over`].
     unwanted: Vec<String>,
@@ -157,13 +157,7 @@ impl Evaluation {
             stacks.insert(path.to_owned(), StackEvaluation { published, reads, deploy });
         }
 
-        // The plan also has the imported resources that were found by their names, which the input does not list.
-        let mut imported_addresses: Vec<_> = config.existing.keys().collect();
-        if config.adopted.is_none() {
-            imported_addresses.extend(plan.adopted_resources());
-        }
-        let imported_fingerprints =
-            imported_addresses.into_iter().filter_map(|id| record.view(id)).map(fingerprint).collect();
+        let imported_fingerprints = fingerprints_of_imported(plan, bound, record);
         let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
         Ok(Self {
             imported_fingerprints,
@@ -190,10 +184,39 @@ impl Evaluation {
         if is_on_record && !is_lost { None } else { Some(revision) }
     }
 
+    /// Returns the leftovers and outdated snapshots of the stack at `path`, which may still use its earlier imports.
+    fn users_of_earlier_imports(&self, path: &StackPath) -> BTreeSet<ResourceAddress> {
+        let mut users = BTreeSet::new();
+        for address in self.leftovers.union(&self.outdated_snapshots) {
+            let (stack, logical_id) = address.parts();
+            if stack == path {
+                users.insert(ResourceAddress::from(logical_id));
+            }
+        }
+
+        // A nested stack may pass a value on to leftovers in other nested stacks or in the root. The empty (*detached*)
+        // address stands for those.
+        if self.left_over || !self.outdated_snapshots.is_empty() {
+            users.insert(ResourceAddress::detached().clone());
+        }
+        users
+    }
+
     /// Returns the warnings about the outputs.
     pub fn warnings(&self) -> impl Iterator<Item = &String> {
         self.stacks.values().flat_map(|stack| &stack.published.warnings)
     }
+}
+
+/// Returns the fingerprints of the existing resources that a deploy has imported.
+fn fingerprints_of_imported(plan: &Plan, bound: &BoundStack, record: &Record) -> BTreeSet<String> {
+    let config = &bound.inputs.config;
+    let mut addresses: Vec<_> = config.existing.keys().collect();
+    // The plan also has the imported resources that were found by their names, which the input does not list.
+    if config.adopted.is_none() {
+        addresses.extend(plan.adopted_resources());
+    }
+    addresses.into_iter().filter_map(|id| record.view(id)).map(fingerprint).collect()
 }
 
 /// Updates the records after the apply. The new outputs become visible, and held exports stay.
@@ -212,22 +235,24 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
 /// Gives the policy `Retain` to the resources that a rollback leaves in AWS. If its clean-up does not run, no later
 /// run may delete them either.
 fn retain_spared(record: &mut Record, plan: &Plan) {
-    for step in
-        plan.deletes.iter().filter(|step| step.operation == Operation::Retain && !step.has_moved_away())
-    {
+    for step in &plan.deletes {
+        if step.operation != Operation::Retain || step.has_moved_away() {
+            continue;
+        }
         let Some(planned_delete) = step.pending() else { continue };
 
-        // The step is about a live resource if its id is its address, and otherwise about a pending delete.
-        if !step.is_pending_delete() {
-            let Some(mut state) = record.resource(&step.id) else { continue };
-            state.set_deletion_policy(Some(DeletionPolicy::Retain));
-            record.put_resource(&step.id, state);
-        } else if let Some(mut pending) =
-            record.pending_deletes().into_iter().find(|waiting| waiting.is_same_resource(&planned_delete))
-        {
+        if step.is_pending_delete() {
+            let mut pending_deletes = record.pending_deletes().into_iter();
+            let Some(mut pending) = pending_deletes.find(|waiting| waiting.is_same_resource(&planned_delete))
+            else {
+                continue;
+            };
             record.remove_pending_delete(&pending);
             pending.state.set_deletion_policy(Some(DeletionPolicy::Retain));
             record.add_pending_delete(&pending);
+        } else if let Some(mut state) = record.resource(&step.id) {
+            state.set_deletion_policy(Some(DeletionPolicy::Retain));
+            record.put_resource(&step.id, state);
         }
     }
 }
@@ -257,30 +282,14 @@ pub(crate) fn record_outputs(
     let keys: BTreeMap<StackPath, RecordKey> =
         records.all_records().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
 
-    // A resource is *exposed* if an earlier or a new output refers to it, so that other stacks may use its value.
-    let mut exposed = Exposure::from_records(records.all_records().map(|(_, record)| record))
-        .into_fingerprints(&records.record);
+    // Other stacks may use the values of both the earlier and the new outputs.
+    let mut exposed = exposed_fingerprints(records);
 
     let mut has_stale_exports = false;
     for (path, record) in records.all_records_mut() {
         let published = evaluation.stacks.get(path).map_or(&nothing_published, |stack| &stack.published);
 
-        // An export that a failed run has withdrawn returns as a retired one (which stays for its importers), if the
-        // plan keeps its resources. The others stay withdrawn.
-        let mut staying_withdrawn: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
-        staying_withdrawn.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
-        export_state::republish_except(record, &staying_withdrawn);
-
-        // Replace the outputs. The earlier values are remembered first, because consumers may still use them. `origins`
-        // are the resources behind each value.
-        export_state::remember_old_values(record, published, &plan.untraced);
-        export_state::publish(record, published, held.iter().chain(plan.retired.keys()));
-        origins::update(record, &published.origins, &plan.inferred);
-
-        let retired = plan.retired.iter().filter(|(name, _)| path.is_root() || record.export(name).is_some());
-        let retired = retired.map(|(name, ids)| (name.clone(), ids.clone())).collect();
-        record.set_retired(&retired);
-
+        replace_outputs(record, path, published, plan, held);
         if let Some(key) = keys.get(path) {
             record.migrate(key);
         }
@@ -291,11 +300,7 @@ pub(crate) fn record_outputs(
             .any(|name| !published.export_names.contains(ExportName::borrowed(name)));
     }
 
-    // Add the resources that the new outputs and the imports of existing resources expose.
-    exposed.extend(
-        Exposure::from_records(records.all_records().map(|(_, record)| record))
-            .into_fingerprints(&records.record),
-    );
+    exposed.extend(exposed_fingerprints(records));
     exposed.extend(evaluation.imported_fingerprints.iter().cloned());
 
     // Resources that have left the record need not be remembered.
@@ -305,6 +310,39 @@ pub(crate) fn record_outputs(
 
     records.record.set_exposed(exposed);
     has_stale_exports
+}
+
+/// Replaces the outputs and exports in the record of the stack at `path`. The `held` exports stay, and so do the
+/// *retired* ones, which other stacks still import.
+fn replace_outputs(
+    record: &mut Record,
+    path: &StackPath,
+    published: &Published,
+    plan: &Plan,
+    held: &[ExportName],
+) {
+    // An export that a failed run has withdrawn returns as a retired one, if the plan keeps its resources. The others
+    // stay withdrawn.
+    let mut staying_withdrawn: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
+    staying_withdrawn.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
+    export_state::republish_except(record, &staying_withdrawn);
+
+    // The earlier values are remembered first, because consumers may still use them. `origins`
+    // are the resources behind each value.
+    export_state::remember_old_values(record, published, &plan.untraced);
+    export_state::publish(record, published, held.iter().chain(plan.retired.keys()));
+    origins::update(record, &published.origins, &plan.inferred);
+
+    let retired = plan.retired.iter().filter(|(name, _)| path.is_root() || record.export(name).is_some());
+    let retired = retired.map(|(name, ids)| (name.clone(), ids.clone())).collect();
+    record.set_retired(&retired);
+}
+
+/// Returns the fingerprints of the *exposed* resources: an output has referred to them, so other stacks may use their
+/// values.
+fn exposed_fingerprints(records: &StackRecords) -> BTreeSet<String> {
+    let exposure = Exposure::from_records(records.all_records().map(|(_, record)| record));
+    exposure.into_fingerprints(&records.record)
 }
 
 /// Writes the imports of the stacks to their records, and forgets the earlier values of exports that nobody needs.
@@ -324,25 +362,14 @@ pub(crate) fn record_reads(
         let ids: BTreeSet<ResourceAddress> = record.addresses().cloned().collect();
         let has_outdated_snapshots = !evaluation.outdated_snapshots.is_empty();
 
-        // These resources of this stack may still use earlier imports.
-        let mut leftovers = BTreeSet::new();
-        for address in evaluation.leftovers.union(&evaluation.outdated_snapshots) {
-            let (stack, logical_id) = address.parts();
-            if stack == path {
-                leftovers.insert(ResourceAddress::from(logical_id));
-            }
-        }
+        let leftovers = evaluation.users_of_earlier_imports(path);
 
-        // A nested stack may pass a value on to leftovers in other nested stacks or in the root. The empty (*detached*) address
-        // stands for those.
-        if evaluation.left_over || has_outdated_snapshots {
-            leftovers.insert(ResourceAddress::detached().clone());
-        }
-
-        let save = match (is_complete, has_outdated_snapshots) {
-            (true, false) => Save::Success { wanted: &ids },
-            (true, true) => Save::Captured { users: &leftovers },
-            (false, _) => Save::Applied { leftovers: &leftovers },
+        let save = if !is_complete {
+            Save::Applied { leftovers: &leftovers }
+        } else if has_outdated_snapshots {
+            Save::Captured { users: &leftovers }
+        } else {
+            Save::Success { wanted: &ids }
         };
 
         record_imports(record, reads, save);
@@ -377,7 +404,8 @@ pub(crate) fn record_deploy(
 
         held_exports.retain(|name| !stack.published.export_names.contains(ExportName::borrowed(name)));
 
-        // An unchanged stack is not written only because an earlier version of cdkd has not listed its resources.
+        // A record that an earlier version of cdkd wrote may lack the list of resources. Adding the list is no reason to
+        // write the record of an unchanged stack.
         let lists_resources = plan.has_steps() || plan.publishes || !before.resources.is_empty();
         let mut resources = Map::new();
         if path.is_root() && lists_resources {

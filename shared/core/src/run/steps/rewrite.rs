@@ -25,7 +25,6 @@ use crate::run::documents::assembly::AssemblyDocument;
 use crate::run::documents::assets::Assets;
 use crate::run::stack::BoundStack;
 use crate::template::{StackTree, ValueSources};
-use crate::value::Node;
 
 /// The asset storage of each region of a run. It is decided once, by the markers that `cdkd-bootstrap` writes
 /// (requirement A23).
@@ -52,21 +51,25 @@ pub struct OwnStorage<'a> {
 
 impl OwnStorage<'_> {
     fn allows(&self, storage: &str) -> bool {
-        !self.reserved.iter().any(|reserved| reserved == storage)
-            && self.allowed.iter().any(|allowed| glob_matches(allowed, storage))
+        !self.is_reserved(storage) && self.allowed.iter().any(|allowed| glob_matches(allowed, storage))
+    }
+
+    fn is_reserved(&self, storage: &str) -> bool {
+        self.reserved.iter().any(|reserved| reserved == storage)
     }
 }
 
 /// Lists the stacks that have assets in the storage of `cdk bootstrap`. The markers of their regions decide where these assets go.
 /// There are none if the app stays with that storage.
 pub fn stacks_to_redirect(assembly: &AssemblyDocument, account: &Account) -> Vec<RecordKey> {
+    if assembly.use_cdk_bootstrap_assets {
+        return Vec::new();
+    }
+
     let mut stacks = assembly.config.stacks();
     stacks.retain(|key| {
         let target = DeployTarget { account, region: &key.region };
-        !assembly.use_cdk_bootstrap_assets
-            && assembly
-                .assets_of(key)
-                .is_ok_and(|assets| AssetRedirections::is_needed(&assets.manifests, target))
+        assembly.assets_of(key).is_ok_and(|assets| AssetRedirections::is_needed(&assets.manifests, target))
     });
     stacks
 }
@@ -80,11 +83,13 @@ impl<'a> AssetStorages<'a> {
         storages: BTreeMap<Region, Option<Storage>>,
         own_storage: OwnStorage<'a>,
     ) -> Self {
-        let manifests = || assembly.assets.values().flat_map(|assets| &assets.manifests);
-        let with_storage = storages.iter().filter(|(_, storage)| storage.is_some());
-        let asset_keys = with_storage
-            .map(|(region, _)| (region.clone(), keys(manifests(), DeployTarget { account, region })))
-            .collect();
+        let mut asset_keys = BTreeMap::new();
+        for (region, storage) in &storages {
+            if storage.is_some() {
+                let manifests = assembly.assets.values().flat_map(|assets| &assets.manifests);
+                asset_keys.insert(region.clone(), keys(manifests, DeployTarget { account, region }));
+            }
+        }
         Self { assembly, account, storages, own_storage, asset_keys }
     }
 
@@ -99,12 +104,14 @@ impl<'a> AssetStorages<'a> {
         let asset_keys = self.asset_keys.get(&key.region).cloned().unwrap_or_default();
         let target = DeployTarget { account: self.account, region: &key.region };
         let redirections = AssetRedirections::new(&declared.manifests, &asset_keys, target, storage);
+
         let redirected_address = |bucket: &str, object_key: &str, region: Option<&str>| {
             redirections.address(bucket, object_key, region)
         };
         let files =
             collect(key.stack.as_str(), &declared.manifests, &declared.templates, redirected_address)?;
         let images = collect_images(key, &declared.manifests, &redirections)?;
+
         let buckets = files.iter().map(|file| (StorageKind::Bucket, file.destination()));
         let repositories = images.iter().map(|image| (StorageKind::Repository, image.destination()));
         self.check_destinations(buckets.chain(repositories))
@@ -120,32 +127,36 @@ impl<'a> AssetStorages<'a> {
     ) -> Result<()> {
         let mut refused = BTreeMap::new();
         for (kind, destination) in destinations {
-            let mut cdkd_storages = self.storages.values().flatten().map(|storage| match kind {
-                StorageKind::Bucket => &storage.bucket,
-                StorageKind::Repository => &storage.repository,
-            });
-
-            let is_allowed = cdkd_storages.any(|name| name == destination.storage)
-                || bootstrap_environment(kind, destination.storage).is_some()
-                || self.own_storage.allows(destination.storage);
-            if !is_allowed {
+            if !self.may_publish_to(kind, destination.storage) {
                 refused.entry((destination.kind, destination.storage)).or_insert(destination.asset);
             }
         }
 
-        let errors = refused.into_iter().map(|((kind, storage), asset)| {
-            Error::new(
-                Code::AssetStorageNotAllowed,
-                format!("asset `{asset}` has to be published to {kind} `{storage}`, to which this cdkd installation may not publish"),
-            )
-            .hint(if self.own_storage.reserved.iter().any(|reserved| reserved == storage) {
-                "let the app's synthesizer publish to another bucket: cdkd keeps its state in this one".to_owned()
+        let mut errors = Vec::new();
+        for ((kind, storage), asset) in refused {
+            let message = format!(
+                "asset `{asset}` has to be published to {kind} `{storage}`, to which this cdkd installation may not publish"
+            );
+            let hint = if self.own_storage.is_reserved(storage) {
+                "let the app's synthesizer publish to another bucket: cdkd keeps its state in this one"
+                    .to_owned()
             } else {
-                format!("ask an administrator to add `{storage}` to the parameter `AssetStorage` of the cdkd installation")
-            })
-            .detail(kind, storage)
+                format!(
+                    "ask an administrator to add `{storage}` to the parameter `AssetStorage` of the cdkd installation"
+                )
+            };
+            errors.push(Error::new(Code::AssetStorageNotAllowed, message).hint(hint).detail(kind, storage));
+        }
+        Error::all(errors)
+    }
+
+    /// Whether a bucket or repository belongs to cdkd or to `cdk bootstrap`, or is one that the user has allowed.
+    fn may_publish_to(&self, kind: StorageKind, name: &str) -> bool {
+        let belongs_to_cdkd = self.storages.values().flatten().any(|storage| match kind {
+            StorageKind::Bucket => storage.bucket == name,
+            StorageKind::Repository => storage.repository == name,
         });
-        Error::all(errors.collect())
+        belongs_to_cdkd || bootstrap_environment(kind, name).is_some() || self.own_storage.allows(name)
     }
 
     /// Returns the regions whose assets `cdk gc` may delete (requirement A22). `publishing` are the stacks that publish assets.
@@ -186,15 +197,15 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
             Error::new(Code::InvalidTemplate, format!("the template of stack `{stack_name}` is not JSON"))
         })?;
         let outcome = rewritten.redirections.rewrite(&mut template, &constants(stack, &tree, path)?);
-        missing_asset_errors.extend(outcome.missing.into_iter().map(|(id, reference)| {
+        for (id, reference) in outcome.missing {
             let message = format!(
                 "the code or content of `{id}` is `{reference}`, which is not an asset of the assembly"
             );
             let hint = "synthesize the app again, and upload all of `cdk.out`";
-            Error::new(Code::InvalidAssembly, message)
-                .hint(hint)
-                .location(&TemplateLocation::stack(stack_name.as_str()).at(id))
-        }));
+            let location = TemplateLocation::stack(stack_name.as_str()).at(id);
+            missing_asset_errors
+                .push(Error::new(Code::InvalidAssembly, message).hint(hint).location(&location));
+        }
 
         // `left` are the other references into the asset storage that match no asset. They were left unchanged.
         for (id, reference) in outcome.left {
@@ -227,11 +238,13 @@ fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &StackPath) -> Resu
     // The condition of a nested stack may leave it out of the tree. Then its parameters have no values.
     if tree.stack(path).is_ok() {
         let bound = tree.parameters(path, ValueSources::nothing())?;
-        let as_plain_text =
-            |(name, value): (&String, &Node)| Some((name.clone(), value.as_plain()?.to_owned()));
-        values.extend(
-            bound.values.iter().filter(|(name, _)| !bound.no_echo.contains(*name)).filter_map(as_plain_text),
-        );
+        for (name, value) in &bound.values {
+            if !bound.no_echo.contains(name)
+                && let Some(text) = value.as_plain()
+            {
+                values.insert(name.clone(), text.to_owned());
+            }
+        }
     }
     Ok(Constants { values })
 }

@@ -36,17 +36,24 @@ impl UnchangedStacks {
 
     /// Takes the unchanged stacks out of the order of the run. Returns, for each changed stack that needs an unchanged one,
     /// the changed stacks that it has to wait for: those that it needs directly or through unchanged ones.
+    ///
+    /// For example, if `Api` needs the unchanged `Data`, which needs `Network`, then `Api` waits for `Network`.
     pub fn bypass(&self, levels: &[Vec<StackOfLevel>]) -> BTreeMap<RecordKey, BTreeSet<String>> {
         let mut needs_of_unchanged = BTreeMap::<String, BTreeSet<String>>::new();
         let mut needs_past_unchanged = BTreeMap::new();
         // Producers come first, so `needs_of_unchanged` already has every unchanged stack that this one needs.
         for stack in levels.iter().flatten() {
             let key = RecordKey::new(stack.stack.clone(), stack.region.clone());
-            let changed_stacks_behind = |need: &String| {
-                needs_of_unchanged.get(need).cloned().unwrap_or_else(|| [need.clone()].into())
-            };
 
-            let needs: BTreeSet<String> = stack.needs.iter().flat_map(changed_stacks_behind).collect();
+            let mut needs = BTreeSet::new();
+            for need in &stack.needs {
+                if let Some(indirect_needs) = needs_of_unchanged.get(need) {
+                    needs.extend(indirect_needs.iter().cloned());
+                } else {
+                    needs.insert(need.clone());
+                }
+            }
+
             if self.result_for(&key).is_some() {
                 needs_of_unchanged.insert(id_in_run(&key), needs);
             } else if stack.needs.iter().any(|need| needs_of_unchanged.contains_key(need)) {
@@ -64,14 +71,7 @@ impl UnchangedStacks {
 /// Returns the errors of [`Evaluation::evaluate`].
 pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(StackSummary, StackReport)>> {
     let plan = &planned.plan;
-    let has_current_format = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
-    let is_stable = stabilizing_resources(&stack.record).is_empty();
-    // Without `stored_templates`, the revision is lost or has other templates, so the commit would have to write it.
-    let has_work = plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.reason().leaves();
-    if has_work
-        || plan.stored_templates.is_empty()
-        || !(has_current_format && is_stable && stack.is_idle(planned))
-    {
+    if certainly_needs_deploy(stack, planned) {
         return Ok(None);
     }
 
@@ -102,6 +102,20 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
         ..StackReport::default()
     };
     Ok(Some((StackSummary { counts, ..StackSummary::new(stack.key(), Outcome::Unchanged) }, report)))
+}
+
+/// Whether the plan or the records already show that the stack cannot skip its steps.
+fn certainly_needs_deploy(stack: &UnplannedStack, planned: &Planned) -> bool {
+    let plan = &planned.plan;
+    let has_work = plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.reason().leaves();
+    // Without `stored_templates`, the revision is lost or has other templates, so the commit would have to write it.
+    if has_work || plan.stored_templates.is_empty() {
+        return true;
+    }
+
+    let has_old_format = stack.records().any(|(_, record)| record.version() != CURRENT_VERSION);
+    let is_stabilizing = !stabilizing_resources(&stack.record).is_empty();
+    has_old_format || is_stabilizing || !stack.is_idle(planned)
 }
 
 #[cfg(test)]

@@ -33,55 +33,17 @@ impl Producers {
         records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
         selected: &[SelectedStack],
     ) {
-        let records: Vec<_> =
+        let readable_records: Vec<_> =
             records.into_iter().filter_map(|(key, record)| Some((key, record.ok()?))).collect();
+        let exporters = exporters_by_name(&readable_records, selected);
 
-        // Find the stacks that export each name, or are about to. A record below version 9 does not say which of its outputs are
-        // exports (`says_exports`), and so owns no names.
-        let mut exporters: BTreeMap<(&Region, &ExportName), Vec<RecordKey>> = BTreeMap::new();
-        for (key, record) in records.iter().filter(|(_, record)| record.says_exports) {
-            for name in record.exports.keys().chain(&record.withdrawing) {
-                exporters.entry((&key.region, name)).or_default().push((*key).clone());
-            }
-        }
-
-        for stack in selected {
-            for name in &stack.exports {
-                exporters.entry((&stack.region, name)).or_default().push(stack.key());
-            }
-        }
-
-        for (key, reads) in
-            records.iter().filter_map(|(key, record)| Some((*key, record.reads.as_ref().ok()?)))
-        {
-            // The producers of a stack are the stacks that it imports from, the stacks through which these values were
-            // passed on (`relaying_stacks`), the present exporters of the names, and the stacks whose outputs it reads.
-            let import_sources = reads
-                .imports
-                .iter()
-                .map(|import| (import.source_stack.as_str(), import.source_region.as_str()));
-            let relaying_stacks =
-                reads.holds.values().flatten().flat_map(|held| held.resources.values()).flatten();
-            let source_names =
-                import_sources.chain(relaying_stacks.map(|stack| (stack.as_str(), key.region.as_str())));
-            let source_keys = source_names.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
-            // An export may have moved since it was imported, so the stack that has it now is a producer too.
-            let imported_names = reads.imports.iter().map(Import::export);
-            let imported_names = imported_names.chain(reads.cfn_imports.iter().map(CfnImport::export));
-            let present_exporters =
-                imported_names.filter_map(|name| exporters.get(&(&key.region, name))).flatten().cloned();
-            let present_exporters =
-                if Safeguard::FollowExportNames.is_on() { present_exporters.collect() } else { Vec::new() };
+        for &(key, record) in &readable_records {
+            let Ok(reads) = &record.reads else { continue };
             let root = root_stack_of(key);
-            let output_read_edges =
-                Edge::from_reads(key, reads).into_iter().filter(|edge| edge.kind == EdgeKind::Read);
-            let producers: Vec<RecordKey> = source_keys
-                .chain(present_exporters)
-                .chain(output_read_edges.map(|edge| edge.producer))
-                .map(|producer| root_stack_of(&producer))
-                .filter(|producer| *producer != root)
-                .collect();
-            self.0.entry(root).or_default().extend(producers);
+            let mut producer_roots: BTreeSet<RecordKey> =
+                producers_of(key, reads, &exporters).iter().map(root_stack_of).collect();
+            producer_roots.remove(&root);
+            self.0.entry(root).or_default().extend(producer_roots);
         }
     }
 
@@ -94,6 +56,64 @@ impl Producers {
     }
 }
 
+/// The stacks that export each name in a region, or are about to.
+type Exporters<'a> = BTreeMap<(&'a Region, &'a ExportName), Vec<RecordKey>>;
+
+fn exporters_by_name<'a>(
+    records: &[(&'a RecordKey, &'a RecordReferences)],
+    selected: &'a [SelectedStack],
+) -> Exporters<'a> {
+    let mut exporters = Exporters::new();
+    for &(key, record) in records {
+        // A record below version 9 does not say which of its outputs are exports, and so owns no names.
+        if !record.says_exports {
+            continue;
+        }
+        for name in record.exports.keys().chain(&record.withdrawing) {
+            exporters.entry((&key.region, name)).or_default().push(key.clone());
+        }
+    }
+
+    for stack in selected {
+        for name in &stack.exports {
+            exporters.entry((&stack.region, name)).or_default().push(stack.key());
+        }
+    }
+    exporters
+}
+
+/// Returns the stacks whose values `consumer` uses, according to the imports and output reads in its record.
+fn producers_of(consumer: &RecordKey, reads: &Reads, exporters: &Exporters<'_>) -> Vec<RecordKey> {
+    let mut producers: Vec<RecordKey> = Vec::new();
+    for import in &reads.imports {
+        producers.extend(RecordKey::parse(import.source_stack.as_str(), import.source_region.as_str()).ok());
+    }
+
+    // An imported value may have been passed on through the exports of further stacks.
+    for imported_value in reads.holds.values().flatten() {
+        for relaying_stack in imported_value.resources.values().flatten() {
+            producers.extend(RecordKey::parse(relaying_stack.as_str(), consumer.region.as_str()).ok());
+        }
+    }
+
+    // An export may have moved since it was imported, so the stack that has it now is a producer too.
+    if Safeguard::FollowExportNames.is_on() {
+        let imported_names = reads.imports.iter().map(Import::export);
+        for name in imported_names.chain(reads.cfn_imports.iter().map(CfnImport::export)) {
+            if let Some(present_exporters) = exporters.get(&(&consumer.region, name)) {
+                producers.extend_from_slice(present_exporters);
+            }
+        }
+    }
+
+    for edge in Edge::from_reads(consumer, reads) {
+        if edge.kind == EdgeKind::Read {
+            producers.push(edge.producer);
+        }
+    }
+    producers
+}
+
 /// Returns a resource of the revision that a failed destroy or deploy has deleted. A redeploy would create it again,
 /// so such a stack does not follow. `record` includes the resources of nested stacks.
 pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<ResourceAddress> {
@@ -102,11 +122,20 @@ pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<R
     if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
         return None;
     }
-    let templates =
-        revision.templates.iter().filter(|(path, _)| path.is_empty() || record.view(path).is_some());
-    let mut ids = templates
-        .flat_map(|(path, template)| required_resources(template).map(|logical_id| path.join(logical_id)));
-    ids.find(|id| record.view(id).is_none())
+
+    for (path, template) in &revision.templates {
+        let is_stack_on_record = path.is_empty() || record.view(path).is_some();
+        if !is_stack_on_record {
+            continue;
+        }
+        for logical_id in required_resources(template) {
+            let address = path.join(logical_id);
+            if record.view(&address).is_none() {
+                return Some(address);
+            }
+        }
+    }
+    None
 }
 
 impl UnplannedStack {
@@ -142,32 +171,37 @@ impl UnplannedStack {
             let (Ok(recorded), Some(part)) = (Reads::from_record(record), planned.parts.get(path)) else {
                 return false;
             };
-            let mut planned_output_values = part.reads.read_values.iter();
-            if planned_output_values.any(|(read, value)| recorded.read_values.get(read) != Some(value)) {
-                return false;
-            }
-
-            // `holds` lists the values that the stack has got through each import, each with the resources behind it.
-            // Every recorded value has to be the planned one.
-            part.reads.imports.iter().all(|import| {
-                let name = import.export();
-                let planned_value = part.reads.holds.get(name).and_then(|values| values.first());
-                let is_current = |held: &Provenance| {
-                    planned_value.is_some_and(|planned_value| {
-                        held.value == planned_value.value
-                            && held
-                                .resources
-                                .keys()
-                                .all(|resource| planned_value.resources.contains_key(resource))
-                    })
-                };
-
-                (recorded.imports.contains(import)
-                    || recorded.cfn_imports.iter().any(|cfn_import| cfn_import.export_name == *name))
-                    && recorded.holds.get(name).is_some_and(|values| values.iter().all(is_current))
-            })
+            has_planned_output_values(&recorded, &part.reads)
+                && part.reads.imports.iter().all(|import| is_import_current(import, &recorded, &part.reads))
         })
     }
+}
+
+/// Whether each output that the plan reads has the same value on record.
+fn has_planned_output_values(recorded: &Reads, planned: &Reads) -> bool {
+    planned.read_values.iter().all(|(read, value)| recorded.read_values.get(read) == Some(value))
+}
+
+/// Whether a planned import is on record, and the stack has got no value through it but the planned one.
+fn is_import_current(import: &Import, recorded: &Reads, planned: &Reads) -> bool {
+    let name = import.export();
+    let is_on_record = recorded.imports.contains(import)
+        || recorded.cfn_imports.iter().any(|cfn_import| cfn_import.export_name == *name);
+    if !is_on_record {
+        return false;
+    }
+
+    // `holds` lists the values that the stack has got through each import, each with the resources behind it.
+    let Some(recorded_values) = recorded.holds.get(name) else { return false };
+    let planned_value = planned.holds.get(name).and_then(|values| values.first());
+    recorded_values.iter().all(|recorded_value| is_planned_value(recorded_value, planned_value))
+}
+
+/// Whether a recorded value equals the planned one, and comes from no other resources.
+fn is_planned_value(recorded: &Provenance, planned: Option<&Provenance>) -> bool {
+    let Some(planned) = planned else { return false };
+    recorded.value == planned.value
+        && recorded.resources.keys().all(|resource| planned.resources.contains_key(resource))
 }
 
 #[cfg(test)]

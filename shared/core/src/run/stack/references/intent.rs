@@ -84,22 +84,30 @@ pub fn destroy_intent(
     let has_any_export = records.values().any(export_state::has_exports);
     let takes = if has_any_export { ExportLoss::All } else { ExportLoss::Nothing };
 
-    // A resource is *exposed* if an export has referred to it, so that other stacks may use its value. The deletes are
-    // planned only if there is such a resource.
+    let deleted = exposed_deletes_of_destroy(key, records, retained);
+    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), takes, deleted }
+}
+
+/// Returns the *exposed* resources that a destroy deletes. A resource is exposed if an export has referred to it, so
+/// that other stacks may use its value.
+fn exposed_deletes_of_destroy(
+    key: &RecordKey,
+    records: &BTreeMap<StackPath, Record>,
+    retained: &Retained<'_>,
+) -> DeletedResources {
     let exposure = Exposure::from_records(records.values());
-    let mut deleted = DeletedResources::default();
     let mut states =
         records.values().flat_map(|record| record.resource_states().chain(record.pending_resources()));
-    if states.any(|(_, state)| exposure.covers(state)) {
-        let record = StackRecords::new(key, records.clone()).record;
-
-        // If the destroy cannot be planned, it deletes nothing, and a later step reports the error.
-        let mut steps =
-            stack_plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
-        exposure.mark(&mut steps);
-        deleted = DeletedResources::exposed(&steps, &record);
+    let has_exposed_resource = states.any(|(_, state)| exposure.covers(state));
+    if !has_exposed_resource {
+        return DeletedResources::default();
     }
-    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), takes, deleted }
+
+    // If the destroy cannot be planned, it deletes nothing, and a later step reports the error.
+    let record = StackRecords::new(key, records.clone()).record;
+    let mut steps = stack_plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
+    exposure.mark(&mut steps);
+    DeletedResources::exposed(&steps, &record)
 }
 
 /// Returns the changes that take the nested stacks of [`begin_nested`] off the record again. They come before

@@ -57,19 +57,31 @@ impl UnplannedStack {
             &difference,
             &root.listing,
         );
-        let entries = planned.parts.values().flat_map(|part| &part.listing.entries);
-        let secret_exports =
-            entries.filter(|(_, entry)| settings.exports && entry.export && is_secret(entry));
-        planned.plan.warnings.extend(secret_exports.map(|(name, _)| {
-            format!(
-                "CloudFormation stacks cannot import `{name}` from {key}, because it contains a secret; if they need \
-                 it, export the ARN of the secret instead")
-        }));
+
+        if settings.exports {
+            let secret_warnings = self.warnings_about_secret_exports(planned);
+            planned.plan.warnings.extend(secret_warnings);
+        }
         let reader_warnings = self.warnings_about_read_outputs(&planned.plan, &root.listing, settings)?;
         planned.plan.warnings.extend(reader_warnings);
         planned.plan.proxy =
             Some(ProxyPlan { deployed: self.deployed.proxy.unwrap_or_default(), ..proxy_plan });
         Ok(())
+    }
+
+    /// Returns one warning for each export that the proxy stack cannot mirror, because it contains a secret.
+    fn warnings_about_secret_exports(&self, planned: &Planned) -> Vec<String> {
+        let key = self.key();
+        let mut warnings = Vec::new();
+        for (name, entry) in planned.parts.values().flat_map(|part| &part.listing.entries) {
+            if entry.export && is_secret(entry) {
+                warnings.push(format!(
+                    "CloudFormation stacks cannot import `{name}` from {key}, because it contains a secret; if they need \
+                     it, export the ARN of the secret instead"
+                ));
+            }
+        }
+        warnings
     }
 
     /// Returns the exports that refer to resources which were deleted outside of cdkd.
@@ -86,7 +98,11 @@ impl Planned {
     /// Notes which exports of the proxy stack come from other stacks of the run. CloudFormation allows one owner for a name.
     pub fn note_arriving_exports(&mut self, dropped: &DroppedExports) {
         let key = &self.plan.key;
-        let Some(proxy) = self.plan.proxy.as_mut().filter(|proxy| proxy.settings.exports) else { return };
+        let Some(proxy) = &mut self.plan.proxy else { return };
+        if !proxy.settings.exports {
+            return;
+        }
+
         let is_exported = |name: &ExportName| {
             self.parts.values().any(|part| part.listing.export_names().any(|export| export == name))
         };

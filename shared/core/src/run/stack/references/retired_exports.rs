@@ -63,40 +63,51 @@ impl Candidate {
     }
 }
 
+/// The exports that one stack retires, each with the stacks that go on importing it.
+type Retirements = BTreeMap<ExportName, Vec<String>>;
+
 /// Returns for each stack the exports to retire, each with the stacks that go on importing it.
 ///
 /// A stack that retires an export keeps resources, and with them its earlier imports. So one retirement may call for another.
 pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
-    let mut retired = vec![BTreeMap::new(); stacks.len()];
+    let mut retired = vec![Retirements::new(); stacks.len()];
     // The loop ends, because a round can only add retirements.
     loop {
-        // A consumer in the run gives an import up if its templates no longer have it, and it keeps no resource that
-        // may still use it.
-        let drops_import = |consumer: &&Consumer| {
-            stacks.iter().zip(&retired).any(|(stack, retired_in_stack)| {
-                stack.key == root_stack_of(&consumer.key)
-                    && retired_in_stack.is_empty()
-                    && !stack.has_stuck_delete
-                    && !stack.imports.contains(&consumer.export)
-            })
-        };
-
-        let exports_in_use = |stack: &Candidate| {
-            let mut exports: BTreeMap<ExportName, Vec<String>> = BTreeMap::new();
-            for consumer in
-                stack.consumers.iter().filter(|consumer| !drops_import(consumer)).chain(&stack.importers)
-            {
-                exports.entry(consumer.export.clone()).or_default().push(consumer.key.to_string());
-            }
-            exports
-        };
-
-        let retired_after_round: Vec<_> = stacks.iter().map(exports_in_use).collect();
+        let retired_after_round: Vec<Retirements> =
+            stacks.iter().map(|producer| exports_in_use(producer, stacks, &retired)).collect();
         if retired_after_round == retired {
             return retired;
         }
         retired = retired_after_round;
     }
+}
+
+/// Returns the exports of `producer` that are still imported after the run. `retired` has the retirements so far, one
+/// entry for each of the `stacks`.
+fn exports_in_use(producer: &Candidate, stacks: &[Candidate], retired: &[Retirements]) -> Retirements {
+    let staying_consumers =
+        producer.consumers.iter().filter(|consumer| !drops_import(consumer, stacks, retired));
+
+    let mut exports = Retirements::new();
+    for consumer in staying_consumers.chain(&producer.importers) {
+        exports.entry(consumer.export.clone()).or_default().push(consumer.key.to_string());
+    }
+    exports
+}
+
+/// Whether a consumer gives its import up in this run: its templates no longer have the import, and it keeps no
+/// resource that may still use it.
+fn drops_import(consumer: &Consumer, stacks: &[Candidate], retired: &[Retirements]) -> bool {
+    for (stack, retired_in_stack) in stacks.iter().zip(retired) {
+        if stack.key != root_stack_of(&consumer.key) {
+            continue;
+        }
+        let keeps_old_resources = !retired_in_stack.is_empty() || stack.has_stuck_delete;
+        if !keeps_old_resources && !stack.imports.contains(&consumer.export) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns a record without the `retired` exports, so that a plan does not see them as removed.
@@ -105,27 +116,22 @@ pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n Exp
     record
 }
 
-/// Keeps the `named` resources deployed: removes their steps from `deletes`, and returns the ids of all removed steps. Steps that
-/// are connected to them by dependencies, in either direction, are removed too: a subnet needs its VPC, and is of no
-/// use without its route table.
-pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<ResourceAddress> {
-    // Build an undirected graph of the deletes, and keep all that can be reached from a named resource. Without named
-    // resources the graph stays empty.
-    // `named` has addresses, but `needs` has ids, which differ for a pending delete (`Queue#1`). A `Note` changes only the record.
-    let is_in_graph = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
-    let mut neighbours: BTreeMap<&ResourceAddress, Vec<&ResourceAddress>> =
-        deletes.iter().filter(is_in_graph).map(|step| (&step.id, Vec::new())).collect();
-    for step in deletes.iter().filter(is_in_graph) {
-        for need in &step.needs {
-            let Some(neighbours_of_need) = neighbours.get_mut(&need) else { continue };
-            neighbours_of_need.push(&step.id);
-            neighbours.entry(&step.id).or_default().push(need);
-        }
+/// Keeps the `needed` resources deployed: removes their steps from `deletes`, and returns the ids of all removed steps.
+///
+/// Steps that are connected to them by dependencies, in either direction, are removed too: a subnet needs its VPC, and
+/// is of no use without its route table.
+pub fn keep(deletes: &mut Vec<Step>, needed: &BTreeSet<ResourceAddress>) -> Vec<ResourceAddress> {
+    if needed.is_empty() {
+        return Vec::new();
     }
 
-    let named_steps =
-        deletes.iter().filter(is_in_graph).filter(|step| named.contains(&step.address)).map(|step| &step.id);
-    let kept = reachable(named_steps, |id| neighbours.get(id).cloned().unwrap_or_default());
+    // A `Note` changes only the record, so it stays in the plan.
+    let steps: Vec<&Step> = deletes.iter().filter(|step| step.operation != Operation::Note).collect();
+    let neighbours = neighbours_by_id(&steps);
+
+    // `needed` has addresses, but the graph has the ids of steps. The two differ for a pending delete (`Queue#1`).
+    let needed_steps = steps.iter().filter(|step| needed.contains(&step.address)).map(|step| &step.id);
+    let kept = reachable(needed_steps, |id| neighbours.get(id).cloned().unwrap_or_default());
     let kept: Vec<ResourceAddress> = kept.into_iter().cloned().collect();
     deletes.retain(|step| !kept.contains(&step.id));
 
@@ -136,6 +142,20 @@ pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<R
     kept
 }
 
+/// Returns the dependencies among `steps` as an undirected graph.
+fn neighbours_by_id<'s>(steps: &[&'s Step]) -> BTreeMap<&'s ResourceAddress, Vec<&'s ResourceAddress>> {
+    let mut neighbours: BTreeMap<&ResourceAddress, Vec<&ResourceAddress>> =
+        steps.iter().map(|&step| (&step.id, Vec::new())).collect();
+    for &step in steps {
+        for need in &step.needs {
+            let Some(neighbours_of_need) = neighbours.get_mut(&need) else { continue };
+            neighbours_of_need.push(&step.id);
+            neighbours.entry(&step.id).or_default().push(need);
+        }
+    }
+    neighbours
+}
+
 /// Removes from `deletes` the resources that the plan has kept for retired exports. They are not computed again,
 /// because updates may have removed the dependencies for which they were kept.
 pub(crate) fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
@@ -144,8 +164,8 @@ pub(crate) fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
     }
     let planned: BTreeSet<&ResourceAddress> = plan.steps().map(|step| &step.address).collect();
     let unplanned = deletes.iter().map(|step| &step.address).filter(|id| !planned.contains(id));
-    let named = plan.retired.values().flatten().chain(unplanned).cloned().collect();
-    keep(deletes, &named);
+    let needed = plan.retired.values().flatten().chain(unplanned).cloned().collect();
+    keep(deletes, &needed);
 }
 
 impl UnplannedStack {
@@ -195,10 +215,6 @@ impl UnplannedStack {
 
         // Nothing is deleted here. This is an index of all recorded resources, to find those behind an export.
         let all_resources = DeletedResources::all(&self.record);
-        // A resource that has moved away is protected in its new stack.
-        let has_moved_away = |address: &ResourceAddress| {
-            self.record.departures().iter().any(|(departed, _)| departed.address() == address)
-        };
 
         for (path, record) in self.records() {
             let recorded_origins = record.origins();
@@ -212,44 +228,16 @@ impl UnplannedStack {
                 // by the plan.
                 let provenance = origins::find(recorded_origins, name, &value)
                     .or_else(|| origins::find(&plan.inferred, name, &value));
-                let resources_behind_export = provenance
-                    .into_iter()
-                    .flat_map(|provenance| all_resources.listed_in(provenance))
-                    .map(|(address, _)| address);
+                let mut needed_addresses = self.resources_to_keep_for(provenance, &all_resources);
 
                 // A removed nested stack has to stay too, because the export is stored in its record.
-                let removed_nested_stack = tree.stack(path).is_err().then(|| path.address());
-                let needed_addresses: BTreeSet<ResourceAddress> = resources_behind_export
-                    .filter(|address| !has_moved_away(address))
-                    .cloned()
-                    .chain(removed_nested_stack)
-                    .collect();
+                if tree.stack(path).is_err() {
+                    needed_addresses.insert(path.address());
+                }
 
-                // The export cannot keep its value if one of these resources is replaced, or if an output takes its
-                // name.
                 let importers = importers.join(", ");
-                let may_be_replaced = |step: &&Step| step.operation == Operation::Replace || step.may_replace;
-                let replaced = plan
-                    .applies
-                    .iter()
-                    .filter(may_be_replaced)
-                    .find(|step| needed_addresses.contains(&step.address));
-                let is_name_of_output =
-                    tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name));
-                let obstacle = replaced.map(|step| format!("the deploy may replace `{}`", step.address));
-                if let Some(obstacle) = obstacle.or(is_name_of_output.then(|| {
-                    "the export's name is now the logical id of an output in the template".to_owned()
-                })) {
-                    let message = format!(
-                        "the export `{name}` was removed from the app, but is still imported by \
-                         {importers}. It has to stay unchanged for them, but {key} cannot keep the \
-                         export, because {obstacle}"
-                    );
-                    return Err(Error::new(Code::StackHasActiveImportsError, message).hint(
-                        "first remove the import from the importing stacks, and deploy them; or give \
-                         that resource or output another logical id in the app, so that the deployed \
-                         one can stay for the export",
-                    ));
+                if let Some(obstacle) = obstacle_to_retiring(name, path, &needed_addresses, tree, plan) {
+                    return Err(cannot_retire(key, name, &importers, &obstacle));
                 }
 
                 plan.warnings.push(format!(
@@ -262,17 +250,7 @@ impl UnplannedStack {
         }
 
         let kept = keep(&mut plan.deletes, &plan.retired.values().flatten().cloned().collect());
-        let to_forget = tree.stacks().flat_map(|(path, stack)| {
-            forgotten(&stack.template).map(move |logical_id| path.join(logical_id.as_str()))
-        });
-        if let Some(address) = to_forget.into_iter().find(|address| kept.contains(address)) {
-            let message = format!(
-                "cdkd cannot stop managing `{address}` of {key}, because an export still refers to it. That export was removed \
-                 from the app, but other stacks still import it"
-            );
-            return Err(Error::new(Code::StackHasActiveImportsError, message)
-                .hint("first remove the import from the stacks that use the export, and deploy them"));
-        }
+        check_none_is_forgotten(key, tree, &kept)?;
 
         if !kept.is_empty() {
             let kept = kept.join(", ");
@@ -283,6 +261,25 @@ impl UnplannedStack {
             ));
         }
         Ok(())
+    }
+
+    /// Returns the resources of this stack from which a value comes.
+    fn resources_to_keep_for(
+        &self,
+        provenance: Option<&Provenance>,
+        all_resources: &DeletedResources,
+    ) -> BTreeSet<ResourceAddress> {
+        let mut addresses = BTreeSet::new();
+        let Some(provenance) = provenance else { return addresses };
+        for (address, _) in all_resources.listed_in(provenance) {
+            // A resource that has moved away is protected in its new stack.
+            let has_moved_away =
+                self.record.departures().iter().any(|(departed, _)| departed.address() == address);
+            if !has_moved_away {
+                addresses.insert(address.clone());
+            }
+        }
+        addresses
     }
 
     /// Infers the *provenance* (or *origins*) of each export whose record lacks it: the resources from which its value comes.
@@ -336,31 +333,21 @@ impl UnplannedStack {
         for is_true in [true, false] {
             let conditions: IndexMap<_, _> =
                 deployed.conditions.keys().map(|name| (name.clone(), is_true)).collect();
-            let equal_outputs = deployed
-                .output_references(&conditions)
-                .into_iter()
-                .filter(|(key, _)| outputs.get(*key) == Some(value));
-            ids.extend(
-                equal_outputs
-                    .flat_map(|(_, logical_ids)| logical_ids)
-                    .map(|logical_id| path.join(logical_id)),
-            );
+            for (output_name, logical_ids) in deployed.output_references(&conditions) {
+                if outputs.get(output_name) == Some(value) {
+                    ids.extend(logical_ids.into_iter().map(|logical_id| path.join(logical_id)));
+                }
+            }
         }
         ids
     }
 
     /// Refuses new imports of retired exports.
     pub(crate) fn check_retired_imports(&self, imported: &Imported) -> Result<()> {
-        let is_recorded = |name: &ExportName| {
-            self.records().filter_map(|(_, record)| Reads::from_record(record).ok()).any(|reads| {
-                reads.imports.iter().any(|import| import.export() == name)
-                    || reads.cfn_imports.iter().any(|import| import.export() == name)
-            })
-        };
         let new_retired_imports = imported
             .exports
             .iter()
-            .filter(|(name, _)| imported.retired.contains(*name) && !is_recorded(name));
+            .filter(|(name, _)| imported.retired.contains(*name) && !self.has_recorded_import(name));
         let errors = new_retired_imports.map(|(name, found)| {
             let key = self.key();
             let producer = &found.producer;
@@ -374,6 +361,65 @@ impl UnplannedStack {
         });
         Error::all(errors.collect())
     }
+
+    fn has_recorded_import(&self, name: &ExportName) -> bool {
+        let mut recorded_reads = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
+        recorded_reads.any(|reads| {
+            reads.imports.iter().any(|import| import.export() == name)
+                || reads.cfn_imports.iter().any(|import| import.export() == name)
+        })
+    }
+}
+
+/// Says why an export of the stack at `path` cannot keep its value, or returns `None` if it can. `needed` are the
+/// resources that the export refers to.
+fn obstacle_to_retiring(
+    name: &ExportName,
+    path: &StackPath,
+    needed: &BTreeSet<ResourceAddress>,
+    tree: &StackTree<'_>,
+    plan: &Plan,
+) -> Option<String> {
+    for step in &plan.applies {
+        let may_be_replaced = step.operation == Operation::Replace || step.may_replace;
+        if may_be_replaced && needed.contains(&step.address) {
+            return Some(format!("the deploy may replace `{}`", step.address));
+        }
+    }
+
+    if tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name)) {
+        return Some("the export's name is now the logical id of an output in the template".to_owned());
+    }
+    None
+}
+
+fn cannot_retire(key: &RecordKey, name: &ExportName, importers: &str, obstacle: &str) -> Error {
+    let message = format!(
+        "the export `{name}` was removed from the app, but is still imported by \
+         {importers}. It has to stay unchanged for them, but {key} cannot keep the \
+         export, because {obstacle}"
+    );
+    Error::new(Code::StackHasActiveImportsError, message).hint(
+        "first remove the import from the importing stacks, and deploy them; or give \
+         that resource or output another logical id in the app, so that the deployed \
+         one can stay for the export",
+    )
+}
+
+/// Refuses templates that ask cdkd to *forget* (stop managing) a resource that is `kept` for a retired export.
+fn check_none_is_forgotten(key: &RecordKey, tree: &StackTree<'_>, kept: &[ResourceAddress]) -> Result<()> {
+    let mut to_forget = tree.stacks().flat_map(|(path, stack)| {
+        forgotten(&stack.template).map(move |logical_id| path.join(logical_id.as_str()))
+    });
+    if let Some(address) = to_forget.find(|address| kept.contains(address)) {
+        let message = format!(
+            "cdkd cannot stop managing `{address}` of {key}, because an export still refers to it. That export was removed \
+             from the app, but other stacks still import it"
+        );
+        return Err(Error::new(Code::StackHasActiveImportsError, message)
+            .hint("first remove the import from the stacks that use the export, and deploy them"));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -95,24 +95,16 @@ impl Preparation {
         let JudgedDeploy { plan, verdict, unchanged, watched_since, may_start_early } = judged;
         let summary = DeploySummary::from_plan(&plan)?;
         let entries_of_moves = entries_of_moves(&plan)?;
+        let failures_to_clear = unchanged_after_failed_deploy(&plan, &unchanged);
 
         let mut prepared_stacks = verdict.stacks;
         for (summary, _) in &unchanged.stacks {
             prepared_stacks.entry(id_in_run(&summary.key())).or_default().unchanged = true;
         }
 
-        let mut failures_to_clear = Vec::new();
-        for Deployment { stack, .. } in plan.deployments() {
-            if stack.has_failed_deploy && unchanged.result_for(stack.key()).is_some() {
-                failures_to_clear.push(stack.key().clone());
-            }
-        }
-
         // A stack whose assets could not be published is going to fail, so early creates would only have to be rolled
         // back.
-        if may_start_early
-            && !stacks.iter().any(|stack| stack.documents.contains_key(UnpublishedAssets::NAME))
-        {
+        if may_start_early && !stacks.iter().any(has_unpublished_assets) {
             early::choose(&plan, &mut prepared_stacks)?;
         }
         let early = prepared_stacks
@@ -135,16 +127,32 @@ impl Preparation {
     /// Returns the response. `run` has the digests of the new documents.
     pub fn into_response(self, run: Run, config: &RunConfig) -> PrepareResponse {
         let needs = self.unchanged.bypass(&config.levels);
+        let move_count = self.prepared.moves.len();
 
         PrepareResponse {
             run,
             early: self.early,
             watches: self.prepared.watched_since.is_some(),
-            moves: Some(self.prepared.moves.len()).filter(|count| *count > 0),
+            moves: if move_count > 0 { Some(move_count) } else { None },
             needs: needs.into_iter().map(|(key, needs)| (id_in_run(&key), needs)).collect(),
             unchanged: self.unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
         }
     }
+}
+
+fn has_unpublished_assets(stack: &StackRef) -> bool {
+    stack.documents.contains_key(UnpublishedAssets::NAME)
+}
+
+/// Returns the unchanged stacks whose last deploy failed.
+fn unchanged_after_failed_deploy(plan: &RunPlan<'_>, unchanged: &UnchangedStacks) -> Vec<RecordKey> {
+    let mut keys = Vec::new();
+    for Deployment { stack, .. } in plan.deployments() {
+        if stack.has_failed_deploy && unchanged.result_for(stack.key()).is_some() {
+            keys.push(stack.key().clone());
+        }
+    }
+    keys
 }
 
 /// Returns the history entries of the deployed stacks whose resources move. The moves are made before any stack's
@@ -194,10 +202,10 @@ pub fn unchanged_stacks(
     let mut certainty = Certainty::new(&planned_refs.iter().map(|stack| stack.key()).collect::<Vec<_>>());
     for (Deployment { stack, planned }, stack_ref) in plan.deployments().zip(planned_refs) {
         // A stack needs its turn to report unpublished assets, or the results of recovering from an earlier run.
-        let has_report =
-            stack_ref.documents.contains_key(UnpublishedAssets::NAME) || Done::count(stack_ref) > 0;
+        let has_report = has_unpublished_assets(stack_ref) || Done::count(stack_ref) > 0;
         let idle_commit = if has_report { None } else { idle_commits.remove(stack.key()) };
-        if certainty.add(stack, planned, idle_commit.is_some()) {
+        let is_certainly_unchanged = certainty.add(stack, planned, idle_commit.is_some());
+        if is_certainly_unchanged {
             unchanged.stacks.extend(idle_commit);
         }
     }

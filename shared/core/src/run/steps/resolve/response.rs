@@ -42,16 +42,18 @@ pub enum Changes {
 
 impl Resolved {
     pub fn new(plan: &Plan, stack: StackRef) -> Self {
-        let changes = plan.has_steps() || plan.publishes;
+        let has_changes = plan.has_steps() || plan.publishes;
+        // Even without steps, `provision` may have to run: it reads attributes that only outputs use, and updates the
+        // proxy stack.
+        let least_applies = usize::from(plan.publishes || plan.proxy.is_some());
+        let deletes_moved_resource =
+            plan.deletes.iter().any(|step| step.has_moved_away() || step.has_moved_here());
+
         Self {
-            outcome: if changes { Changes::Changes } else { Changes::Unchanged },
-            // Even without steps, `provision` may have to run: it reads attributes that only outputs use, and updates
-            // the proxy stack.
-            applies: plan.applies.len().max(usize::from(plan.publishes || plan.proxy.is_some())),
+            outcome: if has_changes { Changes::Changes } else { Changes::Unchanged },
+            applies: plan.applies.len().max(least_applies),
             deletes: plan.deletes.len(),
-            held: plan.coordination.delays_deletes()
-                || plan.awaits_exports()
-                || plan.deletes.iter().any(|step| step.has_moved_away() || step.has_moved_here()),
+            held: plan.coordination.delays_deletes() || plan.awaits_exports() || deletes_moved_resource,
             scan: plan.steps().any(|step| step.is_exposed),
             proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
             watched: false,

@@ -29,13 +29,17 @@ pub fn exports_that_may_stay(
     for stack in stacks {
         let key = stack.key();
         let already_retired = stack.record.retired_exports();
-        // An export that moves to another stack need not be retired.
-        let may_stay = |name: &ExportName| {
-            (is_asked || already_retired.contains_key(name) || imported_by_leftovers.contains(name))
-                && !planned_stacks.will_export(&key.region, name)
-        };
-        let given_up = dropped.iter().filter(|(owner, name)| root_stack_of(owner) == *key && may_stay(name));
-        exports.push(given_up.map(|(_, name)| name.clone()).collect());
+
+        let mut names = Vec::new();
+        for (_, name) in dropped.iter().filter(|(owner, _)| root_stack_of(owner) == *key) {
+            let may_be_retired =
+                is_asked || already_retired.contains_key(name) || imported_by_leftovers.contains(name);
+            // An export that moves to another stack need not be retired.
+            if may_be_retired && !planned_stacks.will_export(&key.region, name) {
+                names.push(name.clone());
+            }
+        }
+        exports.push(names);
     }
     exports
 }

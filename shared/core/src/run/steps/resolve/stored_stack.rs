@@ -142,7 +142,8 @@ pub fn check_nested_names_are_free(
 
     let mut errors = Vec::new();
     for nested in keys_on_record {
-        if !StackPath::below(key, &nested).is_some_and(|path| new_nested.contains(&&path)) {
+        let Some(path) = StackPath::below(key, &nested) else { continue };
+        if !new_nested.contains(&&path) {
             continue;
         }
 
