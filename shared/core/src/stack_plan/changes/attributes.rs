@@ -71,8 +71,10 @@ impl Update {
     /// Returns `None` for a step that is no update or check. `likelihood` says how likely the step's least stable input is to
     /// change.
     pub fn from_step(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
-        let is_in_place = matches!(step.operation, Operation::Update | Operation::Check);
-        is_in_place.then(|| Self {
+        if !matches!(step.operation, Operation::Update | Operation::Check) {
+            return None;
+        }
+        Some(Self {
             desired: step.desired.clone(),
             changed: step.why.clone(),
             likelihood,
@@ -93,6 +95,7 @@ impl Update {
             state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
         let recorded_text = recorded_value.and_then(json::scalar).unwrap_or_default();
 
+        // A DynamoDB table keeps the stream that it has, unless the settings of that stream change.
         if is_table_stream(type_name, name) {
             let keeps_stream =
                 recorded_value.is_some() && !self.changed.iter().any(|property| decides_stream(property));
@@ -177,8 +180,10 @@ pub(crate) struct Creation {
 
 impl Creation {
     pub fn from_step(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
-        let is_new = matches!(step.operation, Operation::Create | Operation::Replace);
-        is_new.then(|| Self { type_name: step.type_name.clone(), desired: step.desired.clone(), likelihood })
+        if !matches!(step.operation, Operation::Create | Operation::Replace) {
+            return None;
+        }
+        Some(Self { type_name: step.type_name.clone(), desired: step.desired.clone(), likelihood })
     }
 
     /// Predicts `Ref` for a resource that somebody has deleted by hand, and that is created again under its former name. Returns
@@ -206,19 +211,22 @@ impl Creation {
         let value = self.desired.get(name).filter(|value| value.is_string() && is_plain(value))?;
         let schema = schema::lookup(&self.type_name)?;
         let path = PropertyPath::new([name]);
-        let may_differ = schema::is_custom(&self.type_name)
-            || schema.primary_identifier.contains(&path)
-            || schema.name.as_ref().is_some_and(|naming| naming.property == name)
-            || VOLATILE_WORDS.iter().any(|word| name.contains(word));
-        (!may_differ).then(|| Node::literal(value))
+
+        let is_name = schema.name.as_ref().is_some_and(|naming| naming.property == name);
+        let identifies_resource = is_name || schema.primary_identifier.contains(&path);
+        if schema::is_custom(&self.type_name) || identifies_resource || is_volatile(name) {
+            return None;
+        }
+        Some(Node::literal(value))
     }
 }
 
 /// Whether a desired value is a scalar that contains neither a secret nor an unknown part, which is written in parentheses.
 fn is_plain(desired: &Value) -> bool {
-    json::scalar(desired).is_some_and(|text| {
-        !["(", "{{resolve:", MASK].iter().any(|sign_of_hidden_part| text.contains(sign_of_hidden_part))
-    })
+    let Some(text) = json::scalar(desired) else { return false };
+    let has_unknown_part = text.contains('(');
+    let has_secret = text.contains("{{resolve:") || text.contains(MASK);
+    !has_unknown_part && !has_secret
 }
 
 /// Whether an update changes a part of the ARN, such as the path of a user or the name of a repository.
@@ -236,9 +244,8 @@ fn changes_arn(step: &Step) -> bool {
     let arn_parts: Vec<&str> = arns.flat_map(|arn| arn.split([':', '/']).skip(4)).collect();
 
     let before = state.properties();
-    step.why
-        .iter()
-        .any(|name| name == "Path" || before[name].as_str().is_some_and(|old| arn_parts.contains(&old)))
+    let was_in_arn = |property: &str| before[property].as_str().is_some_and(|old| arn_parts.contains(&old));
+    step.why.iter().any(|changed_property| changed_property == "Path" || was_in_arn(changed_property))
 }
 
 /// Whether an attribute is part of the identity of a resource. An update in place never changes it.
@@ -260,8 +267,12 @@ fn is_identity(type_name: &ResourceType, attribute: &str) -> bool {
 
 /// Whether the name of an attribute suggests a stable address or name, such as `Endpoint.Address`.
 fn is_locator(attribute: &str) -> bool {
-    let is_volatile = VOLATILE_WORDS.iter().any(|word| attribute.contains(word));
-    !is_volatile && LOCATOR_ENDINGS.iter().any(|ending| last_segment(attribute).ends_with(ending))
+    !is_volatile(attribute) && LOCATOR_ENDINGS.iter().any(|ending| last_segment(attribute).ends_with(ending))
+}
+
+/// Whether the name of an attribute suggests that any update may change it, such as `LatestVersionNumber`.
+fn is_volatile(attribute: &str) -> bool {
+    VOLATILE_WORDS.iter().any(|word| attribute.contains(word))
 }
 
 fn last_segment(attribute: &str) -> &str {

@@ -46,24 +46,32 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
     if let Some(properties) = before.as_object_mut() {
         // A property that is missing from `before` looks new, and so is sent.
         properties.retain(|name, _| !with_other_secret.contains(name));
-        let defaults = fixed_defaults(state.type_name(), state.properties());
-        for name in state.changed_by_hand() {
-            // A property that the template leaves at its default counts as removed, so that it gets the default again.
-            if let Some(default) = defaults.get(name) {
-                properties.entry(name).or_insert_with(|| default.clone());
-            }
-            properties.entry(name).and_modify(force_difference);
-        }
-
-        // A failed update may have set a property or not, so the next one sends it in any case.
-        for (name, attempted) in state.attempted() {
-            let possibly_in_aws = if attempted.is_null() { properties.get(name) } else { Some(attempted) };
-            let mut value = possibly_in_aws.cloned().unwrap_or_default();
-            force_difference(&mut value);
-            properties.insert(name.to_owned(), value);
-        }
+        force_sending_of_manual_changes(state, properties);
+        force_sending_of_attempted_values(state, properties);
     }
     Cow::Owned(before)
+}
+
+/// Alters the properties of `before` that were changed by hand, so that the next update sets them again.
+fn force_sending_of_manual_changes(state: &ResourceState, before: &mut Map<String, Value>) {
+    let defaults = fixed_defaults(state.type_name(), state.properties());
+    for name in state.changed_by_hand() {
+        // A property that the template leaves at its default counts as removed, so that it gets the default again.
+        if let Some(default) = defaults.get(name) {
+            before.entry(name).or_insert_with(|| default.clone());
+        }
+        before.entry(name).and_modify(force_difference);
+    }
+}
+
+/// Alters the properties of `before` that a failed update may or may not have set, so that the next update sends them in any case.
+fn force_sending_of_attempted_values(state: &ResourceState, before: &mut Map<String, Value>) {
+    for (name, attempted) in state.attempted() {
+        let possibly_in_aws = if attempted.is_null() { before.get(name) } else { Some(attempted) };
+        let mut value = possibly_in_aws.cloned().unwrap_or_default();
+        force_difference(&mut value);
+        before.insert(name.to_owned(), value);
+    }
 }
 
 /// Copies the template's spelling of an identifying property into `before`, if both spellings mean the same. Otherwise the
@@ -76,14 +84,18 @@ pub(crate) fn take_spelling(
     let Some(spelling) = facts(type_name).identity.spelling else { return };
     let name = spelling.property;
     let desired = desired();
-    let [old_normalized, new_normalized] = [&before[name], &desired[name]]
-        .map(|value| (spelling.normalized)(value.as_str().unwrap_or_default()));
-    if old_normalized == new_normalized
-        && before[name] != desired[name]
-        && let Some(properties) = before.to_mut().as_object_mut()
-    {
-        properties.shift_remove(name);
-        properties.extend(desired.get(name).map(|value| (name.to_owned(), value.clone())));
+
+    let old_normalized = (spelling.normalized)(before[name].as_str().unwrap_or_default());
+    let new_normalized = (spelling.normalized)(desired[name].as_str().unwrap_or_default());
+    let differs_only_in_spelling = old_normalized == new_normalized && before[name] != desired[name];
+    if !differs_only_in_spelling {
+        return;
+    }
+
+    let Some(properties) = before.to_mut().as_object_mut() else { return };
+    properties.shift_remove(name);
+    if let Some(value) = desired.get(name) {
+        properties.insert(name.to_owned(), value.clone());
     }
 }
 
@@ -94,12 +106,7 @@ pub(crate) fn take_spelling(
 /// service API may have read `"True"` as false.
 fn with_converted_create_only_values(state: &ResourceState) -> Cow<'_, Value> {
     let recorded = state.properties();
-    let has_other_spelling = |text: &str| {
-        let converted = json::boolean(text).map(|flag| flag.to_string());
-        let converted = converted.or_else(|| text.parse::<i64>().ok().map(|number| number.to_string()));
-        converted.is_some_and(|converted| converted != text)
-    };
-    if !json::strings(recorded).any(has_other_spelling) {
+    if !json::strings(recorded).any(is_unusual_spelling) {
         return Cow::Borrowed(recorded);
     }
 
@@ -116,6 +123,14 @@ fn with_converted_create_only_values(state: &ResourceState) -> Cow<'_, Value> {
     Cow::Owned(properties)
 }
 
+/// Whether a text is a boolean or an integer that is not written in the usual way, such as `True` or `007`.
+fn is_unusual_spelling(text: &str) -> bool {
+    if let Some(flag) = json::boolean(text) {
+        return flag.to_string() != text;
+    }
+    text.parse::<i64>().is_ok_and(|number| number.to_string() != text)
+}
+
 /// Makes a value differ from any value in a template. Its create-only parts stay, because nobody can have changed them, and a
 /// change of them would replace the resource.
 fn force_difference(value: &mut Value) {
@@ -126,9 +141,8 @@ fn force_difference(value: &mut Value) {
     }
 }
 
-/// Returns the properties that get another secret although their stored forms do not differ. A [`MASK`] may stand for the secret of
-/// another resource (requirement S18), and a dynamic reference may take the place of a text that only looks
-/// like it (requirement S15).
+/// Returns the properties that get another secret although their stored forms do not differ. A [`MASK`] may stand for the secret
+/// of another resource (requirement S18), and a dynamic reference may replace a text that only looks like it (requirement S15).
 fn properties_with_other_secret(before: &Node, desired: &Node) -> Vec<String> {
     let (Node::Map(before), Node::Map(desired)) = (before, desired) else { return Vec::new() };
     let changed = desired.iter().filter(|(key, item)| has_other_secret(before.get(*key), item));
@@ -184,8 +198,8 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
     let defaults = fixed_defaults(&schema.type_name, desired);
     for removed in changed_names.iter().filter(|name| !desired_properties.contains_key(*name)) {
         let fixed_default = defaults.get(removed).cloned().map(Reset::To);
-        if let Some(Reset::To(default)) = fixed_default.or_else(|| reset(&schema.type_name, removed, desired))
-        {
+        let how_to_reset = fixed_default.or_else(|| reset(&schema.type_name, removed, desired));
+        if let Some(Reset::To(default)) = how_to_reset {
             operations.push(json!({ "op": "add", "path": pointer(removed), "value": default }));
         } else if !schema.is_write_only(&PropertyPath::new([removed.as_str()])) {
             operations.push(json!({ "op": "remove", "path": pointer(removed) }));
@@ -222,11 +236,16 @@ fn is_within_create_only(schema: &TypeSchema, path: &PropertyPath) -> bool {
 
 /// Returns the properties that the template no longer sets, but whose values stay in AWS because [`patch`] cannot reset them.
 pub(crate) fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
-    let removed =
-        changed(&schema.type_name, before, desired).into_iter().filter(|name| desired.get(name).is_none());
-    let never_reset = removed.filter(|name| reset(&schema.type_name, name, desired) == Some(Reset::Never));
+    let mut kept: Vec<String> =
+        removed_write_only(schema, before, desired).iter().map(ToString::to_string).collect();
 
-    removed_write_only(schema, before, desired).iter().map(ToString::to_string).chain(never_reset).collect()
+    for name in changed(&schema.type_name, before, desired) {
+        let is_removed = desired.get(&name).is_none();
+        if is_removed && reset(&schema.type_name, &name, desired) == Some(Reset::Never) {
+            kept.push(name);
+        }
+    }
+    kept
 }
 
 /// Returns the write-only properties that the template no longer sets, but that [AWS keeps](kept_by_aws).
@@ -275,10 +294,11 @@ fn keeps_earlier_value(schema: &TypeSchema, path: &PropertyPath, desired: &Value
 /// so AWS would see them as a change that needs a new resource.
 pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
     let mut property = json!({ name: value });
-    for create_only_path in
-        schema.create_only.iter().filter(|path| path.segments().len() > 1 && schema.is_write_only(path))
-    {
-        create_only_path.remove(&mut property);
+    for path in &schema.create_only {
+        let is_nested = path.segments().len() > 1;
+        if is_nested && schema.is_write_only(path) {
+            path.remove(&mut property);
+        }
     }
     property.get_mut(name).map_or_else(|| json!({}), Value::take)
 }
@@ -313,22 +333,32 @@ pub fn depends_on_model(schema: &TypeSchema, patch: &[Value]) -> bool {
     let is_patched = |path: &PropertyPath| patched_names.iter().any(|name| name == path.top());
     let is_required = |path: &PropertyPath| schema.required.iter().any(|name| name == path.top());
 
-    patch.iter().any(|operation| operation["op"] == "remove")
-        || schema.create_only.iter().any(is_patched)
-        || schema.write_only.iter().any(|path| is_required(path) && !is_patched(path))
+    let removes_property = patch.iter().any(|operation| operation["op"] == "remove");
+    let sends_create_only_parts = schema.create_only.iter().any(is_patched);
+    let omits_required_write_only =
+        schema.write_only.iter().any(|path| is_required(path) && !is_patched(path));
+    removes_property || sends_create_only_parts || omits_required_write_only
 }
 
 /// Makes a patch applicable to the `live` model (requirements P21 and P24).
 pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch: &mut Vec<Value>) {
-    // Somebody may have removed a property by hand, or a failed update has never set it.
-    patch.retain(|operation| {
-        operation["op"] != "remove" || patched(operation).is_some_and(|name| live.get(&name).is_some())
-    });
+    patch.retain(|operation| !removes_absent_property(operation, live));
     if patch.is_empty() {
         return;
     }
 
-    // AWS may have added create-only parts to a property. They are sent along, because leaving them out would be a change.
+    add_live_create_only_parts(schema, live, patch);
+    add_missing_required_properties(schema, live, desired, patch);
+}
+
+/// Whether an operation removes a property that AWS does not have. Somebody may have removed the property by hand, or a failed
+/// update has never set it.
+fn removes_absent_property(operation: &Value, live: &Value) -> bool {
+    operation["op"] == "remove" && patched(operation).is_none_or(|name| live.get(&name).is_none())
+}
+
+/// Sends along the create-only parts that AWS has added to a property, because leaving them out would be a change.
+fn add_live_create_only_parts(schema: &TypeSchema, live: &Value, patch: &mut [Value]) {
     for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
         let name = patched(operation).unwrap_or_default();
         let mut property = json!({ &name: operation["value"].take() });
@@ -337,18 +367,25 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
         }
         operation["value"] = property[&name].take();
     }
+}
 
-    // The patched model must have every required property, but the live model lacks the write-only ones.
+/// Sends the required properties that the live model lacks because they are write-only. The patched model must have all of them.
+fn add_missing_required_properties(
+    schema: &TypeSchema,
+    live: &Value,
+    desired: &Value,
+    patch: &mut Vec<Value>,
+) {
     for name in &schema.required {
-        let is_missing =
-            live.get(name).is_none() && patch.iter().filter_map(patched).all(|sent| sent != *name);
-        if is_missing
-            && is_harmless_to_repeat(schema, name)
-            && let Some(value) = desired.get(name)
-        {
-            patch
-                .push(json!({ "op": "add", "path": pointer(name), "value": updatable(schema, name, value) }));
+        let is_present =
+            live.get(name).is_some() || patch.iter().filter_map(patched).any(|sent| sent == *name);
+        if is_present || !is_harmless_to_repeat(schema, name) {
+            continue;
         }
+
+        let Some(value) = desired.get(name) else { continue };
+        let value = updatable(schema, name, value);
+        patch.push(json!({ "op": "add", "path": pointer(name), "value": value }));
     }
 }
 
@@ -449,9 +486,14 @@ pub(super) fn is_reverted(record: &Record, state: &ResourceState, name: &str) ->
 fn copy_if_missing(path: &PropertyPath, from: &Value, to: &mut Value) {
     let Some((last, parents)) = path.segments().split_last() else { return };
     let Some(value) = path.first(from).filter(|value| **value != json!(MASK)) else { return };
-    let parent = parents.iter().try_fold(to, |parent, name| parent.get_mut(name));
-    if let Some(parent) = parent.and_then(Value::as_object_mut) {
-        parent.entry(last).or_insert_with(|| value.clone());
+
+    let mut parent = to;
+    for name in parents {
+        let Some(child) = parent.get_mut(name) else { return };
+        parent = child;
+    }
+    if let Some(members) = parent.as_object_mut() {
+        members.entry(last).or_insert_with(|| value.clone());
     }
 }
 

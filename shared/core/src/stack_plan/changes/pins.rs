@@ -81,24 +81,29 @@ impl Pins<'_> {
         subject_id: &ResourceAddress,
         subject: &ResourceState,
     ) -> bool {
-        self.needs.iter().any(|(other_address, needs)| {
-            let has_same_type = self
-                .tree
-                .resource(other_address)
-                .is_some_and(|(_, resource)| resource.type_name == state.type_name());
-            if other_address == address || !has_same_type || !is_wanted_in(self.tree, other_address) {
-                return false;
+        for (other_address, needs) in self.needs {
+            let Some((_, other)) = self.tree.resource(other_address) else { continue };
+            let is_other_snapshot = other_address != address && other.type_name == state.type_name();
+            if !is_other_snapshot || !is_wanted_in(self.tree, other_address) {
+                continue;
             }
 
-            // A deployed snapshot names its subject by physical id. For a new one, only the dependencies tell.
-            match self.record.view(other_address) {
+            let has_same_subject = match self.record.view(other_address) {
+                // A deployed snapshot names its subject by physical id.
                 Some(deployed) => names(deployed.properties(), subject.id()),
+                // A new snapshot in the stack of the subject depends on it.
+                None if other_address.stack() == subject_id.stack() => {
+                    needs.iter().any(|need| need == subject_id)
+                }
                 // A parameter may pass the subject on to a nested stack, and then no dependency names it. So the snapshot is
                 // taken to be of `subject`, unless it depends on another resource of that type.
-                None if other_address.stack() != subject_id.stack() => !self.includes_type_of(needs, subject),
-                None => needs.iter().any(|need| need == subject_id),
+                None => !self.includes_type_of(needs, subject),
+            };
+            if has_same_subject {
+                return true;
             }
-        })
+        }
+        false
     }
 
     /// Whether one of these resources has the type of `subject`.

@@ -53,12 +53,7 @@ impl PropertyChange<'_> {
             return RequiredChange::Same;
         }
 
-        // cdkd manages some resources through a CloudFormation stack of their own. That stack has to stay if EC2 instances refer to
-        // its name, as with `cfn-signal`, or if a macro has created a function in it that keeps its name. cdkd then updates the
-        // stack, and CloudFormation does any replacement.
-        let keeps_stack = provider.has_own_stack()
-            && (known_name(&schema.type_name, desired).is_some() || desired.get(TRANSFORM).is_some());
-        if keeps_stack || !provider.has_schema() {
+        if self.must_keep_own_stack() || !provider.has_schema() {
             return RequiredChange::Update { changed };
         }
 
@@ -70,18 +65,36 @@ impl PropertyChange<'_> {
         // Besides the create-only properties of the schema, cdkd knows further causes of a replacement for some types.
         let mut because: Vec<String> =
             schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
-        let reason_of_type =
-            facts(&schema.type_name).update.replaced_because.and_then(|find| find(before, desired));
-        because.extend(reason_of_type.map(str::to_owned));
+        if let Some(find_cause) = facts(&schema.type_name).update.replaced_because
+            && let Some(cause) = find_cause(before, desired)
+        {
+            because.push(cause.to_owned());
+        }
 
-        // A type that has no update handler is replaced by any change.
+        let lacks_update_handler = schema.provisionable() && !schema.mutable();
         if !because.is_empty() {
             RequiredChange::Replace { because }
-        } else if schema.provisionable() && !schema.mutable() {
+        } else if lacks_update_handler {
             RequiredChange::Replace { because: changed }
         } else {
             RequiredChange::Update { changed }
         }
+    }
+
+    /// Whether the resource is in a CloudFormation stack of its own that has to stay. cdkd then updates that stack, and
+    /// CloudFormation does any replacement.
+    fn must_keep_own_stack(self) -> bool {
+        if !self.provider.has_own_stack() {
+            return false;
+        }
+
+        // EC2 instances may refer to the name of the stack, as with `cfn-signal`.
+        if known_name(&self.schema.type_name, self.desired).is_some() {
+            return true;
+        }
+
+        // A macro may have created a function in the stack, and that function keeps its name.
+        self.desired.get(TRANSFORM).is_some()
     }
 
     /// Like [`Self::required`], but also considers the recorded state. A resource that is incomplete or may be gone needs an

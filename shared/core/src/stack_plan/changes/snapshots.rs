@@ -77,13 +77,14 @@ pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType)
 
 /// Returns the ids of the snapshots on record that show an earlier state of their sources.
 pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
-    let is_outdated = |state: &ResourceState| {
-        let Some(captured_digest) = state.cdkd_metadata().source_digest.get() else { return false };
-        let needs = state.dependency_list();
-        let current_digest = Capture::for_snapshot(state, &needs).and_then(|capture| capture.digest(record));
-        current_digest.is_some_and(|current_digest| current_digest != *captured_digest)
-    };
-    record.resource_states().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
+    record.resource_states().filter(move |(_, state)| shows_earlier_state(state, record)).map(|(id, _)| id)
+}
+
+fn shows_earlier_state(state: &ResourceState, record: &Record) -> bool {
+    let Some(captured_digest) = state.cdkd_metadata().source_digest.get() else { return false };
+    let needs = state.dependency_list();
+    let Some(capture) = Capture::for_snapshot(state, &needs) else { return false };
+    capture.digest(record).is_some_and(|current_digest| current_digest != *captured_digest)
 }
 
 /// Returns the snapshots that are not outdated, and that capture one of these `properties` of `source`.
@@ -112,7 +113,10 @@ pub fn published_function<'r>(
     version: &ResourceAddress,
 ) -> Option<(&'r ResourceAddress, &'r ResourceState)> {
     let state = record.view(version)?;
-    snapshot(state.type_name()).filter(|facts| facts.code.is_some())?;
+    let captures_code = snapshot(state.type_name()).is_some_and(|facts| facts.code.is_some());
+    if !captures_code {
+        return None;
+    }
 
     let needs = state.dependency_list();
     let capture = Capture::for_snapshot(state, &needs)?;
@@ -205,11 +209,13 @@ impl<'c> Capture<'c> {
 
     /// Reduces the properties of a source to what the snapshot captures, with sorted keys.
     fn captured_properties(&self, mut properties: Value) -> Value {
-        // An ignored path is `Name` or `Parent.Name`.
-        for (parent, name) in self.facts.ignored.iter().map(|path| path.split_once('.').unwrap_or(("", path)))
-        {
+        for ignored_path in self.facts.ignored {
+            // The path is `Name` or `Parent.Name`.
+            let (parent, name) = ignored_path.split_once('.').unwrap_or(("", *ignored_path));
             let object = if parent.is_empty() { Some(&mut properties) } else { properties.get_mut(parent) };
-            object.and_then(Value::as_object_mut).map(|members| members.shift_remove(name));
+            if let Some(Value::Object(members)) = object {
+                members.shift_remove(name);
+            }
         }
         properties.sort_all_objects();
         properties
@@ -222,8 +228,12 @@ impl<'c> Capture<'c> {
             .iter()
             .map(|(_, state)| self.captured_properties(state.properties().clone()).to_string())
             .collect();
+        if texts.is_empty() {
+            return None;
+        }
+
         texts.sort();
-        (!texts.is_empty()).then(|| Digest::compute(texts.concat().as_bytes()).to_string())
+        Some(Digest::compute(texts.concat().as_bytes()).to_string())
     }
 
     /// Returns the digest of the sources that a snapshot has captured.
@@ -231,10 +241,12 @@ impl<'c> Capture<'c> {
     /// If its state has no digest, the snapshot is assumed to match its recorded sources. These include sources that were
     /// dependencies only in an earlier template.
     fn captured_digest(&self, state: &ResourceState, record: &Record) -> Option<String> {
-        state.cdkd_metadata().source_digest.get().cloned().or_else(|| {
-            let needs = [self.needs, &state.dependency_list()].concat();
-            Capture::for_snapshot(state, &needs)?.digest(record)
-        })
+        if let Some(recorded_digest) = state.cdkd_metadata().source_digest.get() {
+            return Some(recorded_digest.clone());
+        }
+
+        let needs = [self.needs, &state.dependency_list()].concat();
+        Capture::for_snapshot(state, &needs)?.digest(record)
     }
 
     /// Whether the snapshot `state` has captured its sources as they are in the record now.
@@ -256,7 +268,9 @@ impl<'c> Capture<'c> {
     pub(crate) fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
         let Some(planned_digest) = self.code_digest(record, steps) else { return CodeChange::Same };
         let with_all_digests = self.completed(state, record);
-        match with_all_digests.as_ref().unwrap_or(state).cdkd_metadata().code_digest.as_str() {
+        let state = with_all_digests.as_ref().unwrap_or(state);
+
+        match state.cdkd_metadata().code_digest.as_str() {
             None | Some(UNKNOWN_CODE) => CodeChange::Unknown,
             Some(captured) if captured == planned_digest => CodeChange::Same,
             Some(_) => CodeChange::Differs,
@@ -270,11 +284,10 @@ impl<'c> Capture<'c> {
 
         // Without a source digest, cdkd cannot know which code the snapshot has. If the sources are unchanged, the snapshot has
         // their present code.
+        let lacks_code_digest = state.cdkd_metadata().code_digest.is_absent();
         let code_digest_to_record = match state.cdkd_metadata().source_digest.get() {
             None => UNKNOWN_CODE.to_owned(),
-            Some(captured)
-                if *captured == current_digest && state.cdkd_metadata().code_digest.is_absent() =>
-            {
+            Some(captured) if *captured == current_digest && lacks_code_digest => {
                 self.code_digest(record, &[])?
             }
             Some(_) => return None,

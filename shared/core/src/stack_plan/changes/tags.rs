@@ -10,7 +10,7 @@ use super::diff::is_reverted;
 use crate::address::ResourceAddress;
 use crate::direct_calls::MARK;
 use crate::error::{Code, Error, Result};
-use crate::schema::{TagShape, TypeSchema, patched};
+use crate::schema::{PropertyPath, TagShape, TypeSchema, patched};
 use crate::stack_plan::ownership::can_be_marked;
 use crate::state::{Record, ResourceState};
 use crate::value::MASK;
@@ -73,23 +73,30 @@ pub fn masked_but_for_marks(
         .tagging
         .as_ref()
         .is_some_and(|tagging| tagging.updatable && tagging.property.segments() == [name]);
+    if !is_updatable_tags_property {
+        return json!(MASK);
+    }
+
     let recorded_tags: Vec<_> =
         recorded_properties.iter().flat_map(|properties| tag_entries(&properties[name])).collect();
 
-    let masked_tags = tag_entries(value).into_iter().map(|(key, tag)| {
-        if key.starts_with("cdkd:") || key.starts_with("aws:cloudformation:") {
-            return (key, tag.clone());
+    let mut masked_tags = Vec::new();
+    for (key, tag) in tag_entries(value) {
+        let tells_owner = key.starts_with("cdkd:") || key.starts_with("aws:cloudformation:");
+        if tells_owner {
+            masked_tags.push((key, tag.clone()));
+            continue;
         }
 
         let is_recorded = recorded_tags.iter().any(|(recorded_key, _)| *recorded_key == key);
         let key = if is_recorded { key } else { MASK };
         let masked_tag = if value.is_array() { json!({ "Key": key, "Value": MASK }) } else { json!(MASK) };
-        (key, masked_tag)
-    });
+        masked_tags.push((key, masked_tag));
+    }
 
     match value {
-        Value::Array(_) if is_updatable_tags_property => masked_tags.map(|(_, tag)| tag).collect(),
-        Value::Object(_) if is_updatable_tags_property => masked_tags.collect(),
+        Value::Array(_) => masked_tags.into_iter().map(|(_, tag)| tag).collect(),
+        Value::Object(_) => masked_tags.into_iter().collect(),
         _ => json!(MASK),
     }
 }
@@ -97,8 +104,11 @@ pub fn masked_but_for_marks(
 /// Lists tags in either of their forms. A list gives each key with its whole `{Key, Value}` item, and a map gives each key with
 /// its value.
 fn tag_entries(tags: &Value) -> Vec<(&str, &Value)> {
-    let listed = tags.as_array().into_iter().flatten().filter_map(|tag| Some((tag["Key"].as_str()?, tag)));
-    listed.chain(tags.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value))).collect()
+    match tags {
+        Value::Array(items) => items.iter().filter_map(|tag| Some((tag["Key"].as_str()?, tag))).collect(),
+        Value::Object(members) => members.iter().map(|(key, value)| (key.as_str(), value)).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Whether a patch sets or removes the tags.
@@ -129,30 +139,21 @@ pub fn keep_tags_of_others(
         return Ok(());
     };
 
-    // A tag is the resource's own if it is recorded, if a failed update has tried to set it, or if the patch sets it.
-    let recorded_properties = state.properties();
     let mut patched_properties = json!({ top_property: patch[position]["value"] });
-    let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
-    let own_tags: Vec<_> = [recorded_properties, &attempted, &patched_properties]
-        .into_iter()
-        .filter_map(|model| tags_path.first(model))
-        .flat_map(tag_entries)
-        .collect();
-
     let live_tags = tags_path.first(live).unwrap_or(&Value::Null);
-    let mut foreign_tags = tag_entries(live_tags);
+    let mut foreign_tags = tags_of_others(tags_path, state, &patched_properties, live_tags);
 
     // A revert of drift also removes the tags that were added by hand, but never those of cdkd or AWS.
-    foreign_tags.retain(|(key, _)| {
-        own_tags.iter().all(|(own_key, _)| own_key != key)
-            && (key.starts_with("cdkd:")
-                || key.starts_with("aws:")
-                || !is_reverted(record, state, top_property))
-    });
+    if is_reverted(record, state, top_property) {
+        foreign_tags.retain(|(key, _)| key.starts_with("cdkd:") || key.starts_with("aws:"));
+    }
 
     // A masked tag cannot be sent again. That is fine only if the tags need not be sent at all.
-    if live[top_property] == MASK || foreign_tags.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
-        if patched_properties[top_property] == recorded_properties[top_property] && !state.may_deviate() {
+    let has_masked_tag =
+        live[top_property] == MASK || foreign_tags.iter().any(|(_, tag)| tag.to_string().contains(MASK));
+    if has_masked_tag {
+        let is_unchanged = patched_properties[top_property] == state.properties()[top_property];
+        if is_unchanged && !state.may_deviate() {
             patch.remove(position);
             return Ok(());
         }
@@ -167,14 +168,7 @@ pub fn keep_tags_of_others(
         return Ok(());
     }
 
-    // The tags may be nested in the top-level property.
-    let mut tags = &mut patched_properties;
-    for segment in tags_path.segments() {
-        if !(tags.is_object() || tags.is_null()) {
-            return Ok(());
-        }
-        tags = &mut tags[segment];
-    }
+    let Some(tags) = get_or_insert_at(tags_path, &mut patched_properties) else { return Ok(()) };
 
     // Append the foreign tags, in the form that the live model uses.
     let merged_tags = tag_entries(tags).into_iter().chain(foreign_tags);
@@ -186,6 +180,41 @@ pub fn keep_tags_of_others(
     patch[position] =
         json!({ "op": "add", "path": format!("/{top_property}"), "value": patched_properties[top_property] });
     Ok(())
+}
+
+/// Returns the live tags that are not the resource's own. A tag is its own if it is recorded, if a failed update has tried to set
+/// it, or if the patch sets it.
+fn tags_of_others<'l>(
+    tags_path: &PropertyPath,
+    state: &ResourceState,
+    patched_properties: &Value,
+    live_tags: &'l Value,
+) -> Vec<(&'l str, &'l Value)> {
+    let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
+
+    let mut own_tags = Vec::new();
+    for properties in [state.properties(), &attempted, patched_properties] {
+        if let Some(tags) = tags_path.first(properties) {
+            own_tags.extend(tag_entries(tags));
+        }
+    }
+
+    let mut foreign_tags = tag_entries(live_tags);
+    foreign_tags.retain(|(key, _)| own_tags.iter().all(|(own_key, _)| own_key != key));
+    foreign_tags
+}
+
+/// Returns the value at a path, and inserts the members that are missing on the way. Returns `None` if the path leads through
+/// something that is no object.
+fn get_or_insert_at<'p>(path: &PropertyPath, properties: &'p mut Value) -> Option<&'p mut Value> {
+    let mut value = properties;
+    for segment in path.segments() {
+        if !matches!(value, Value::Object(_) | Value::Null) {
+            return None;
+        }
+        value = &mut value[segment];
+    }
+    Some(value)
 }
 
 /// What to do if a resource would get more tags than its type allows.
@@ -205,7 +234,8 @@ fn add_missing_tags(schema: &TypeSchema, properties: &mut Value, tags: &Map<Stri
     let is_map = tagging.shape == TagShape::Map;
     let has_room = |existing: usize| limit == TagLimit::Ignore || existing + tags.len() <= tagging.most;
 
-    match properties.entry(property.clone()).or_insert_with(|| if is_map { json!({}) } else { json!([]) }) {
+    let no_tags = if is_map { json!({}) } else { json!([]) };
+    match properties.entry(property.clone()).or_insert(no_tags) {
         Value::Object(existing) if is_map && has_room(existing.len()) => {
             for (key, value) in tags {
                 existing.entry(key.clone()).or_insert_with(|| value.clone());

@@ -67,7 +67,8 @@ fn has_reliable_patches(type_name: &ResourceType) -> bool {
     // cdkd calls the service APIs of common types directly, and has tested their patches along with that. The child resources of
     // APIs are an exception, because their direct calls make hardly any updates.
     let has_direct_calls = direct_calls::knows(type_name) || direct_calls::has_everyday_updates(type_name);
-    has_direct_calls && !direct_calls::children::is_child(type_name) || has_working_updates(type_name)
+    let has_tested_patches = has_direct_calls && !direct_calls::children::is_child(type_name);
+    has_tested_patches || has_working_updates(type_name)
 }
 
 /// Returns the paths at which a change may need a new resource.

@@ -76,17 +76,8 @@ pub(crate) fn check_length(type_name: &ResourceType, length: usize) -> Result<()
 /// the whole resource, so only cdkd can notice what CloudFormation would refuse: an unknown property, or no part at all.
 pub(crate) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<()> {
     let Some(expansion) = facts(type_name).identity.expansion else { return Ok(()) };
-    let error_of_mistake = |mistake: Mistake| match mistake {
-        Mistake::Missing { path } => {
-            Error::new(Code::InvalidTemplate, format!("{type_name} needs the property `{path}`"))
-                .hint("set it")
-        }
-        Mistake::Unknown { path, meant, .. } => {
-            let hint = meant.map_or_else(|| "remove it".to_owned(), |name| format!("did you mean `{name}`?"));
-            Error::new(Code::InvalidTemplate, format!("{type_name} has no property `{path}`")).hint(hint)
-        }
-    };
-    Error::all(mistakes(type_name, desired).into_iter().map(error_of_mistake).collect())?;
+    let errors = mistakes(type_name, desired).into_iter().map(|mistake| invalid_property(type_name, mistake));
+    Error::all(errors.collect())?;
 
     if schema::expand(type_name, desired).is_some_and(|parts| !parts.is_empty()) {
         return Ok(());
@@ -101,32 +92,53 @@ pub(crate) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<(
         .hint("attach the policy to something, or remove it from the app"))
 }
 
+fn invalid_property(type_name: &ResourceType, mistake: Mistake) -> Error {
+    match mistake {
+        Mistake::Missing { path } => {
+            Error::new(Code::InvalidTemplate, format!("{type_name} needs the property `{path}`"))
+                .hint("set it")
+        }
+        Mistake::Unknown { path, meant, .. } => {
+            let hint = match meant {
+                Some(name) => format!("did you mean `{name}`?"),
+                None => "remove it".to_owned(),
+            };
+            Error::new(Code::InvalidTemplate, format!("{type_name} has no property `{path}`")).hint(hint)
+        }
+    }
+}
+
 /// Refuses secrets in identifiers, because these can be seen in records, tags, logs and in AWS itself.
 pub(crate) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
     let name_property = schema.name.as_ref().map(|naming| naming.property.as_str());
     let identifier_properties = schema.primary_identifier.iter().map(schema::PropertyPath::top);
-    let properties_with_secret = name_property
-        .into_iter()
-        .chain(identifier_properties)
-        .filter(|property| properties.get(*property).is_some_and(|value| !value.secrets().is_empty()));
 
-    let errors = properties_with_secret.map(|property| {
-        Error::new(
-            Code::SecretInIdentifier,
-            format!("`{property}` is the name of this {}, and contains a secret", schema.type_name),
-        )
-        .hint(
-            "give the resource a name without a secret. If the name is an attribute of a custom \
-             resource and is no secret, cdkd has to get it from the handler again: change any property \
-             of that custom resource in the same deploy",
-        )
-        .detail("type", &schema.type_name)
-        .detail("property", property)
-    });
-    let mut errors: Vec<Error> = errors.collect();
+    let mut errors = Vec::new();
+    for property in name_property.into_iter().chain(identifier_properties) {
+        let has_secret = properties.get(property).is_some_and(|value| !value.secrets().is_empty());
+        if has_secret {
+            errors.push(secret_in_name(schema, property));
+        }
+    }
+
+    // The name is often the identifier too.
     errors.dedup();
     Error::all(errors)
+}
+
+fn secret_in_name(schema: &TypeSchema, property: &str) -> Error {
+    Error::new(
+        Code::SecretInIdentifier,
+        format!("`{property}` is the name of this {}, and contains a secret", schema.type_name),
+    )
+    .hint(
+        "give the resource a name without a secret. If the name is an attribute of a custom \
+         resource and is no secret, cdkd has to get it from the handler again: change any property \
+         of that custom resource in the same deploy",
+    )
+    .detail("type", &schema.type_name)
+    .detail("property", property)
 }
 
 /// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. Such a resource is deployed
@@ -141,8 +153,9 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
     let needs_service_api = direct_calls::lacks_cloud_control(type_name);
     let stays_in_cloudformation = is_unadopted && needs_service_api;
 
-    // The resource is deployed through CloudFormation.
-    if has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name) {
+    let is_deployed_by_cloudformation =
+        has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name);
+    if is_deployed_by_cloudformation {
         for (property, value) in properties {
             refuse_secret_in_template(type_name, property, value, has_attributes)?;
         }
@@ -243,8 +256,18 @@ pub(crate) fn check_missing_stack(
         return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));
     }
 
-    // Only CloudFormation can provision this type, so without a stack cdkd cannot update the resource, and cannot always delete
-    // it.
+    check_resource_of_other_tool(key, address, state, operation)
+}
+
+/// Refuses what cdkd cannot do with a resource that only CloudFormation can provision, but that another tool has created. Without
+/// a stack, cdkd cannot update such a resource, and cannot always delete it.
+fn check_resource_of_other_tool(
+    key: &RecordKey,
+    address: &ResourceAddress,
+    state: &ResourceState,
+    operation: Operation,
+) -> Result<()> {
+    let type_name = state.type_name();
     let (verb, hint) = match operation {
         Operation::Update => (
             "change",

@@ -98,7 +98,7 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, l
     let exact_comparison = Comparison { schema, deployed, is_exact: true };
     let earlier_drift = lenient_comparison.differences(&comparable, earlier);
     let mut changes = exact_comparison.differences(earlier, &observed(schema, deployed, live));
-    changes.retain(|(location, _)| !differences.overlap(location));
+    changes.retain(|(location, _)| !differences.has_overlap_with(location));
 
     let facts = facts(&schema.type_name);
     for (location, change) in changes {
@@ -154,7 +154,7 @@ impl Differences {
     }
 
     /// Whether a difference is already reported for this location, or for a child or parent of it.
-    fn overlap(&self, location: &PropertyLocation) -> bool {
+    fn has_overlap_with(&self, location: &PropertyLocation) -> bool {
         let mut reported = self.deployed.iter().chain(&self.others).map(|difference| &difference.property);
         reported.any(|name| name.starts_with(&location.name) || location.name.starts_with(name.as_str()))
     }
@@ -313,11 +313,23 @@ type LocatedDifferences = Vec<(PropertyLocation, Difference)>;
 
 /// Whether a value is a policy of IAM or a statement of one.
 fn is_policy(value: &Value) -> bool {
-    let is_statement = |value: &Value| value.get("Effect").is_some();
-    let statements = value.get("Statement");
-    is_statement(value)
-        || statements.is_some_and(is_statement)
-        || statements.and_then(Value::as_array).is_some_and(|items| items.iter().any(is_statement))
+    if is_policy_statement(value) {
+        return true;
+    }
+    match value.get("Statement") {
+        Some(Value::Array(statements)) => statements.iter().any(is_policy_statement),
+        Some(statement) => is_policy_statement(statement),
+        None => false,
+    }
+}
+
+fn is_policy_statement(value: &Value) -> bool {
+    value.get("Effect").is_some()
+}
+
+/// Whether a value stands for a secret, and so cannot be compared.
+fn is_hidden(value: &Value) -> bool {
+    value == MASK || value == HIDDEN
 }
 
 impl Comparison<'_> {
@@ -335,30 +347,15 @@ impl Comparison<'_> {
         now: &Value,
         differences_found: &mut LocatedDifferences,
     ) {
-        let is_hidden = |value: &Value| value == MASK || value == HIDDEN;
         if is_hidden(before) || is_hidden(now) {
             return;
         }
-
-        let member_name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
-        let is_user_defined_value = is_user_defined(self.schema, &location.path);
-
-        // Outside of event patterns, scalars of different types may be equal.
-        let may_be_pattern = location.path.is_empty() || EVENT_PATTERN_PROPERTIES.contains(&location.top());
-        let has_same_type =
-            before.is_string() == now.is_string() && !before.is_object() && !before.is_array();
-        if (!may_be_pattern || has_same_type)
-            && is_same_scalar(member_name, before, now, is_user_defined_value)
-        {
+        if self.is_equivalent(location, before, now) {
             return;
         }
 
-        // Policies and JSON inside a text are documents: AWS returns them whole, so a missing or added member is a change.
         let mut location = location.clone();
-        // Some services add defaults even to JSON inside a text (`adds_to_documents`), so for them it is no document.
-        let is_document_in_text =
-            (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).drift.adds_to_documents;
-        location.in_document |= is_document_in_text || !location.path.is_empty() && is_policy(before);
+        location.in_document |= self.starts_document(&location, before, now);
 
         match (&*parse_embedded_json(before), &*parse_embedded_json(now)) {
             (Value::Object(before), Value::Object(now)) => {
@@ -377,6 +374,31 @@ impl Comparison<'_> {
             (before, now) if is_nothing(before) && is_nothing(now) => {}
             (before, now) => self.report_if_relevant(&location, Some(before), Some(now), differences_found),
         }
+    }
+
+    /// Whether two values are equal, or are two spellings of the same scalar.
+    fn is_equivalent(&self, location: &PropertyLocation, before: &Value, now: &Value) -> bool {
+        // In an event pattern, `7` differs from `"7"`. So a value that may contain a pattern is compared piece by piece.
+        let may_be_pattern = location.path.is_empty() || EVENT_PATTERN_PROPERTIES.contains(&location.top());
+        let is_nested = before.is_object() || before.is_array();
+        let changes_type = before.is_string() != now.is_string();
+        if may_be_pattern && (is_nested || changes_type) {
+            return false;
+        }
+
+        let member_name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
+        is_same_scalar(member_name, before, now, is_user_defined(self.schema, &location.path))
+    }
+
+    /// Whether the value at a location is a document: a policy, or JSON inside a text. AWS returns a document whole, so a missing
+    /// or added member is a change.
+    fn starts_document(&self, location: &PropertyLocation, before: &Value, now: &Value) -> bool {
+        // Some services add defaults even to JSON inside a text, so for them it is no document.
+        let is_text = before.is_string() || now.is_string();
+        if is_text && !facts(&self.schema.type_name).drift.adds_to_documents {
+            return true;
+        }
+        !location.path.is_empty() && is_policy(before)
     }
 
     fn compare_objects(
@@ -411,10 +433,14 @@ impl Comparison<'_> {
             }
         }
 
-        for (name, value) in
-            now.iter().filter(|(name, _)| must_members_match && self.member(before, name).is_none())
-        {
-            self.report_if_relevant(&location.member(name), None, Some(value), differences_found);
+        if !must_members_match {
+            return;
+        }
+        for (name, value) in now {
+            let is_added = self.member(before, name).is_none();
+            if is_added {
+                self.report_if_relevant(&location.member(name), None, Some(value), differences_found);
+            }
         }
     }
 
@@ -446,17 +472,11 @@ impl Comparison<'_> {
         now: &[Value],
         differences_found: &mut LocatedDifferences,
     ) {
-        let is_equal = |before: &Value, now: &Value| {
-            let mut differences = Vec::new();
-            self.compare_values(&location.item(None), before, now, &mut differences);
-            differences.is_empty()
-        };
-
         // Equal items cancel each other out.
         let mut unmatched_live: Vec<&Value> = now.iter().filter(|item| !is_system_tag(item)).collect();
         let mut unmatched_before = Vec::new();
         for (index, item) in before.iter().enumerate().filter(|(_, item)| !is_system_tag(item)) {
-            match unmatched_live.iter().position(|now| is_equal(item, now)) {
+            match unmatched_live.iter().position(|now| self.is_equal_item(location, item, now)) {
                 Some(position) => drop(unmatched_live.remove(position)),
                 // If a template has a security group rule twice, AWS keeps it only once.
                 None if item.is_object() && before[..index].contains(item) => {}
@@ -493,6 +513,13 @@ impl Comparison<'_> {
         }
     }
 
+    /// Whether two items of the list at `list_location` have no differences.
+    fn is_equal_item(&self, list_location: &PropertyLocation, before: &Value, now: &Value) -> bool {
+        let mut differences = Vec::new();
+        self.compare_values(&list_location.item(None), before, now, &mut differences);
+        differences.is_empty()
+    }
+
     /// Reports a difference, unless it is a tag of AWS or cdkd, or both values are empty.
     fn report_if_relevant(
         &self,
@@ -502,7 +529,8 @@ impl Comparison<'_> {
         differences_found: &mut LocatedDifferences,
     ) {
         let has_system_key = location.path.last().is_some_and(|name| is_system_tag_key(name));
-        if has_system_key || [before, now].into_iter().flatten().all(is_nothing) {
+        let are_both_empty = before.is_none_or(is_nothing) && now.is_none_or(is_nothing);
+        if has_system_key || are_both_empty {
             return;
         }
         self.report(location, before, now, differences_found);

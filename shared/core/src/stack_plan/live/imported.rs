@@ -22,21 +22,30 @@ pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found:
     let mut names: BTreeSet<String> = changed_properties(&differences.deployed).map(str::to_owned).collect();
 
     for (name, value) in wanted.as_object().into_iter().flatten() {
-        let may_replace = replacing_paths(schema).any(|path| path.top() == name);
-        if may_replace || does_harm_again(schema, name) {
+        if !is_safe_to_set(schema, name) {
             continue;
         }
 
         // These are properties such as the code of a function, which AWS does not return.
         let is_never_compared = facts(&schema.type_name).request.not_sent_again.contains(&name.as_str());
-        let is_write_only =
-            schema.write_only.iter().any(|path| path.top() == name && path.first(wanted).is_some());
-        let is_unseen = !is_write_only && escapes_comparison(value, found.get(name));
+        let is_unseen =
+            !has_write_only_part(schema, name, wanted) && escapes_comparison(value, found.get(name));
         if is_never_compared || is_unseen {
             names.insert(name.clone());
         }
     }
     names
+}
+
+/// Whether an update can set a property without the risk of a replacement or another side effect.
+fn is_safe_to_set(schema: &TypeSchema, name: &str) -> bool {
+    let may_replace = replacing_paths(schema).any(|path| path.top() == name);
+    !may_replace && !does_harm_again(schema, name)
+}
+
+/// Whether the template sets a write-only value within the property `name`.
+fn has_write_only_part(schema: &TypeSchema, name: &str, wanted: &Value) -> bool {
+    schema.write_only.iter().any(|path| path.top() == name && path.first(wanted).is_some())
 }
 
 /// Whether drift detection says nothing about a value, because it contains a secret or AWS has not returned it.

@@ -15,6 +15,7 @@ use serde_json::Value;
 use super::compare::{Difference, changed_properties, deployed};
 use super::resource::{Resource, readable_resources};
 use super::same::is_same_scalar;
+use crate::address::ResourceAddress;
 use crate::direct_calls::is_same_rule;
 use crate::name::ResourceType;
 use crate::resource_types::{ListedItem, ListedResources, facts, is_listed};
@@ -24,20 +25,25 @@ use crate::value::MASK;
 
 /// Returns the recorded resources that AWS may return as list items of other resources.
 pub fn listed_in(record: &Record) -> Vec<Resource> {
-    let resources = record.resource_states().flat_map(|(id, state)| {
+    let mut resources = Vec::new();
+    for (address, state) in record.resource_states() {
         // A resource that cannot be read on its own may still appear in a list.
-        readable_resources(id, state).unwrap_or_else(|_| {
-            vec![Resource {
-                address: id.to_owned(),
-                part: String::new(),
-                type_name: state.type_name().to_owned(),
-                identifier: state.id().to_owned(),
-                deployed: deployed(state),
-                accepted: Vec::new(),
-            }]
-        })
-    });
-    resources.filter(|resource| is_listed(&resource.type_name)).collect()
+        let parts = readable_resources(address, state).unwrap_or_else(|_| vec![as_recorded(address, state)]);
+        resources.extend(parts.into_iter().filter(|part| is_listed(&part.type_name)));
+    }
+    resources
+}
+
+/// Describes a resource by its physical id and its recorded properties alone.
+fn as_recorded(address: &ResourceAddress, state: &ResourceState) -> Resource {
+    Resource {
+        address: address.to_owned(),
+        part: String::new(),
+        type_name: state.type_name().to_owned(),
+        identifier: state.id().to_owned(),
+        deployed: deployed(state),
+        accepted: Vec::new(),
+    }
 }
 
 /// Removes the items of other resources from the `live` properties of a resource. Those resources are compared separately.
@@ -50,10 +56,11 @@ pub fn without_other_resources(resource: &Resource, live: &mut Value, candidate_
             .collect();
         let declared_items =
             resource.deployed[resource_list.list].as_array().map(Vec::as_slice).unwrap_or_default();
-        let contains_item = |list: &[Value], item: &Value| {
-            list.iter().any(|list_item| is_same_item(resource_list, list_item, item))
-        };
-        items.retain(|item| contains_item(declared_items, item) || !contains_item(&items_of_others, item));
+
+        items.retain(|item| {
+            let is_declared = contains_item(resource_list, declared_items, item);
+            is_declared || !contains_item(resource_list, &items_of_others, item)
+        });
     }
 }
 
@@ -78,13 +85,18 @@ fn item_resources<'a>(
     resource_list: &'a ListedResources,
     candidate_resources: &'a [Resource],
 ) -> impl Iterator<Item = &'a Resource> {
-    let is_this_resource = |owner: &Value| match owner {
-        Value::Array(owners) => owners.iter().any(|owner| *owner == resource.identifier),
-        owner => *owner == resource.identifier,
-    };
-    candidate_resources.iter().filter(move |other| {
-        other.type_name == resource_list.item_type && is_this_resource(&other.deployed[resource_list.owner])
+    candidate_resources.iter().filter(move |candidate| {
+        candidate.type_name == resource_list.item_type
+            && names_owner(&candidate.deployed[resource_list.owner], resource)
     })
+}
+
+/// Whether a property, which is an identifier or a list of them, names the resource `owner`.
+fn names_owner(property: &Value, owner: &Resource) -> bool {
+    match property {
+        Value::Array(identifiers) => identifiers.iter().any(|identifier| *identifier == owner.identifier),
+        identifier => *identifier == owner.identifier,
+    }
 }
 
 /// Whether differences are in a list to which the resources of other stacks may have added.
@@ -107,13 +119,11 @@ pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[
             continue;
         }
         let Some(fields) = properties.as_object_mut() else { continue };
-        let Some(recorded_items) =
-            fields.entry(resource_list.list).or_insert(Value::Array(Vec::new())).as_array_mut()
-        else {
-            continue;
-        };
+        let recorded_list = fields.entry(resource_list.list).or_insert(Value::Array(Vec::new()));
+        let Some(recorded_items) = recorded_list.as_array_mut() else { continue };
+
         for item in observed[resource_list.list].as_array().into_iter().flatten() {
-            if !recorded_items.iter().any(|recorded_item| is_same_item(resource_list, recorded_item, item)) {
+            if !contains_item(resource_list, recorded_items, item) {
                 recorded_items.push(item.clone());
             }
         }
@@ -131,17 +141,15 @@ pub(crate) fn removes_accepted_items(step: &Step) -> bool {
 /// Keeps a step from removing the accepted items that one of the `candidate_resources` now declares.
 pub(crate) fn leave_to_others(step: &mut Step, candidate_resources: &[Resource]) {
     let Some(state) = &mut step.before else { return };
-    let Some(mut resource) =
-        readable_resources(&step.address, state).ok().and_then(|parts| parts.into_iter().next())
-    else {
-        return;
-    };
+    let Ok(parts) = readable_resources(&step.address, state) else { return };
+    let Some(mut resource) = parts.into_iter().next() else { return };
 
     // An item that the new template declares itself must not count as the item of another resource.
     resource.deployed = step.desired.clone();
     let mut without_items_of_others = state.properties().clone();
-    let mut properties = state.properties().clone();
     without_other_resources(&resource, &mut without_items_of_others, candidate_resources);
+
+    let mut properties = state.properties().clone();
     for resource_list in accepted_lists(state) {
         if let Some(items) = properties.get_mut(resource_list.list) {
             *items = without_items_of_others[resource_list.list].take();
@@ -153,11 +161,11 @@ pub(crate) fn leave_to_others(step: &mut Step, candidate_resources: &[Resource])
 /// Copies the accepted lists from `step.before` into `state`, because [`leave_to_others`] may have removed items from them.
 pub(crate) fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState {
     let lists: Vec<&ListedResources> = accepted_lists(&state).collect();
-    let Some(planned) =
-        step.before.as_ref().filter(|before| !lists.is_empty() && before.is_same_resource(&state))
-    else {
+    let Some(planned) = &step.before else { return state };
+    if lists.is_empty() || !planned.is_same_resource(&state) {
         return state;
-    };
+    }
+
     let mut properties = state.properties().clone();
     for resource_list in lists {
         if let Some(items) = properties.get_mut(resource_list.list) {
@@ -181,10 +189,16 @@ fn item_of(resource_list: &ListedResources, resource: &Resource) -> Value {
         ListedItem::Property(name) => resource.deployed[name].clone(),
         ListedItem::Rule => {
             let mut rule = resource.deployed.clone();
-            rule.as_object_mut().map(|rule| rule.shift_remove(resource_list.owner));
+            if let Some(fields) = rule.as_object_mut() {
+                fields.shift_remove(resource_list.owner);
+            }
             rule
         }
     }
+}
+
+fn contains_item(resource_list: &ListedResources, deployed_items: &[Value], live_item: &Value) -> bool {
+    deployed_items.iter().any(|deployed_item| is_same_item(resource_list, deployed_item, live_item))
 }
 
 /// Whether a list item in AWS is the deployed one.
@@ -195,15 +209,21 @@ fn is_same_item(resource_list: &ListedResources, deployed_item: &Value, live_ite
             deployed_item.get(name).unwrap_or(deployed_item) == live_item.get(name).unwrap_or(live_item)
         }
         ListedItem::Rule => {
-            let mut fields = deployed_item.as_object().into_iter().flatten();
-            let is_same_field = |(name, value): (&String, &Value)| {
-                // A secret, such as an address that a handler has returned, may have any value.
-                *value == MASK && live_item.get(name).is_some()
-                    || is_same_scalar(name, value, &live_item[name], false)
-            };
-            is_same_rule(deployed_item, live_item) || fields.all(is_same_field)
+            is_same_rule(deployed_item, live_item) || has_deployed_fields(deployed_item, live_item)
         }
     }
+}
+
+/// Whether a security group rule in AWS has every field of the deployed rule, with the same value.
+fn has_deployed_fields(deployed_rule: &Value, live_rule: &Value) -> bool {
+    let Some(fields) = deployed_rule.as_object() else { return true };
+    let is_user_defined = false;
+
+    fields.iter().all(|(name, value)| {
+        // A secret, such as an address that a handler has returned, may have any value.
+        let matches_secret = *value == MASK && live_rule.get(name).is_some();
+        matches_secret || is_same_scalar(name, value, &live_rule[name], is_user_defined)
+    })
 }
 
 #[cfg(test)]

@@ -151,12 +151,8 @@ impl<'a> LiveModel<'a> {
                 continue;
             }
 
-            match self.merge_live_values(
-                std::slice::from_ref(name),
-                Some(value),
-                live.as_ref(),
-                &property_differences,
-            ) {
+            let path = std::slice::from_ref(name);
+            match self.merge_live_values(path, Some(value), live.as_ref(), &property_differences) {
                 LiveValue::Present(value) => drop(properties.insert(name.clone(), value)),
                 LiveValue::Absent => drop(properties.shift_remove(name)),
                 LiveValue::Withheld => {
@@ -180,17 +176,25 @@ impl<'a> LiveModel<'a> {
     /// Returns the whole live value of a property, if a template may have it.
     pub fn whole_value(&self, name: &str) -> Option<Value> {
         let live = self.model.get(name)?;
-        self.may_go_into_template(&[name.to_owned()], self.state.properties().get(name), live)
-            .then(|| live.clone())
+        let recorded = self.state.properties().get(name);
+        if !self.may_go_into_template(&[name.to_owned()], recorded, live) {
+            return None;
+        }
+        Some(live.clone())
     }
 
     /// Adds the live value of a property that an import would remove if the template lacked it. The `cdkd:` tags go into the
     /// template too, but are not reported as a difference.
     fn add_property_that_import_removes(&self, name: &str, live_properties: &mut LiveProperties) {
         let is_declared = live_properties.recorded.get(name).is_some();
-        if is_declared && !self.is_tags(name) || is_nothing(&self.model[name]) {
+        // A declared property is in the template already. Only declared tags still lack those that were added to them.
+        if is_declared && !self.is_tags(name) {
             return;
         }
+        if is_nothing(&self.model[name]) {
+            return;
+        }
+
         let Some(mut value) = self.whole_value(name) else {
             if !is_declared {
                 live_properties.withheld.push(name.to_owned());
@@ -232,15 +236,22 @@ impl<'a> LiveModel<'a> {
 
     /// Keeps only the live `items` that match a recorded item, by their key or by their content.
     fn remove_items_of_others(&self, name: &str, recorded: &Value, items: &mut Vec<Value>) {
-        let is_same = |recorded_item: &Value, item: &Value| {
-            let has_same_key = ["Key", "Name"]
-                .iter()
-                .any(|key| recorded_item.get(key).is_some_and(|recorded_key| *recorded_key == item[key]));
-            let comparison =
-                compare(self.schema, &json!({ name: [recorded_item] }), None, &json!({ name: [item] }));
-            has_same_key || comparison.deployed.is_empty() && comparison.others.is_empty()
-        };
-        items.retain(|item| listed(recorded).iter().any(|recorded_item| is_same(recorded_item, item)));
+        items.retain(|item| {
+            listed(recorded).iter().any(|recorded_item| self.is_same_item(name, recorded_item, item))
+        });
+    }
+
+    /// Whether a live item of the list `name` has the key or the content of a recorded item.
+    fn is_same_item(&self, name: &str, recorded_item: &Value, live_item: &Value) -> bool {
+        for key in ["Key", "Name"] {
+            if recorded_item.get(key) == Some(&live_item[key]) {
+                return true;
+            }
+        }
+
+        let comparison =
+            compare(self.schema, &json!({ name: [recorded_item] }), None, &json!({ name: [live_item] }));
+        comparison.deployed.is_empty() && comparison.others.is_empty()
     }
 
     /// Returns a recorded value with the live values at the paths of the `differences`. A list is replaced as a whole.
@@ -256,25 +267,7 @@ impl<'a> LiveModel<'a> {
 
         match (recorded, live) {
             (Some(Value::Object(recorded)), Some(Value::Object(live))) if !differs_here => {
-                let mut merged = recorded.clone();
-                let added = live.keys().filter(|name| !recorded.contains_key(*name));
-                for name in recorded.keys().chain(added) {
-                    let member_path = [path, std::slice::from_ref(name)].concat();
-                    if !differences.iter().any(|difference| is_within(difference, &member_path.join("."))) {
-                        continue;
-                    }
-                    match self.merge_live_values(
-                        &member_path,
-                        recorded.get(name),
-                        live.get(name),
-                        differences,
-                    ) {
-                        LiveValue::Present(value) => drop(merged.insert(name.clone(), value)),
-                        LiveValue::Absent => drop(merged.shift_remove(name)),
-                        LiveValue::Withheld => return LiveValue::Withheld,
-                    }
-                }
-                LiveValue::Present(merged.into())
+                self.merge_members(path, recorded, live, differences)
             }
             (_, Some(live)) if self.may_go_into_template(path, recorded, live) => {
                 LiveValue::Present(live.clone())
@@ -284,19 +277,43 @@ impl<'a> LiveModel<'a> {
         }
     }
 
+    /// Merges the members of an object that have differences. If one member is withheld, the whole object is.
+    fn merge_members(
+        &self,
+        path: &[String],
+        recorded: &Map<String, Value>,
+        live: &Map<String, Value>,
+        differences: &[Difference],
+    ) -> LiveValue {
+        let mut merged = recorded.clone();
+        let added = live.keys().filter(|name| !recorded.contains_key(*name));
+
+        for name in recorded.keys().chain(added) {
+            let member_path = [path, std::slice::from_ref(name)].concat();
+            let member_location = member_path.join(".");
+            if !differences.iter().any(|difference| is_within(difference, &member_location)) {
+                continue;
+            }
+
+            match self.merge_live_values(&member_path, recorded.get(name), live.get(name), differences) {
+                LiveValue::Present(value) => drop(merged.insert(name.clone(), value)),
+                LiveValue::Absent => drop(merged.shift_remove(name)),
+                LiveValue::Withheld => return LiveValue::Withheld,
+            }
+        }
+        LiveValue::Present(merged.into())
+    }
+
     /// Whether a live value can take the place of a recorded one.
     fn may_go_into_template(&self, path: &[String], recorded: Option<&Value>, live: &Value) -> bool {
-        // The recorded value has to stay if it has a secret, because AWS returns the plain text, or a write-only part, because AWS
-        // leaves that out. A live value with a mask or a dynamic reference cannot be used either.
+        // AWS returns a recorded secret as plain text. A live value with a mask or a dynamic reference cannot be used either.
+        if recorded.is_some_and(has_hidden_text) || has_hidden_text(live) {
+            return false;
+        }
+
+        // AWS does not return write-only values, so the template would lose them.
         let property_path = PropertyPath::new(path);
-        let would_lose_write_only = |write_only_path: &PropertyPath| {
-            write_only_path.touches(&property_path)
-                && write_only_path.first(self.state.properties()).is_some()
-        };
-        if recorded.is_some_and(has_hidden_text)
-            || has_hidden_text(live)
-            || self.schema.write_only.iter().any(would_lose_write_only)
-        {
+        if self.has_recorded_write_only_value(&property_path) {
             return false;
         }
 
@@ -306,34 +323,50 @@ impl<'a> LiveModel<'a> {
         }
 
         // The recorded value has no secret here (see above), so `shown` need not be told of any.
-        self.has_no_secret(path, live, &shown(self.schema, &mut path.to_vec(), live, &|_| false))
+        let visible = shown(self.schema, &mut path.to_vec(), live, &|_| false);
+        self.has_no_secret(path, live, &visible)
+    }
+
+    /// Whether the record has a write-only value at, above or below a path.
+    fn has_recorded_write_only_value(&self, path: &PropertyPath) -> bool {
+        let recorded = self.state.properties();
+        self.schema
+            .write_only
+            .iter()
+            .any(|write_only| write_only.touches(path) && write_only.first(recorded).is_some())
     }
 
     /// Whether a live value is free of possible secrets. `visible` is the same value as drift detection would show it.
     fn has_no_secret(&self, path: &[String], value: &Value, visible: &Value) -> bool {
         let path_below = |segment: &str| [path, &[segment.to_owned()]].concat();
         match value {
-            Value::Object(members) => {
-                // An object with an `Effect` is a policy statement. Only its `Condition` may have a secret, such as an external id.
-                let is_public = |name: &str| {
-                    members.contains_key("Effect") && name != "Condition" || is_public_condition_key(name)
-                };
-                members.iter().all(|(name, member)| {
-                    is_public(name) || self.has_no_secret(&path_below(name), member, &visible[name])
-                })
-            }
+            Value::Object(members) => members.iter().all(|(name, member)| {
+                is_public_member(members, name)
+                    || self.has_no_secret(&path_below(name), member, &visible[name])
+            }),
             Value::Array(items) => items
                 .iter()
                 .zip(listed(visible))
                 .all(|(item, visible)| self.has_no_secret(&path_below("*"), item, visible)),
-            Value::String(text) if self.own_texts.contains(text.as_str()) => true,
-            Value::String(text) => {
-                let has_allowed_form = self.foreign_texts == ForeignTexts::Shown || is_setting(text);
-                // `is_harmless` accepts ARNs, IP addresses and ids of AWS.
-                *visible != HIDDEN && has_allowed_form && (is_harmless(text) || self.has_known_meaning(path))
-            }
+            Value::String(text) => self.is_safe_text(path, text, visible),
             _ => true,
         }
+    }
+
+    /// Does the check of [`Self::has_no_secret`] for a single text.
+    fn is_safe_text(&self, path: &[String], text: &str, visible: &Value) -> bool {
+        if self.own_texts.contains(text) {
+            return true;
+        }
+        if *visible == HIDDEN {
+            return false;
+        }
+        if self.foreign_texts == ForeignTexts::OnlySettings && !is_setting(text) {
+            return false;
+        }
+
+        // `is_harmless` accepts ARNs, IP addresses and ids of AWS.
+        is_harmless(text) || self.has_known_meaning(path)
     }
 
     /// Whether the schema says what a text is for. In a document without a schema, such as the arguments of a job, it may be anything.
@@ -345,6 +378,16 @@ impl<'a> LiveModel<'a> {
             || self.is_tags(&path[0])
             || self.schema.shapes.has_free_names(&path[..last_name_position]).is_some()
     }
+}
+
+/// Whether the member `name` of an object is a part of a policy that never has a secret.
+fn is_public_member(object: &Map<String, Value>, name: &str) -> bool {
+    // In a statement, only the `Condition` may have a secret, such as an external id.
+    let is_policy_statement = object.contains_key("Effect");
+    if is_policy_statement && name != "Condition" {
+        return true;
+    }
+    is_public_condition_key(name)
 }
 
 /// Whether a condition of a policy is known to compare something that is no secret, such as an account or a service.
@@ -375,11 +418,8 @@ fn is_setting(text: &str) -> bool {
     let is_word = text.chars().all(|letter| letter.is_ascii_alphabetic() || letter == '_');
     let is_like_instance_class =
         text.contains('.') && text.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '.' | '-'));
-    is_word
-        || is_like_instance_class
-        || text.starts_with("rate(")
-        || text.starts_with("cron(")
-        || is_harmless(text)
+    let is_schedule = text.starts_with("rate(") || text.starts_with("cron(");
+    is_word || is_like_instance_class || is_schedule || is_harmless(text)
 }
 
 fn remove_tags(tags: &mut Value, prefix: &str) {

@@ -62,9 +62,10 @@ impl Resource {
         }
         let mut expected = self.deployed.clone();
         for name in &self.accepted {
-            match earlier.and_then(|earlier| earlier.get(name)) {
-                Some(value) => expected[name.as_str()] = value.clone(),
-                None => drop(expected.as_object_mut().and_then(|properties| properties.shift_remove(name))),
+            if let Some(value) = earlier.and_then(|earlier| earlier.get(name)) {
+                expected[name.as_str()] = value.clone();
+            } else if let Some(properties) = expected.as_object_mut() {
+                properties.shift_remove(name);
             }
         }
         Cow::Owned(expected)
@@ -118,21 +119,9 @@ pub fn readable_resources(
         return Err("AWS does not support reading resources of this type");
     }
 
-    let identifier = match state.stack() {
-        // The resource is in a CloudFormation stack of its own, so its physical id is its `Ref`. For all such types that Cloud
-        // Control supports, that is also the identifier. `identifier_of_only_way` derives it for the types that only their service
-        // API supports.
-        Some(_) => direct_calls::identifier_of_only_way(type_name, state.id(), state.properties())
-            .or_else(|| Some(state.id().to_string())),
-        None => provider::identifiers(state)
-            .into_iter()
-            .next()
-            .map(|(_, identifier)| identifier)
-            .map(String::from),
-    };
-    // A security group rule without a recorded id has a made-up identifier, which serves only its delete.
-    let identifier = identifier.filter(|identifier| !is_rule(type_name, identifier));
-    let identifier = identifier.ok_or("cdkd does not know the identifier with which to read it")?;
+    let identifier =
+        identifier_for_read(state).ok_or("cdkd does not know the identifier with which to read it")?;
+
     // CDK gives most permissions and traffic rules through other resources, so the lists of an identity or a
     // group are often not set.
     if let Some(properties) = properties.as_object_mut() {
@@ -141,6 +130,25 @@ pub fn readable_resources(
         }
     }
     Ok(vec![new_resource(String::new(), type_name, identifier.into(), properties)])
+}
+
+/// Returns the identifier with which a resource can be read from AWS, if cdkd knows it.
+fn identifier_for_read(state: &ResourceState) -> Option<String> {
+    let type_name = state.type_name();
+
+    let is_in_own_stack = state.stack().is_some();
+    let identifier = if is_in_own_stack {
+        // In a CloudFormation stack, the physical id is the `Ref`. For all such types that Cloud Control supports, that is also the
+        // identifier. `identifier_of_only_way` derives it for the types that only their service API supports.
+        direct_calls::identifier_of_only_way(type_name, state.id(), state.properties())
+            .unwrap_or_else(|| state.id().to_string())
+    } else {
+        let (_, identifier) = provider::identifiers(state).into_iter().next()?;
+        String::from(identifier)
+    };
+
+    // A security group rule without a recorded id has a made-up identifier, which serves only its delete.
+    if is_rule(type_name, &identifier) { None } else { Some(identifier) }
 }
 
 #[cfg(test)]

@@ -35,8 +35,11 @@ pub(crate) fn is_same_scalar(name: &str, deployed: &Value, live: &Value, is_user
     let (Some(deployed), Some(live)) = (json::scalar(deployed), json::scalar(live)) else { return false };
     let deployed = deployed.trim();
     let live = live.trim();
-    if is_user_defined || deployed == live {
-        return deployed == live;
+    if deployed == live {
+        return true;
+    }
+    if is_user_defined {
+        return false;
     }
 
     if normalized(deployed) == normalized(live) {
@@ -59,7 +62,8 @@ pub(crate) fn is_same_scalar(name: &str, deployed: &Value, live: &Value, is_user
     if name.ends_with("Version") {
         return deployed == "LATEST" || begins_version(deployed, live) || begins_version(live, deployed);
     }
-    if is_same_number(deployed, live, name == "Expires") {
+    let rounds_to_hour = name == "Expires";
+    if is_same_number(deployed, live, rounds_to_hour) {
         return true;
     }
 

@@ -53,56 +53,73 @@ pub fn shown(
             members.iter().map(|(name, value)| (name.clone(), shown_child(name, value))).collect()
         }
         Value::Array(items) => items.iter().map(|item| shown_child("*", item)).collect(),
-        Value::String(text) if is_secret(path) || !is_harmless(text) && may_be_secret(schema, path, text) => {
-            HIDDEN.into()
-        }
+        Value::String(text) if is_secret(path) || may_be_secret(schema, path, text) => HIDDEN.into(),
         other => other.clone(),
     }
 }
 
 /// Whether a text has the form of something that is no secret: an ARN, an IP address or an id of AWS.
 pub(super) fn is_harmless(text: &str) -> bool {
-    // An id of AWS is a short prefix and 8 to 17 hexadecimal digits, as in `vpc-0a1b2c3d`.
-    let is_aws_id = text.rsplit_once('-').is_some_and(|(kind, id)| {
-        (8..=17).contains(&id.len())
-            && id.bytes().all(|byte| byte.is_ascii_hexdigit())
-            && kind.len() <= 8
-            && kind.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')
-    });
-    let is_ip_address =
-        text.contains(['.', ':']) && text.bytes().all(|byte| byte.is_ascii_digit() || b".:/".contains(&byte));
-    text.starts_with("arn:") || is_aws_id || is_ip_address
+    text.starts_with("arn:") || is_aws_id(text) || is_ip_address(text)
 }
 
+/// Whether a text is a short prefix and 8 to 17 hexadecimal digits, as in `vpc-0a1b2c3d`.
+fn is_aws_id(text: &str) -> bool {
+    let Some((prefix, digits)) = text.rsplit_once('-') else { return false };
+    let has_short_prefix =
+        prefix.len() <= 8 && prefix.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
+    let has_hex_digits =
+        (8..=17).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    has_short_prefix && has_hex_digits
+}
+
+fn is_ip_address(text: &str) -> bool {
+    text.contains(['.', ':']) && text.bytes().all(|byte| byte.is_ascii_digit() || b".:/".contains(&byte))
+}
+
+/// Whether somebody may have typed a secret here, judging by the path and the form of the text.
 fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
-    let is_tag = schema
-        .tagging
-        .as_ref()
-        .is_some_and(|tagging| path.first().is_some_and(|first| first == tagging.property.top()));
-    let is_setting = path.first().is_some_and(|first| is_list_of_settings(&schema.type_name, first));
-    if is_tag || is_setting {
+    if is_harmless(text) || is_in_tags_or_settings(schema, path) {
         return false;
     }
+    if is_place_for_secrets(schema, path) {
+        return true;
+    }
+    if let Some(document_path) = enclosing_document_path(schema, path, text)
+        && !is_safe_document(document_path)
+    {
+        return true;
+    }
 
-    let mut names = path.iter().filter(|segment| *segment != "*").map(|name| name.to_lowercase());
+    let has_dynamic_reference = text.contains(HEAD);
+    text.len() > MAX_SHOWN_LENGTH || has_dynamic_reference
+}
+
+fn is_in_tags_or_settings(schema: &TypeSchema, path: &[String]) -> bool {
+    let Some(property) = path.first() else { return false };
+    let is_tags = schema.tagging.as_ref().is_some_and(|tagging| property == tagging.property.top());
+    is_tags || is_list_of_settings(&schema.type_name, property)
+}
+
+/// Whether any text at this path may be a secret.
+fn is_place_for_secrets(schema: &TypeSchema, path: &[String]) -> bool {
     // A subscription may belong to another stack, whose secrets are not known here.
-    let is_endpoint = path.first().is_some_and(|first| first == "Subscription")
-        && path.last().is_some_and(|last| last == "Endpoint");
-
-    is_endpoint
-        || names.any(|name| has_secret_word(&name))
-        || is_user_defined(schema, path)
-        || enclosing_document_path(schema, path, text)
-            .is_some_and(|document_path| !is_safe_document(document_path))
-        || text.len() > MAX_SHOWN_LENGTH
-        || text.contains(HEAD)
+    let is_subscription_endpoint =
+        matches!(path, [first, .., last] if first == "Subscription" && last == "Endpoint");
+    let has_secret_name =
+        path.iter().any(|segment| segment != "*" && has_secret_word(&segment.to_lowercase()));
+    is_subscription_endpoint || has_secret_name || is_user_defined(schema, path)
 }
 
 /// If a text is a JSON document, or is inside a document without a schema, returns the path of that document. Such a text may be
 /// anything, for example an HTTP header in the definition of a state machine.
 fn enclosing_document_path<'p>(schema: &TypeSchema, path: &'p [String], text: &str) -> Option<&'p [String]> {
+    if let Some(document_path) = document_on_path(&schema.type_name, path) {
+        return Some(document_path);
+    }
+
     let is_document = !parse_embedded_json(&Value::from(text)).is_string();
-    document_on_path(&schema.type_name, path).or_else(|| is_document.then_some(path))
+    is_document.then_some(path)
 }
 
 fn is_safe_document(path: &[String]) -> bool {
@@ -112,8 +129,13 @@ fn is_safe_document(path: &[String]) -> bool {
 
 /// Whether the value at a path is arbitrary user data, such as an environment variable, or is inside such data.
 pub(super) fn is_user_defined(schema: &TypeSchema, path: &[String]) -> bool {
-    path.iter().any(|name| USER_DATA_MEMBERS.contains(&name.to_lowercase().as_str()))
-        || (0..path.len()).any(|end| schema.shapes.has_free_names(&path[..end]) == Some(true))
+    if path.iter().any(|name| USER_DATA_MEMBERS.contains(&name.to_lowercase().as_str())) {
+        return true;
+    }
+
+    // The value is user data too if one of its parents is a map whose keys the user chooses.
+    let mut parent_paths = (0..path.len()).map(|end| &path[..end]);
+    parent_paths.any(|parent_path| schema.shapes.has_free_names(parent_path) == Some(true))
 }
 
 #[cfg(test)]
