@@ -8,8 +8,7 @@
 //!    them. From this write on, the resource belongs to its new stack.
 //! 3. The deploy of the stacks finishes the moves. Moves that are undone after an alarm end with [`returns`] instead.
 //!
-//! [`Change::Later`] adds a pending delete to a record, and [`Change::Forget`] removes one. A move *crosses* if it goes
-//! to another stack.
+//! [`Change::Later`] adds a pending delete to a record, and [`Change::Forget`] removes one.
 
 use std::collections::BTreeSet;
 
@@ -27,56 +26,20 @@ use crate::references::identities::contains_name;
 use crate::references::read_values::ANY_OUTPUT;
 use crate::run::documents::begun::Begun;
 use crate::stack_plan::rollback::steps::pending;
-use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
+use crate::state::{
+    Change, OutputRead, PendingDelete, ReadValues, Record, ResourceLocation, ResourceState, tree,
+};
 
 /// Returns the changes that begin the moves (step 1 above) in the record of the stack `key`.
 pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
-    let put = |(address, state): (ResourceAddress, ResourceState)| Change::Put { address, state };
-
-    // Record the nested stacks into which resources are going to move, if they are new.
-    let target_nested_stacks: IndexMap<_, _> =
-        moves.iter().filter(|moved| moved.enters(key)).flat_map(|moved| &moved.nested).collect();
-    let mut changes: Vec<Change> = tree::missing(record, target_nested_stacks).into_iter().map(put).collect();
-    let outgoing: Vec<&Move> = moves.iter().filter(|moved| moved.leaves(key)).collect();
+    let mut changes = new_nested_stacks(key, record, moves);
     changes.extend(displacements(key, record, moves));
+
+    let outgoing: Vec<&Move> = moves.iter().filter(|moved| moved.leaves(key)).collect();
     if outgoing.is_empty() {
         return changes;
     }
-
-    // Returns the id that a dependency has after the moves within this stack.
-    let address_after_moves = |address: ResourceAddress| {
-        // If the id already stands for another resource than the moving one, as after a swap, the dependency was renamed before.
-        let is_swapped =
-            |moved: &Move| record.view(&address).is_some_and(|state| state.id() != moved.physical_id);
-        let rename = outgoing
-            .iter()
-            .find(|moved| !moved.crosses() && moved.from.address() == address && !is_swapped(moved));
-        rename.map_or(address, |moved| moved.to.address().clone())
-    };
-
-    // Returns the change that puts a resource at its new id, or marks it as departed to another stack.
-    let change_for_move = |address: &ResourceAddress, state: ResourceState, outgoing_move: &Move| {
-        if outgoing_move.crosses() {
-            Change::Later(pending(address, &state.departed(&outgoing_move.to)))
-        } else {
-            put((outgoing_move.to.address().clone(), state.arrived(&outgoing_move.from, &outgoing_move.to)))
-        }
-    };
-
-    // A resource that left in an earlier run but has not arrived may get another destination.
-    for (departure, to) in record.departures() {
-        let is_redirected = |moved: &&&Move| {
-            moved.from.address() == departure.address()
-                && moved.physical_id == departure.state.id()
-                && moved.to != to
-        };
-        if let Some(outgoing_move) = outgoing.iter().find(is_redirected) {
-            changes.extend([
-                Change::Forget(departure.clone()),
-                change_for_move(departure.address(), departure.state.clone(), outgoing_move),
-            ]);
-        }
-    }
+    changes.extend(redirections(record, &outgoing));
 
     // One resource may take the logical id that another leaves, so all removals come before the insertions.
     let mut insertions = Vec::new();
@@ -86,21 +49,26 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
         }
 
         let mut state = recorded.clone();
-        state.set_dependencies(
-            &recorded.dependency_list().into_iter().map(address_after_moves).collect::<Vec<_>>(),
-        );
-        let Some(outgoing_move) =
-            outgoing.iter().find(|moved| moved.from.address() == address && moved.physical_id == state.id())
-        else {
+        let dependencies: Vec<_> = recorded
+            .dependency_list()
+            .into_iter()
+            .map(|dependency| address_after_renames(dependency, record, &outgoing))
+            .collect();
+        state.set_dependencies(&dependencies);
+
+        let own_move =
+            outgoing.iter().find(|moved| moved.from.address() == address && moved.physical_id == state.id());
+        let Some(outgoing_move) = own_move else {
+            // The resource stays, but a resource on which it depends may have been renamed.
             if state.dependency_list() != recorded.dependency_list() {
-                changes.push(put((address.to_owned(), state)));
+                changes.push(Change::Put { address: address.to_owned(), state });
             }
             continue;
         };
 
         // A resource that cdkd deploys through a CloudFormation stack of its own keeps its old logical id in that stack.
         keep_id_in_stack(address, &mut state);
-        if outgoing_move.crosses() {
+        if outgoing_move.crosses_stacks() {
             // Readers (users of `Fn::GetStackOutput`) still refer to the outputs of this stack. The new stack needs
             // to know these outputs to find the readers that a later delete would affect.
             state.add_former_outputs(outputs_naming(key, record, address, recorded));
@@ -110,6 +78,56 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     }
     changes.extend(insertions);
     changes
+}
+
+/// Returns the changes that record the nested stacks into which resources are going to move, if they are new.
+fn new_nested_stacks(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
+    let target_nested_stacks: IndexMap<_, _> =
+        moves.iter().filter(|moved| moved.enters(key)).flat_map(|moved| &moved.nested).collect();
+    let missing = tree::missing(record, target_nested_stacks);
+    missing.into_iter().map(|(address, state)| Change::Put { address, state }).collect()
+}
+
+/// Returns the changes for the resources that left in an earlier run, have not arrived, and now get another destination.
+fn redirections(record: &Record, outgoing: &[&Move]) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for (departure, to) in record.departures() {
+        let redirection = outgoing.iter().find(|moved| is_move_of(moved, &departure) && moved.to != to);
+        if let Some(outgoing_move) = redirection {
+            changes.push(Change::Forget(departure.clone()));
+            changes.push(change_for_move(departure.address(), departure.state.clone(), outgoing_move));
+        }
+    }
+    changes
+}
+
+/// Whether a move starts at the logical id of a departure, and is about the same physical resource.
+fn is_move_of(moved: &Move, departure: &PendingDelete) -> bool {
+    moved.from.address() == departure.address() && moved.physical_id == departure.state.id()
+}
+
+/// Returns the id that a dependency has after the moves within its stack.
+fn address_after_renames(address: ResourceAddress, record: &Record, outgoing: &[&Move]) -> ResourceAddress {
+    for moved in outgoing {
+        if moved.crosses_stacks() || *moved.from.address() != address {
+            continue;
+        }
+        // After a swap, the id stands for another resource than the moving one. The dependency is then up to date.
+        let is_swapped = record.view(&address).is_some_and(|state| state.id() != moved.physical_id);
+        if !is_swapped {
+            return moved.to.address().clone();
+        }
+    }
+    address
+}
+
+/// Returns the change that puts a resource at its new id, or marks it as departed to another stack.
+fn change_for_move(address: &ResourceAddress, state: ResourceState, moved: &Move) -> Change {
+    if moved.crosses_stacks() {
+        Change::Later(pending(address, &state.departed(&moved.to)))
+    } else {
+        Change::Put { address: moved.to.address().clone(), state: state.arrived(&moved.from, &moved.to) }
+    }
 }
 
 /// Whether a resource that does not move itself has to give up its logical id to a resource that does.
@@ -134,8 +152,8 @@ fn displacements(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change
     changes
 }
 
-/// Returns the outputs of a stack that contain the id or an attribute of one of its resources, each with the digest of its value
-/// (requirement G13). An output that is gone or has changed may have had them too, so the entry `ANY_OUTPUT` has their digests.
+/// Returns the outputs of a stack that contain the id or an attribute of one of its resources, each with the digest of
+/// its value (requirement G13).
 fn outputs_naming(
     key: &RecordKey,
     record: &Record,
@@ -146,15 +164,19 @@ fn outputs_naming(
     // in a value.
     let resource_matcher =
         DeletedResources::new(record, [address.to_owned()].into(), &[(address, String::new(), state)]);
-    let outputs =
-        record.outputs().into_iter().filter(|(_, value)| resource_matcher.found_in(value).next().is_some());
     let output_read = |output_name: &str| OutputRead {
         source_stack: key.stack.to_string(),
         source_region: key.region.to_string(),
         output_name: output_name.to_owned(),
     };
+
+    let outputs =
+        record.outputs().into_iter().filter(|(_, value)| resource_matcher.found_in(value).next().is_some());
     let mut values: ReadValues =
         outputs.map(|(name, value)| (output_read(&name).id(), [digest(&value)].into())).collect();
+
+    // An output that is gone or has changed may have named the resource too. So the wildcard `ANY_OUTPUT` gets the
+    // digests of the id and the attributes.
     let identities = resource_matcher.identities().map(|text| digest(&text.into()));
     values.insert(output_read(ANY_OUTPUT).id(), identities.collect());
     values
@@ -162,16 +184,15 @@ fn outputs_naming(
 
 /// Returns the resources that have departed from a stack in these moves, each with its move.
 pub fn in_transit(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<(Move, ResourceState)> {
-    let with_move = record.departures().into_iter().filter_map(|(departure, to)| {
-        let is_move_of_resource = |moved: &&Move| {
-            moved.leaves(key)
-                && moved.from.address() == departure.address()
-                && moved.to == to
-                && moved.physical_id == departure.state.id()
-        };
-        Some((moves.iter().find(is_move_of_resource)?.clone(), departure.state))
-    });
-    with_move.collect()
+    let mut resources = Vec::new();
+    for (departure, to) in record.departures() {
+        let own_move =
+            moves.iter().find(|moved| moved.leaves(key) && moved.to == to && is_move_of(moved, &departure));
+        if let Some(own_move) = own_move {
+            resources.push((own_move.clone(), departure.state));
+        }
+    }
+    resources
 }
 
 /// Returns the changes that add those resources [in transit](in_transit) whose destination is the stack `key`.
@@ -184,13 +205,18 @@ pub fn arrivals(
     let mut changes = Vec::new();
     // Maps each resource of the stack to the arriving resources that it refers to.
     let mut arrivals_by_user = IndexMap::<&ResourceAddress, Vec<ResourceAddress>>::new();
-    for (moved, state) in
-        in_transit.iter().filter(|(moved, _)| moved.enters(key) && record.view(moved.to.address()).is_none())
-    {
+    for (moved, state) in in_transit {
+        if !moved.enters(key) || record.view(moved.to.address()).is_some() {
+            continue;
+        }
+
         // If the resource returns to this stack, the record may still have its departure.
-        let earlier_departures =
-            record.departures().into_iter().filter(|(departure, _)| departure.state.has_same_id(state));
-        let earlier_departures: Vec<_> = earlier_departures.map(|(departure, _)| departure).collect();
+        let earlier_departures: Vec<PendingDelete> = record
+            .departures()
+            .into_iter()
+            .map(|(departure, _)| departure)
+            .filter(|departure| departure.state.has_same_id(state))
+            .collect();
         // Its earlier dependencies in this stack apply again, as far as they still exist.
         let mut dependencies: Vec<ResourceAddress> =
             earlier_departures.iter().flat_map(|departure| departure.state.dependency_list()).collect();
@@ -198,16 +224,18 @@ pub fn arrivals(
         changes.extend(earlier_departures.into_iter().map(Change::Forget));
 
         // Of its dependencies in the old stack, only those remain that move to this stack too.
-        let new_address_if_moved_along = |address: &ResourceAddress| {
-            let found = moves.iter().find(|other| {
-                other.enters(key) && other.from.stack == moved.from.stack && other.from.address() == *address
-            });
-            found.map(|moved| moved.to.address().clone())
-        };
         let mut state = state.clone().arrived(&moved.from, &moved.to);
-        dependencies.extend(state.dependency_list().iter().filter_map(new_address_if_moved_along));
+        for dependency in state.dependency_list() {
+            let old_location = ResourceLocation::new(&moved.from.stack, &dependency);
+            if let Some(moved_along) =
+                moves.iter().find(|other| other.enters(key) && other.from == old_location)
+            {
+                dependencies.push(moved_along.to.address().clone());
+            }
+        }
         state.set_dependencies(&dependencies);
-        if moved.crosses() {
+
+        if moved.crosses_stacks() {
             for user in users_of(record, moved.to.address(), &state) {
                 arrivals_by_user.entry(user).or_default().push(moved.to.address().clone());
             }
@@ -278,8 +306,12 @@ pub(super) fn users_of<'r>(
     };
     // What the arriving resource depends on cannot also be its user, or the dependencies would form a cycle.
     let dependencies = reachable(arriving.dependency_list(), dependencies_of);
-    let is_user = |(address, state): &(&ResourceAddress, &ResourceState)| {
-        !dependencies.contains(*address) && strings(state.properties()).any(names_arriving_resource)
-    };
-    record.resource_states().filter(is_user).map(|(address, _)| address).collect()
+
+    let mut users = Vec::new();
+    for (user, state) in record.resource_states() {
+        if !dependencies.contains(user) && strings(state.properties()).any(names_arriving_resource) {
+            users.push(user);
+        }
+    }
+    users
 }

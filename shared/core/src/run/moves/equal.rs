@@ -4,9 +4,6 @@
 //! The planner evaluates the stacks ([`Mover::evaluate`]) and calls [`Mover::move_equal`] until nothing moves any
 //! more. Each removed resource is paired with each added one, the pairs are ranked by likeness, and unambiguous pairs
 //! move. A *snapshot* (a resource that captures others, such as a Lambda version) can be judged only with the plans.
-//!
-//! A *vacancy* is a logical id that the templates have and the record does not, and a *leaver* is the reverse. `wanted` lists the
-//! resources of a stack's templates, and `successor` is the stack's new name if it is renamed as a whole.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,7 +11,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Move, Mover, MovingStack, describe};
+use super::{BlockedMove, Move, Mover, MovingStack, build_move};
 use crate::address::ResourceAddress;
 use crate::direct_calls::has_existence_check;
 use crate::error::{Code, Error, Result};
@@ -24,12 +21,12 @@ use crate::references::exports::{self, OutputEntries};
 use crate::references::imported::Imported;
 use crate::resource_types::{companion, facts, holds_data, is_exclusive, snapshot};
 use crate::run::stack::UnplannedStack;
-use crate::schema::{self, PropertyPath, changed};
+use crate::schema::{self, PropertyPath, TypeSchema, changed};
 use crate::stack_plan::changes::snapshots;
 use crate::stack_plan::changes::snapshots::{Capture, Freshness, has_hashed_id};
 use crate::stack_plan::{self, Plan, PropertyChange, RecordedSoFar, RequiredChange, identity};
 use crate::state::{ResourceLocation, ResourceState};
-use crate::template::ValueSources;
+use crate::template::{StackTree, ValueSources};
 
 /// The outputs and exports that a stack and each of its nested stacks would publish.
 type OutputsByStack = Vec<(RecordKey, OutputEntries)>;
@@ -74,9 +71,6 @@ pub struct Ambiguity {
 impl Ambiguity {
     /// Returns an error if the ambiguity would delete data. `allowed` names the resources whose data may be lost.
     pub(super) fn refusal(&self, allowed: &[String]) -> Option<Error> {
-        let quoted_list = |locations: &[ResourceLocation]| {
-            locations.iter().map(|location| format!("`{location}`")).collect::<Vec<_>>().join(", ")
-        };
         let mut flags = Vec::new();
         for name in self.from.iter().map(ToString::to_string).filter(|name| !allowed.contains(name)) {
             flags.push(format!("--allow-data-loss {name}"));
@@ -96,6 +90,10 @@ impl Ambiguity {
             flags.join(" ")
         )))
     }
+}
+
+fn quoted_list(locations: &[ResourceLocation]) -> String {
+    locations.iter().map(|location| format!("`{location}`")).collect::<Vec<_>>().join(", ")
 }
 
 /// How alike two resources are. The stronger kinds come first, and decide first.
@@ -134,37 +132,52 @@ struct CandidatePair<'m> {
     obstacle: Option<String>,
 }
 
+/// What has become of the possible moves of one round.
+#[derive(Default)]
+struct ChosenMoves {
+    moves: Vec<Move>,
+    ambiguities: Vec<Ambiguity>,
+    blocked: Vec<BlockedMove>,
+}
+
 impl Mover {
     /// Whether a resource that may move disappears while one of its type appears. Otherwise nothing has to be evaluated.
     pub fn has_candidates(&self) -> bool {
-        self.has_vacancy_for(|_any_type| true)
+        self.has_candidates_among(|_any_type| true)
     }
 
     /// Whether [`Self::move_after_plans`] may find anything.
     pub fn needs_plans(&self) -> bool {
-        !self.postponed.is_empty()
-            || self.has_vacancy_for(|type_name| {
-                snapshot(type_name).is_some_and(|facts| !facts.sources.is_empty())
-            })
+        !self.postponed.is_empty() || self.has_candidates_among(is_snapshot_with_sources)
     }
 
     /// Whether a resource of an included type disappears while one of the same type appears, and may move unlisted.
-    fn has_vacancy_for(&self, includes_type: impl Fn(&ResourceType) -> bool) -> bool {
-        // Moves that no file lists are wanted with `--moves auto`, for a renamed stack, and to finish earlier moves.
-        let wants_unlisted_moves = self.is_auto
+    fn has_candidates_among(&self, includes_type: impl Fn(&ResourceType) -> bool) -> bool {
+        let removed_types = self.removed_types();
+        if removed_types.is_empty() {
+            return false;
+        }
+
+        let wants_unlisted_moves = self.wants_unlisted_moves();
+        for stack in &self.stacks {
+            for type_name in stack.template_types.keys().filter_map(|id| stack.type_to_create(id)) {
+                let is_candidate = removed_types.contains(type_name) && includes_type(type_name);
+                if is_candidate && (wants_unlisted_moves || self.moves_back_in_rollback(type_name)) {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// Whether the run looks for moves that no file lists: with `--moves auto`, for a renamed stack, or to finish
+    /// earlier moves.
+    fn wants_unlisted_moves(&self) -> bool {
+        self.is_auto
             || self
                 .stacks
                 .iter()
-                .any(|stack| stack.successor.is_some() || stack.record.has_unfinished_moves());
-        let leaving_types = self.leaving_types();
-        let is_candidate = |type_name: &ResourceType| {
-            leaving_types.contains(type_name)
-                && includes_type(type_name)
-                && (wants_unlisted_moves || self.moves_back_in_rollback(type_name))
-        };
-        let has_vacancy =
-            |stack: &MovingStack| stack.wanted.keys().any(|id| stack.vacancy(id).is_some_and(is_candidate));
-        !leaving_types.is_empty() && self.stacks.iter().any(has_vacancy)
+                .any(|stack| stack.renamed_to.is_some() || stack.record.has_unfinished_moves())
     }
 
     /// Whether the run is a rollback, and the type is a setting that cannot exist twice. Such a resource moves
@@ -181,9 +194,9 @@ impl Mover {
             && self.stacks.iter().any(|stack| stack.earlier_resources.is_some())
     }
 
-    fn leaving_types(&self) -> BTreeSet<ResourceType> {
-        let leavers = self.stacks.iter().flat_map(MovingStack::leavers);
-        leavers.map(|(_, state)| state.type_name().to_owned()).collect()
+    fn removed_types(&self) -> BTreeSet<ResourceType> {
+        let removed = self.stacks.iter().flat_map(MovingStack::removed_resources);
+        removed.map(|(_, state)| state.type_name().to_owned()).collect()
     }
 
     /// Evaluates a stack after the moves so far. Returns what it would create, and what it and its nested stacks would publish.
@@ -196,43 +209,43 @@ impl Mover {
             return Ok(Default::default());
         };
         let tree = stack.tree()?;
-        let leaving_types = self.leaving_types();
+        let removed_types = self.removed_types();
         let sources = ValueSources { resources: &RecordedSoFar(&moving_stack.record), imports };
         let dependencies_by_resource = tree.dependencies()?;
-        let to_newcomer = |address: &ResourceAddress| {
-            let type_name = moving_stack.vacancy(address).filter(|type_name| {
-                leaving_types.contains(*type_name) && !stack.existing.contains_key(address)
-            })?;
-            let schema = provider::schema_of(type_name).ok()?;
 
-            // The plan reports what cannot be evaluated.
-            let properties = tree.properties(address, sources).ok()?;
-            let tags = tree.tags(&address.stack(), sources).ok()?;
-            let mut desired = stack_plan::with_stack_tags(&schema, properties.into_preview(), &tags);
-            schema::coerce(&schema, &mut desired);
+        let mut newcomers = Vec::new();
+        for address in moving_stack.template_types.keys() {
+            let Some(type_name) = moving_stack.type_to_create(address) else { continue };
+            let is_imported = stack.existing.contains_key(address);
+            if is_imported || !removed_types.contains(type_name) {
+                continue;
+            }
+            let Some(desired) = desired_properties(&tree, address, type_name, sources) else { continue };
             let needs = dependencies_by_resource.get(address).cloned().unwrap_or_default();
-            Some(Newcomer { key: moving_stack.key.clone(), id: address.clone(), desired, needs })
-        };
+            newcomers.push(Newcomer { key: moving_stack.key.clone(), id: address.clone(), desired, needs });
+        }
 
-        let listings = tree.stacks().map(|(path, _)| {
-            Ok((path.record_key(&moving_stack.key), exports::listing(&tree.outputs(path, sources)?)))
-        });
-        Ok((moving_stack.wanted.keys().filter_map(to_newcomer).collect(), listings.collect::<Result<_>>()?))
+        let mut outputs = OutputsByStack::new();
+        for (path, _) in tree.stacks() {
+            let listing = exports::listing(&tree.outputs(path, sources)?);
+            outputs.push((path.record_key(&moving_stack.key), listing));
+        }
+        Ok((newcomers, outputs))
     }
 
     /// Moves each removed resource that matches exactly one of the `newcomers`, unless that newcomer has another
     /// match. Returns whether anything moved, in which case the stacks have to be evaluated again.
     pub fn move_equal(&mut self, newcomers: &[Newcomer]) -> bool {
-        let (mut moves, ambiguities, blocked) = choose_moves(
-            self.candidate_pairs(newcomers, |from, to, likeness| self.may_move(from, to, likeness)),
-        );
+        let pairs = self
+            .candidate_pairs(newcomers, |removed, added, likeness| self.may_move(removed, added, likeness));
+        let ChosenMoves { mut moves, ambiguities, blocked } = choose_moves(pairs);
         self.ambiguities = ambiguities;
         self.blocked = blocked;
         // A resource that can have only one owner, as a target group has one load balancer, may move only if it keeps that
         // owner. Only the plans can tell, so `move_after_plans` decides.
         self.postponed = moves.extract_if(.., |candidate| is_exclusive(&candidate.type_name)).collect();
         let has_moved = !moves.is_empty();
-        self.make(moves);
+        self.make_moves(moves);
         has_moved
     }
 
@@ -243,41 +256,49 @@ impl Mover {
     }
 
     /// Moves the snapshots that still match their sources after `plans`, because Lambda would refuse a second version
-    /// of an unchanged function. A deployment of an API moves only if it keeps its logical id. Returns whether any
-    /// moved.
+    /// of an unchanged function. Returns whether any moved.
     fn move_snapshots(&mut self, newcomers: &[Newcomer], plans: &[Plan]) -> bool {
-        let is_current = |removed: RemovedResource<'_>, added: AddedResource<'_>, _| {
-            let RemovedResource { id, state, .. } = removed;
-            let AddedResource { target, newcomer } = added;
-            let keeps_logical_id = id.logical_id() == newcomer.id.logical_id();
-            let is_api_deployment = snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
-
-            // If the record does not say what the snapshot has captured, its new logical id may stand for new content. It is
-            // then compared only if other resources have moved, which would also explain the new id.
-            let is_comparable = snapshots::knows_sources(state) || !self.moves.is_empty();
-            let plan = if is_comparable && (keeps_logical_id || !is_api_deployment) {
-                plans.iter().find(|plan| plan.key == target.key)
-            } else {
-                None
-            };
-
-            let capture = plan.zip(Capture::for_snapshot(state, &newcomer.needs));
-            match capture.and_then(|(plan, capture)| capture.freshness(state, &target.record, &plan.applies))
-            {
-                Some(Freshness::Current) => true,
-                // The source may change. The deploy then replaces the snapshot, which its old stack would not expect,
-                // so it moves only within a stack.
-                Some(Freshness::Doubtful(_)) => {
-                    has_hashed_id(&newcomer.id, state.type_name()) && target.record.view(id).is_some()
-                }
-                Some(Freshness::Outdated(_)) | None => false,
-            }
-        };
-
-        let (moves, ..) = choose_moves(self.candidate_pairs(newcomers, is_current));
+        let pairs = self
+            .candidate_pairs(newcomers, |removed, added, _| self.may_move_snapshot(removed, added, plans));
+        let ChosenMoves { moves, .. } = choose_moves(pairs);
         let has_moved = !moves.is_empty();
-        self.make(moves);
+        self.make_moves(moves);
         has_moved
+    }
+
+    /// Whether a removed resource is a snapshot that can stand for the added one, once `plans` are carried out.
+    fn may_move_snapshot(
+        &self,
+        removed: RemovedResource<'_>,
+        added: AddedResource<'_>,
+        plans: &[Plan],
+    ) -> bool {
+        let RemovedResource { id, state, .. } = removed;
+        let AddedResource { target, newcomer } = added;
+
+        // If the record does not say what the snapshot has captured, its new logical id may stand for new content. It is
+        // then compared only if other resources have moved, which would also explain the new id.
+        if !snapshots::knows_sources(state) && self.moves.is_empty() {
+            return false;
+        }
+
+        // A deployment of an API moves only if it keeps its logical id.
+        let is_api_deployment = snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
+        if is_api_deployment && id.logical_id() != newcomer.id.logical_id() {
+            return false;
+        }
+
+        let Some(plan) = plans.iter().find(|plan| plan.key == target.key) else { return false };
+        let Some(capture) = Capture::for_snapshot(state, &newcomer.needs) else { return false };
+        match capture.freshness(state, &target.record, &plan.applies) {
+            Some(Freshness::Current) => true,
+            // The source may change. The deploy then replaces the snapshot, which its old stack would not expect,
+            // so it moves only within a stack.
+            Some(Freshness::Doubtful(_)) => {
+                has_hashed_id(&newcomer.id, state.type_name()) && target.record.view(id).is_some()
+            }
+            Some(Freshness::Outdated(_)) | None => false,
+        }
     }
 
     /// Whether a resource may move to an alike one although no mapping file lists it.
@@ -298,7 +319,8 @@ impl Mover {
         }
 
         let is_in_same_stage = source.stage.is_some() && source.stage == target.stage;
-        if self.is_auto && is_in_same_stage || source.successor.as_ref() == Some(&target.key.stack) {
+        let is_target_new_name = source.renamed_to.as_ref() == Some(&target.key.stack);
+        if is_target_new_name || (self.is_auto && is_in_same_stage) {
             return true;
         }
 
@@ -314,13 +336,26 @@ impl Mover {
         let has_to_follow = likeness == Likeness::SameName
             || companion(state.type_name()).is_some()
             || source.reason.leaves();
-        let has_moved = |need: &ResourceAddress| {
-            let mut moves =
-                self.moves.iter().filter(|moved| moved.leaves(&source.key) && moved.enters(&target.key));
-            // A rename within a stack has changed the dependencies on record too.
-            moves.any(|moved| moved.from.address() == need || !moved.crosses() && moved.to.address() == need)
-        };
-        has_to_follow && !holds_data(state.type_name()) && state.depends_on().any(has_moved)
+        if !has_to_follow || holds_data(state.type_name()) {
+            return false;
+        }
+        state.depends_on().any(|dependency| self.has_moved_between(source, target, dependency))
+    }
+
+    /// Whether a dependency that the record of `source` names has moved to `target`.
+    fn has_moved_between(
+        &self,
+        source: &MovingStack,
+        target: &MovingStack,
+        dependency: &ResourceAddress,
+    ) -> bool {
+        let mut moves =
+            self.moves.iter().filter(|moved| moved.leaves(&source.key) && moved.enters(&target.key));
+        moves.any(|moved| {
+            // After a rename within a stack, the dependencies on record have the new id.
+            let has_new_id = !moved.crosses_stacks() && moved.to.address() == dependency;
+            has_new_id || moved.from.address() == dependency
+        })
     }
 
     /// Returns all eligible pairs of a removed resource and a similar added one.
@@ -331,24 +366,15 @@ impl Mover {
     ) -> Vec<CandidatePair<'_>> {
         let mut pairs = Vec::new();
         for source in &self.stacks {
-            for (id, state) in source.leavers() {
+            for (id, state) in source.removed_resources() {
                 let removed = RemovedResource { source, id, state: &state };
                 for newcomer in newcomers.iter().filter(|newcomer| newcomer.key.region == source.key.region) {
-                    let target = self.stacks.iter().find(|stack| {
-                        stack.key == newcomer.key && stack.vacancy(&newcomer.id) == Some(state.type_name())
-                    });
-                    if let Some(target) = target
-                        && let Some(likeness) = likeness(removed, newcomer)
-                        && is_eligible(removed, AddedResource { target, newcomer }, likeness)
-                    {
-                        let distance = match (source.key == target.key, id.stack() == newcomer.id.stack()) {
-                            (true, true) => Distance::WithinTemplate,
-                            (true, false) => Distance::WithinStack,
-                            (false, _) => Distance::BetweenStacks,
-                        };
+                    let Some(target) = self.stack_that_creates(newcomer, state.type_name()) else { continue };
+                    let Some(likeness) = likeness(removed, newcomer) else { continue };
+                    if is_eligible(removed, AddedResource { target, newcomer }, likeness) {
                         pairs.push(CandidatePair {
-                            rank: (likeness, distance),
-                            candidate: describe(source, id, target, &newcomer.id, &state),
+                            rank: (likeness, distance(removed, newcomer)),
+                            candidate: build_move(source, id, target, &newcomer.id, &state),
                             source,
                             obstacle: self.obstacle(source, id, &state, target),
                         });
@@ -358,24 +384,60 @@ impl Mover {
         }
         pairs
     }
+
+    /// Returns the stack of a newcomer, if the newcomer has the given type and no resource has moved to its id yet.
+    fn stack_that_creates(&self, newcomer: &Newcomer, type_name: &ResourceType) -> Option<&MovingStack> {
+        self.stacks
+            .iter()
+            .find(|stack| stack.key == newcomer.key && stack.type_to_create(&newcomer.id) == Some(type_name))
+    }
 }
 
-/// Returns the moves that have no rival of the same rank, what is ambiguous, and the moves that something prevents.
-fn choose_moves(mut pairs: Vec<CandidatePair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, String)>) {
-    let mut moves = Vec::new();
-    let mut ambiguities = Vec::new();
-    let mut blocked = Vec::new();
+fn is_snapshot_with_sources(type_name: &ResourceType) -> bool {
+    snapshot(type_name).is_some_and(|facts| !facts.sources.is_empty())
+}
+
+/// Returns the properties with which a resource would be created. Returns `None` if they cannot be evaluated, which
+/// the plan reports later.
+fn desired_properties(
+    tree: &StackTree<'_>,
+    address: &ResourceAddress,
+    type_name: &ResourceType,
+    sources: ValueSources<'_>,
+) -> Option<Value> {
+    let schema = provider::schema_of(type_name).ok()?;
+    let properties = tree.properties(address, sources).ok()?;
+    let tags = tree.tags(&address.stack(), sources).ok()?;
+    let mut desired = stack_plan::with_stack_tags(&schema, properties.into_preview(), &tags);
+    schema::coerce(&schema, &mut desired);
+    Some(desired)
+}
+
+fn distance(removed: RemovedResource<'_>, newcomer: &Newcomer) -> Distance {
+    if removed.source.key != newcomer.key {
+        Distance::BetweenStacks
+    } else if removed.id.stack() == newcomer.id.stack() {
+        Distance::WithinTemplate
+    } else {
+        Distance::WithinStack
+    }
+}
+
+/// Decides the pairs rank by rank, the strongest first. A pair moves if it has no rival of its rank and no obstacle.
+fn choose_moves(mut pairs: Vec<CandidatePair<'_>>) -> ChosenMoves {
+    let mut chosen = ChosenMoves::default();
     while let Some(strongest) = pairs.iter().map(|pair| pair.rank).min() {
         let strongest_pairs: Vec<_> = pairs.extract_if(.., |pair| pair.rank == strongest).collect();
         for pair in &strongest_pairs {
-            // Every pair overlaps with itself, so a count of one means that it has no rival.
-            if strongest_pairs.iter().filter(|other| pair.candidate.overlaps(&other.candidate)).count() == 1 {
-                match &pair.obstacle {
-                    Some(why) => blocked.push((pair.candidate.clone(), why.clone())),
-                    None => moves.push(pair.candidate.clone()),
-                }
+            // The count includes the pair itself.
+            let has_rival =
+                strongest_pairs.iter().filter(|other| pair.candidate.overlaps(&other.candidate)).count() > 1;
+            if has_rival {
+                add_to_ambiguities(&mut chosen.ambiguities, pair);
+            } else if let Some(why) = &pair.obstacle {
+                chosen.blocked.push(BlockedMove { candidate: pair.candidate.clone(), why: why.clone() });
             } else {
-                add_to_ambiguities(&mut ambiguities, pair);
+                chosen.moves.push(pair.candidate.clone());
             }
         }
 
@@ -383,9 +445,10 @@ fn choose_moves(mut pairs: Vec<CandidatePair<'_>>) -> (Vec<Move>, Vec<Ambiguity>
         // round.
         pairs.retain(|pair| strongest_pairs.iter().all(|other| !pair.candidate.overlaps(&other.candidate)));
     }
-    (moves, ambiguities, blocked)
+    chosen
 }
 
+/// Adds a pair to the ambiguity that has one of its two resources, or begins a new ambiguity.
 fn add_to_ambiguities(
     ambiguities: &mut Vec<Ambiguity>,
     CandidatePair { candidate, source, .. }: &CandidatePair<'_>,
@@ -435,55 +498,79 @@ fn likeness(removed: RemovedResource<'_>, newcomer: &Newcomer) -> Option<Likenes
     }
 
     // A resource without data that may need a replacement has to be deleted in its own stack, before its dependencies there.
-    if source.key != newcomer.key && super::is_bound_to_its_place(state, &newcomer.desired) {
+    if source.key != newcomer.key && super::is_stateless_and_may_be_replaced(state, &newcomer.desired) {
         return None;
     }
 
-    let identities = |properties: &Value| {
-        identity::described(type_name, properties)
-            .into_iter()
-            .map(|physical| physical.identity)
-            .collect::<BTreeSet<_>>()
-    };
-    if id == newcomer.id && source.successor.as_ref() == Some(&newcomer.key.stack) {
+    if id == newcomer.id && source.renamed_to.as_ref() == Some(&newcomer.key.stack) {
         return Some(Likeness::InRenamedStack);
     }
 
-    let identities_before = identities(before);
-    // A create-only name is equal here, since a difference would need a replacement. So is the parent that scopes the
-    // name.
-    let has_fixed_name = before["Name"].is_string()
-        && schema.create_only.contains(&PropertyPath::new(["Name"]))
-        || !stack_plan::fixed_identity(&schema, before, &newcomer.desired).is_empty();
-    if has_fixed_name || !identities_before.is_empty() && identities_before == identities(&newcomer.desired) {
+    if has_same_name(type_name, &schema, before, &newcomer.desired) {
         return Some(Likeness::SameName);
     }
+    likeness_of_properties(removed, newcomer, &schema, before)
+}
+
+/// Whether two sets of properties give a resource the same name in AWS. They must not need a replacement.
+fn has_same_name(type_name: &ResourceType, schema: &TypeSchema, before: &Value, desired: &Value) -> bool {
+    // A create-only name is equal here, since a difference would need a replacement. So is the parent that scopes the
+    // name.
+    let has_create_only_name =
+        before["Name"].is_string() && schema.create_only.contains(&PropertyPath::new(["Name"]));
+    if has_create_only_name || !stack_plan::fixed_identity(schema, before, desired).is_empty() {
+        return true;
+    }
+
+    let identities = |properties: &Value| {
+        let described = identity::described(type_name, properties);
+        described.into_iter().map(|physical| physical.identity).collect::<BTreeSet<_>>()
+    };
+    let identities_before = identities(before);
+    !identities_before.is_empty() && identities_before == identities(desired)
+}
+
+/// Returns the likeness that follows from which properties differ: none, only the tags, or any of a companion.
+/// `before` has the properties of the removed resource.
+fn likeness_of_properties(
+    removed: RemovedResource<'_>,
+    newcomer: &Newcomer,
+    schema: &TypeSchema,
+    before: &Value,
+) -> Option<Likeness> {
+    let RemovedResource { id, state, .. } = removed;
+    let type_name = state.type_name();
 
     // Each stack has its own copy of a handler, and another handler is no change of a custom resource.
     let mut differing = changed(type_name, before, &newcomer.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
     let has_same_id = id.logical_id() == newcomer.id.logical_id();
     let has_same_nested_id = id == newcomer.id && !id.stack().is_empty();
-    let is_tag_property = |name: &String| {
-        schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [name.as_str()])
-    };
 
-    // Otherwise the likeness depends on which properties differ: none, only the tags, or any of a companion.
-    match differing.as_slice() {
-        [] if has_same_nested_id => Some(Likeness::SameNestedId),
-        [property] if is_tag_property(property) && has_same_nested_id => {
-            Some(Likeness::SameNestedIdButForTags)
-        }
-        [] if has_same_id => Some(Likeness::SameId),
-        [] => Some(Likeness::Equal),
-        _ if companion(type_name)
-            .is_some_and(|companion| companion.has_same_target(before, &newcomer.desired)) =>
-        {
-            Some(Likeness::SameTarget)
-        }
-        [property] if is_tag_property(property) => {
-            Some(if has_same_id { Likeness::SameIdButForTags } else { Likeness::EqualButForTags })
-        }
-        _ => None,
+    if differing.is_empty() {
+        return Some(if has_same_nested_id {
+            Likeness::SameNestedId
+        } else if has_same_id {
+            Likeness::SameId
+        } else {
+            Likeness::Equal
+        });
     }
+
+    let differs_only_in_tags =
+        matches!(differing.as_slice(), [property] if is_tag_property(schema, property));
+    if differs_only_in_tags && has_same_nested_id {
+        return Some(Likeness::SameNestedIdButForTags);
+    }
+    if companion(type_name).is_some_and(|companion| companion.has_same_target(before, &newcomer.desired)) {
+        return Some(Likeness::SameTarget);
+    }
+    if !differs_only_in_tags {
+        return None;
+    }
+    Some(if has_same_id { Likeness::SameIdButForTags } else { Likeness::EqualButForTags })
+}
+
+fn is_tag_property(schema: &TypeSchema, name: &str) -> bool {
+    schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [name])
 }

@@ -63,10 +63,10 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
         latest_source_expiry = latest_source_expiry.max(Some(deploy.expiry()?));
     }
 
-    // If the input sets an expiry too, treat the stack as an existing one (`false`), whose expiry can only be extended
-    // or removed.
+    // If the input sets an expiry too, treat the stack as an existing one, whose expiry can only be extended or removed.
+    let is_new = false;
     match config.expiry {
-        Some(request) => request.lifetime.applied(latest_source_expiry, false, request.requested_at),
+        Some(request) => request.lifetime.applied(latest_source_expiry, is_new, request.requested_at),
         None => latest_source_expiry,
     }
 }
@@ -74,19 +74,14 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
 /// Returns an error for each resource that is imported into an expiring stack, or moves there from a permanent stack.
 pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
     let hint = "deploy with `--expire-in never` to remove the expiry, or put the resource into another stack";
-    let is_permanent =
-        |stack: &&UnplannedStack| stack.record.deploy().is_none_or(|deploy| deploy.expires_at.is_none());
     let mut errors = Vec::new();
     for stack in stacks.iter().filter(|stack| stack.stack.inputs.config.expires_at(&stack.record).is_some()) {
         let key = stack.key();
-        let comes_from_permanent_stack =
-            |moved: &&Move| stacks.iter().filter(|stack| moved.leaves(stack.key())).all(is_permanent);
-
-        for Move { from, .. } in moves
-            .iter()
-            .filter(|moved| moved.enters(key) && !moved.leaves(key))
-            .filter(comes_from_permanent_stack)
-        {
+        for moved in moves.iter().filter(|moved| moved.enters(key) && !moved.leaves(key)) {
+            if comes_from_expiring_stack(moved, stacks) {
+                continue;
+            }
+            let from = &moved.from;
             let message = format!(
                 "`{from}` cannot move to {key}, because that stack is set to expire, and the resource would then be \
                  destroyed with it"
@@ -103,4 +98,9 @@ pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
         }
     }
     errors
+}
+
+fn comes_from_expiring_stack(moved: &Move, stacks: &[&UnplannedStack]) -> bool {
+    let mut sources = stacks.iter().filter(|stack| moved.leaves(stack.key()));
+    sources.any(|source| source.record.deploy().is_some_and(|deploy| deploy.expires_at.is_some()))
 }

@@ -4,14 +4,14 @@
 //! a stack of the run is unfinished. It is deployed with an empty template, so its exports and imports end as in
 //! every deploy, and its record is deleted once it is empty.
 
-use super::{Mover, MovingStack};
+use super::{Mover, MovingStack, has_protected_data};
 use crate::address::ResourceAddress;
 use crate::assembly::SelectedStack;
 use crate::error::{Code, Error};
 use crate::name::StackName;
 use crate::next_command::NextCommand;
 use crate::references::abridged;
-use crate::resource_types::{holds_data, snapshot};
+use crate::resource_types::snapshot;
 use crate::run::StackReason;
 use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
@@ -27,11 +27,13 @@ pub fn is_needed(
     selected: &SelectedStack,
     selected_record: &Record,
 ) -> bool {
-    record.move_partners().contains(&selected.name)
-        || selected_record
-            .departures()
-            .iter()
-            .any(|(departure, to)| to.stack == *name && selected.has_resource(departure.address()))
+    if record.move_partners().contains(&selected.name) {
+        return true;
+    }
+
+    // The selected stack may want a resource back that has left for the former stack.
+    let departures = selected_record.departures();
+    departures.iter().any(|(departure, to)| to.stack == *name && selected.has_resource(departure.address()))
 }
 
 impl Mover {
@@ -52,35 +54,26 @@ impl Mover {
         let mut remaining: Vec<_> = stack.record.resource_states().collect();
         remaining.retain(|(_, state)| state.type_name() != NESTED && snapshot(state.type_name()).is_none());
 
-        // Keeps only the resources whose data would be lost, and returns the flags that would allow that.
-        let narrow_to_data_losses = |remaining: &mut Vec<(&ResourceAddress, &ResourceState)>| {
-            remaining.retain(|(id, state)| {
-                holds_data(state.type_name())
-                    && !allowed_data_losses.contains(&stack.location(id).to_string())
-            });
-
-            let flags: Vec<_> =
-                remaining.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.location(id))).collect();
-            flags.join(" ")
-        };
-
-        // `successor` is the new name of the stack, if the mapping file renames it as a whole. `is_dissolving` says that an
-        // earlier run has already deployed the stack with the empty template.
-        let (why, hint) = match &stack.successor {
-            None if !stack.record.was_deployed() && departures.is_empty() => (
-                "its failed first deploy left resources that may hold data:".to_owned(),
-                format!("keep these resources in the app, or allow the loss of their data with `{}`", narrow_to_data_losses(&mut remaining)),
-            ),
+        // `is_dissolving` says that an earlier run has already deployed the stack with the empty template.
+        let (why, hint) = match &stack.renamed_to {
+            None if !stack.record.was_deployed() && departures.is_empty() => {
+                keep_only_protected_data(&mut remaining, stack, allowed_data_losses);
+                let why = "its failed first deploy left resources that may hold data:".to_owned();
+                let hint = format!(
+                    "keep these resources in the app, or allow the loss of their data with `{}`",
+                    data_loss_flags(&remaining, stack)
+                );
+                (why, hint)
+            }
             None => {
-                let first_destination = self.moves.iter().find(|moved| moved.leaves(&stack.key)).map(|moved| &moved.to);
-                let new_name =
-                    first_destination.or(departures.first().map(|(_, to)| to)).map_or("NEW", |to| to.stack.as_str());
+                let new_name = self.first_destination(stack).unwrap_or_else(|| "NEW".to_owned());
+                let why = "no move is listed for its resources".to_owned();
                 let hint = format!(
                     "to keep these resources, add them to the mapping file (`--moves FILE`); to delete them, add \
                      `--prune`. If the whole stack was renamed, add `\"{name}\": \"{new_name}\"` to the file, which deletes \
                      the resources that `{new_name}` does not have"
                 );
-                ("no move is listed for its resources".to_owned(), hint)
+                (why, hint)
             }
             Some(new_name) if departures.is_empty() && !deploy.is_dissolving => (
                 format!("the mapping file renames it to `{new_name}`, which has none of its resources"),
@@ -94,21 +87,52 @@ impl Mover {
                 "list their moves in the mapping file, or deploy the old stack with `terminationProtection: false` first"
                     .to_owned(),
             ),
-            Some(new_name) => (
-                format!("the stack that replaces it, `{new_name}`, has no match for these resources with data:"),
-                format!(
+            Some(new_name) => {
+                keep_only_protected_data(&mut remaining, stack, allowed_data_losses);
+                let why =
+                    format!("the stack that replaces it, `{new_name}`, has no match for these resources with data:");
+                let hint = format!(
                     "list their moves in the mapping file, and keep their physical names; or allow the loss of their data with `{}`",
-                    narrow_to_data_losses(&mut remaining)
-                ),
-            ),
+                    data_loss_flags(&remaining, stack)
+                );
+                (why, hint)
+            }
         };
+        if remaining.is_empty() {
+            return None;
+        }
 
         let ids: Vec<String> = remaining.iter().map(|(id, _)| format!("`{id}`")).collect();
         let message = format!(
             "the app no longer has the stack `{name}`, and {why} {}",
             abridged(&ids, MAX_LISTED, ", ")
         );
-        // `narrow_to_data_losses` may have emptied the list. Then no data is at stake, and nothing is refused.
-        (!ids.is_empty()).then(|| Error::new(Code::CannotMove, message).hint(hint))
+        Some(Error::new(Code::CannotMove, message).hint(hint))
     }
+
+    /// Returns the name of a stack to which resources of `stack` move, in this run or else in an earlier one.
+    fn first_destination(&self, stack: &MovingStack) -> Option<String> {
+        if let Some(moved) = self.moves.iter().find(|moved| moved.leaves(&stack.key)) {
+            return Some(moved.to.stack.to_string());
+        }
+        stack.record.departures().first().map(|(_, to)| to.stack.to_string())
+    }
+}
+
+/// Removes the resources from the list that have no data, or whose data may be lost.
+fn keep_only_protected_data(
+    resources: &mut Vec<(&ResourceAddress, &ResourceState)>,
+    stack: &MovingStack,
+    allowed_data_losses: &[String],
+) {
+    resources.retain(|(id, state)| {
+        has_protected_data(state.type_name(), &stack.location(id), allowed_data_losses)
+    });
+}
+
+/// Returns the flags that would allow the loss of the data of `resources`.
+fn data_loss_flags(resources: &[(&ResourceAddress, &ResourceState)], stack: &MovingStack) -> String {
+    let flags: Vec<_> =
+        resources.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.location(id))).collect();
+    flags.join(" ")
 }

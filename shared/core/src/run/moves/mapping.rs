@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::input::moves::{Environment, MoveResources};
 use crate::name::{Account, Region, StackName};
@@ -21,21 +20,23 @@ pub struct Entry {
 
 impl Entry {
     fn parse(from: &str, to: &str) -> Result<Self> {
-        let parse_location = |text: &str| {
-            let (stack, id) = text.split_once('.').unwrap_or((text, ""));
-            let renames_stack = !from.contains('.') && !to.contains('.');
-            match stack.parse() {
-                Ok(stack) if id.is_empty() == renames_stack => {
-                    Ok(ResourceLocation { stack, logical_id: id.to_owned() })
-                }
-                _ => Err(malformed(text)),
-            }
-        };
-        Ok(Self { from: parse_location(from)?, to: parse_location(to)? })
+        let renames_stack = !from.contains('.') && !to.contains('.');
+        Ok(Self { from: parse_location(from, renames_stack)?, to: parse_location(to, renames_stack)? })
     }
 
     pub fn renames_stack(&self) -> bool {
         self.from.address().is_empty()
+    }
+}
+
+/// Parses one side of an entry: `Stack` if the entry renames a stack, and `Stack.LogicalId` otherwise.
+fn parse_location(text: &str, renames_stack: bool) -> Result<ResourceLocation> {
+    let (stack, id) = text.split_once('.').unwrap_or((text, ""));
+    match stack.parse() {
+        Ok(stack) if id.is_empty() == renames_stack => {
+            Ok(ResourceLocation { stack, logical_id: id.to_owned() })
+        }
+        _ => Err(malformed(text)),
     }
 }
 
@@ -88,42 +89,41 @@ impl Mapping {
         entry: &Entry,
         is_in_app: impl Fn(&ResourceLocation) -> bool,
     ) -> ResourceLocation {
-        // The next location comes from an entry for this resource, or else from a rename of its stack.
-        let next_location = |location: &ResourceLocation| {
-            let listed_destination =
-                self.own.iter().find(|entry| entry.from == *location).map(|entry| entry.to.clone());
-            let stack_rename =
-                self.own.iter().find(|entry| entry.renames_stack() && entry.from.stack == location.stack);
-            listed_destination.or(stack_rename
-                .map(|entry| ResourceLocation { stack: entry.to.stack.clone(), ..location.clone() }))
-        };
-
         // The limit ends a cycle, such as two resources that swap their ids.
-        let mut chain = std::iter::successors(Some(entry.to.clone()), next_location).take(self.own.len() + 1);
-        chain.find(is_in_app).unwrap_or_else(|| entry.to.clone())
+        let max_steps = self.own.len() + 1;
+        let chain = std::iter::successors(Some(entry.to.clone()), |location| self.next_location(location));
+        chain.take(max_steps).find(is_in_app).unwrap_or_else(|| entry.to.clone())
+    }
+
+    /// Returns where one entry sends a location: an entry for the resource itself, or else a rename of its stack.
+    fn next_location(&self, location: &ResourceLocation) -> Option<ResourceLocation> {
+        if let Some(entry) = self.own.iter().find(|entry| entry.from == *location) {
+            return Some(entry.to.clone());
+        }
+        let rename =
+            self.own.iter().find(|entry| entry.renames_stack() && entry.from.stack == location.stack)?;
+        Some(ResourceLocation { stack: rename.to.stack.clone(), ..location.clone() })
     }
 
     /// Returns a pair (source, target) for each unselected stack from which resources move into a `selected` stack.
     pub fn sources(&self, selected: &BTreeSet<&StackName>) -> Vec<(StackName, StackName)> {
         let is_selected = |location: &ResourceLocation| selected.contains(&location.stack);
-        let pairs = self.own.iter().map(|entry| (entry, self.destination(entry, is_selected)));
-        let pairs = pairs.filter(|(entry, to)| !is_selected(&entry.from) && is_selected(to));
-        let pairs: BTreeSet<_> = pairs.map(|(entry, to)| (entry.from.stack.clone(), to.stack)).collect();
+        let mut pairs = BTreeSet::new();
+        for entry in &self.own {
+            let to = self.destination(entry, is_selected);
+            if !is_selected(&entry.from) && is_selected(&to) {
+                pairs.insert((entry.from.stack.clone(), to.stack));
+            }
+        }
         pairs.into_iter().collect()
     }
 
     /// Whether a stack that the app no longer has still has moves to make or to finish. `record` includes the
     /// resources of its nested stacks.
     pub fn concerns(&self, stack: &StackName, record: &Record) -> bool {
-        let has_left = |address: &ResourceAddress| {
-            record.departures().iter().any(|(departure, _)| departure.address() == address)
-        };
-        let is_unfinished = |Entry { from, .. }: &Entry| {
-            from.address().is_empty() || record.view(from.address()).is_some() || has_left(from.address())
-        };
         // A dissolving stack was deployed with an empty template, and its record is deleted once it is empty.
         record.deploy().is_some_and(|deploy| deploy.is_dissolving)
-            || self.own.iter().any(|entry| entry.from.stack == *stack && is_unfinished(entry))
+            || self.own.iter().any(|entry| entry.from.stack == *stack && is_unfinished(entry, record))
     }
 
     /// Whether the mapping moves only single resources out of `stack`, and all of them to the stacks in `target_stacks`.
@@ -131,4 +131,14 @@ impl Mapping {
         let mut entries = self.own.iter().filter(|entry| entry.from.stack == *stack);
         entries.all(|entry| !entry.renames_stack() && target_stacks.contains(&entry.to.stack))
     }
+}
+
+/// Whether an entry still has work to do in `record`, the record of its old stack.
+fn is_unfinished(entry: &Entry, record: &Record) -> bool {
+    let address = entry.from.address();
+    if entry.renames_stack() || record.view(address).is_some() {
+        return true;
+    }
+    // A departure is the mark of a resource that has begun to move to another stack.
+    record.departures().iter().any(|(departure, _)| departure.address() == address)
 }

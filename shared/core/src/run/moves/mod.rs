@@ -29,7 +29,7 @@ mod undone;
 pub mod unfinished;
 mod unmade;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -53,7 +53,7 @@ use crate::stack_plan::changes::snapshots::has_sources;
 use crate::stack_plan::rollback::resources::ResourceIdentities;
 use crate::stack_plan::{Operation, Plan, identity, is_wanted_in};
 use crate::state::tree::NESTED;
-use crate::state::{PendingDelete, Record, ResourceLocation, ResourceState};
+use crate::state::{Record, ResourceLocation, ResourceState};
 use crate::template::Template;
 
 /// The move of one deployed resource to another logical id or stack of its region.
@@ -97,7 +97,7 @@ impl Move {
     }
 
     /// Whether the resource moves to another stack.
-    fn crosses(&self) -> bool {
+    fn crosses_stacks(&self) -> bool {
         self.from.stack != self.to.stack
     }
 
@@ -122,7 +122,7 @@ impl Move {
     /// source, which may change as it moves. The clean-up deletes the old snapshot once the former stack has given it
     /// up.
     pub fn check(&self, plan: &Plan) -> Result<()> {
-        if !self.crosses() || !self.enters(&plan.key) || has_sources(&self.type_name) {
+        if !self.crosses_stacks() || !self.enters(&plan.key) || has_sources(&self.type_name) {
             return Ok(());
         }
 
@@ -131,7 +131,9 @@ impl Move {
         };
         let outcome = match (step.operation, &step.before) {
             (Operation::Replace, _) => "would",
-            (Operation::Update, Some(before)) if is_bound_to_its_place(before, &step.desired) => "may",
+            (Operation::Update, Some(before)) if is_stateless_and_may_be_replaced(before, &step.desired) => {
+                "may"
+            }
             _ => return Ok(()),
         };
 
@@ -145,7 +147,7 @@ impl Move {
 /// Whether a resource without data gets properties that may need a replacement, as an EventBridge rule does on
 /// another event bus. Such a resource cannot move: it has to be deleted in its own stack, before its dependencies
 /// there. For a resource with data, the update is worth a try.
-fn is_bound_to_its_place(state: &ResourceState, desired: &serde_json::Value) -> bool {
+fn is_stateless_and_may_be_replaced(state: &ResourceState, desired: &serde_json::Value) -> bool {
     let type_name = state.type_name();
     !holds_data(type_name)
         && crate::schema::lookup(type_name)
@@ -195,10 +197,15 @@ impl Moves {
 
     /// Returns all refusals, once the stacks are planned.
     pub(crate) fn refusals_of<'p>(&self, plans: impl Iterator<Item = &'p Plan> + Clone) -> Vec<Error> {
-        let replaced =
-            plans.clone().flat_map(|plan| self.decided.iter().filter_map(|moved| moved.check(plan).err()));
-        let doubtful = plans.flat_map(|plan| self.unmade.check(plan));
-        replaced.chain(doubtful).chain(self.refusals.iter().cloned()).collect()
+        let mut errors = Vec::new();
+        for plan in plans.clone() {
+            errors.extend(self.decided.iter().filter_map(|moved| moved.check(plan).err()));
+        }
+        for plan in plans {
+            errors.extend(self.unmade.check(plan));
+        }
+        errors.extend(self.refusals.iter().cloned());
+        errors
     }
 }
 
@@ -210,18 +217,17 @@ struct MovingStack {
     /// The CDK stage of the stack. It is `None` if the stack is deployed with the template of its last deploy.
     stage: Option<String>,
     /// The new name of a stack that a mapping file renames as a whole.
-    successor: Option<StackName>,
-    /// The old and new ids of the resources that move only if a mapping file says so. They include the resources
-    /// behind retired exports (exports that have left the template, but stay for their importers).
+    renamed_to: Option<StackName>,
+    /// The old and new ids of the resources that move only if a mapping file says so.
     pinned: BTreeSet<ResourceAddress>,
     record: Record,
     /// The types of the resources that the templates have, by their ids.
-    wanted: IndexMap<ResourceAddress, ResourceType>,
+    template_types: IndexMap<ResourceAddress, ResourceType>,
     /// The `AWS::StackId` of each nested stack, by its path.
     nested: IndexMap<StackPath, String>,
     /// The resources whose move to another stack was interrupted before they arrived, by their old ids. The
     /// templates no longer have these ids.
-    strays: Vec<(ResourceAddress, ResourceState)>,
+    not_arrived: Vec<(ResourceAddress, ResourceState)>,
     /// In a rollback, the resources that the stack had at the point to which it returns.
     earlier_resources: Option<ResourceIdentities>,
 }
@@ -231,26 +237,26 @@ impl MovingStack {
         let tree = stack.tree()?;
         let config = &stack.stack.inputs.config;
 
-        let mut wanted = IndexMap::new();
+        let mut template_types = IndexMap::new();
         for id in tree.dependencies()?.into_keys().filter(|id| is_wanted_in(&tree, id)) {
-            let type_name = tree.resource(&id).map(|(_, resource)| resource.type_name.clone());
-            if let Some(type_name) = type_name {
-                wanted.insert(id, type_name);
+            if let Some((_, resource)) = tree.resource(&id) {
+                let type_name = resource.type_name.clone();
+                template_types.insert(id, type_name);
             }
         }
 
-        let retired = if Safeguard::PinRetiredResources.is_on() {
-            stack.record.retired_exports()
-        } else {
-            BTreeMap::new()
-        };
-        let new_templates = tree.stacks().map(|(path, stack)| (path, &*stack.template));
-        let pinned_ids = new_templates
-            .chain(stack.deployed.templates.iter())
-            .flat_map(|(path, template)| pinned(path, template))
-            .chain(config.do_not_refactor.iter().cloned())
-            .chain(retired.into_values().flatten())
-            .collect();
+        let mut pinned = BTreeSet::new();
+        for (path, opened) in tree.stacks() {
+            pinned.extend(excluded_from_moves(path, &opened.template));
+        }
+        for (path, template) in &stack.deployed.templates {
+            pinned.extend(excluded_from_moves(path, template));
+        }
+        pinned.extend(config.do_not_refactor.iter().cloned());
+        // A retired export has left the template but stays for its importers, and so do the resources behind it.
+        if Safeguard::PinRetiredResources.is_on() {
+            pinned.extend(stack.record.retired_exports().into_values().flatten());
+        }
 
         // The assembly does not know the stage of a stack that has left the app.
         let stage = config.app.as_ref().map_or(&config.stage, |app| &app.stage);
@@ -260,12 +266,12 @@ impl MovingStack {
             key: stack.key().clone(),
             reason: config.reason,
             stage: config.repeated_revision.is_none().then(|| stage.clone()),
-            successor: None,
-            pinned: pinned_ids,
+            renamed_to: None,
+            pinned,
             record: stack.record.clone(),
-            wanted,
+            template_types,
             nested: nested.collect(),
-            strays: Vec::new(),
+            not_arrived: Vec::new(),
             earlier_resources: stack.rollback_resources().map(|rollback| rollback.resources.clone()),
         })
     }
@@ -277,20 +283,44 @@ impl MovingStack {
     /// Returns what a rollback has to know of the stack, if the run is one.
     fn in_rollback(&self) -> Option<RestoredStack<'_>> {
         let earlier_resources = self.earlier_resources.as_ref()?;
-        Some(RestoredStack { key: &self.key, record: &self.record, wanted: &self.wanted, earlier_resources })
+        Some(RestoredStack {
+            key: &self.key,
+            record: &self.record,
+            wanted: &self.template_types,
+            earlier_resources,
+        })
     }
 
     /// Returns the recorded resources that the templates no longer have. Each is deleted unless it moves.
-    fn leavers(&self) -> impl Iterator<Item = (&ResourceAddress, ResourceState)> {
-        let gone = self.record.addresses().filter(|id| !self.wanted.contains_key(*id));
-        let strays = self.strays.iter().map(|(id, state)| (id, state.clone()));
-        gone.filter_map(|id| Some((id, self.record.resource(id)?))).chain(strays)
+    fn removed_resources(&self) -> impl Iterator<Item = (&ResourceAddress, ResourceState)> {
+        let gone = self.record.addresses().filter(|id| !self.template_types.contains_key(*id));
+        let not_arrived = self.not_arrived.iter().map(|(id, state)| (id, state.clone()));
+        gone.filter_map(|id| Some((id, self.record.resource(id)?))).chain(not_arrived)
     }
 
-    /// Returns the type of the resource at `address`, if the templates have it and the record does not. Such a
-    /// *vacancy* is filled by a create, unless a resource moves there.
-    fn vacancy(&self, address: &ResourceAddress) -> Option<&ResourceType> {
-        if self.record.view(address).is_some() { None } else { self.wanted.get(address) }
+    /// Returns the type of the resource at `address`, if the templates have it and the record does not. The deploy
+    /// creates such a resource, unless another one moves there.
+    fn type_to_create(&self, address: &ResourceAddress) -> Option<&ResourceType> {
+        if self.record.view(address).is_some() { None } else { self.template_types.get(address) }
+    }
+}
+
+/// The move of an equal resource that something prevents.
+#[derive(Clone, Debug)]
+struct BlockedMove {
+    candidate: Move,
+    why: String,
+}
+
+impl BlockedMove {
+    /// Returns an error if the deploy would lose data without this move.
+    fn refusal(&self, allowed: &[String]) -> Option<Error> {
+        let Move { from, to, type_name, .. } = &self.candidate;
+        if !has_protected_data(type_name, from, allowed) {
+            return None;
+        }
+        let hint = format!("first deploy the app without this move, {}", allow_loss_hint(from));
+        Some(refused(from, to, &self.why).hint(hint))
     }
 }
 
@@ -308,12 +338,12 @@ pub struct Mover {
     pub moves: Vec<Move>,
     /// The groups of equal resources for which the last round could not decide the moves.
     pub ambiguities: Vec<Ambiguity>,
-    /// The moves of equal resources that something prevents, each with the reason.
-    blocked: Vec<(Move, String)>,
+    /// The moves of equal resources that something prevents.
+    blocked: Vec<BlockedMove>,
     /// The moves of equal resources that can be decided only with the plans; see [owners].
     postponed: Vec<Move>,
     /// The errors about the resources with data that a rollback cannot move back.
-    unrestored: Vec<Error>,
+    rollback_refusals: Vec<Error>,
 }
 
 impl Mover {
@@ -330,14 +360,14 @@ impl Mover {
             ambiguities: Vec::new(),
             blocked: Vec::new(),
             postponed: Vec::new(),
-            unrestored: Vec::new(),
+            rollback_refusals: Vec::new(),
         };
 
         mover.move_back();
         if Safeguard::ResumeMoves.is_on() {
-            mover.make(mover.moves_to_resume());
+            mover.make_moves(mover.moves_to_resume());
         }
-        mover.update_strays();
+        mover.update_not_arrived();
         Ok(mover)
     }
 
@@ -355,36 +385,34 @@ impl Mover {
             if let Some(why) = back.obstacle().or_else(|| self.obstacle(source, address, state, target)) {
                 errors.extend(back.refusal(&target.key, &why));
             } else {
-                let described = describe(source, address, target, back.to_address, state);
-                moves.push(Move { displaces: back.displaces, ..described });
+                let move_back = build_move(source, address, target, back.to_address, state);
+                moves.push(Move { displaces: back.displaces, ..move_back });
             }
         }
 
-        self.unrestored = errors;
-        self.make(moves);
+        self.rollback_refusals = errors;
+        self.make_moves(moves);
     }
 
     /// Returns the stacks outside of the run whose records are needed: the destinations of unfinished moves, the
     /// former stacks of resources that may move again, and the stacks that a mapping file names together with a stack
     /// of the run.
     pub fn partners(&self) -> Vec<RecordKey> {
-        let partners_of = |stack: &MovingStack| {
-            let names: Vec<_> = stack.leavers().filter_map(|(_, state)| state.former_stack()).collect();
-            let region = stack.key.region.clone();
-            names
-                .into_iter()
-                .chain(stack.record.departures().into_iter().map(|(_, to)| to.stack))
-                .map(move |name| RecordKey::new(name, region.clone()))
-        };
+        let mut keys = BTreeSet::new();
+        for stack in &self.stacks {
+            let former_stacks = stack.removed_resources().filter_map(|(_, state)| state.former_stack());
+            let destinations = stack.record.departures().into_iter().map(|(_, to)| to.stack);
+            for name in former_stacks.chain(destinations) {
+                keys.insert(RecordKey::new(name, stack.key.region.clone()));
+            }
+        }
 
-        let mut keys: BTreeSet<RecordKey> = self.stacks.iter().flat_map(partners_of).collect();
         for (mapping, region) in &self.mappings {
-            for entry in mapping.own.iter().chain(mapping.foreign.iter().map(|(entry, _)| entry)) {
-                let locations = [&entry.from, &entry.to];
-                if locations.iter().any(|location| self.stack(region, location).is_some()) {
-                    keys.extend(
-                        locations.map(|location| RecordKey::new(location.stack.clone(), region.clone())),
-                    );
+            let foreign_entries = mapping.foreign.iter().map(|(entry, _)| entry);
+            for entry in mapping.own.iter().chain(foreign_entries) {
+                if self.stack(region, &entry.from).is_some() || self.stack(region, &entry.to).is_some() {
+                    keys.insert(RecordKey::new(entry.from.stack.clone(), region.clone()));
+                    keys.insert(RecordKey::new(entry.to.stack.clone(), region.clone()));
                 }
             }
         }
@@ -394,7 +422,7 @@ impl Mover {
     /// Adds the record of one of the [partners](Self::partners).
     pub fn add_partner(&mut self, key: RecordKey, record: Record) {
         self.partners.push((key, record));
-        self.update_strays();
+        self.update_not_arrived();
     }
 
     /// Returns the record of a stack of the run, or of a partner.
@@ -404,69 +432,43 @@ impl Mover {
         records.find(|(key, _)| key.stack == *stack && key.region == *region).map(|(_, record)| record)
     }
 
-    /// Updates the `strays` of all stacks.
-    fn update_strays(&mut self) {
-        let strays_of = |stack: &MovingStack| {
-            let has_arrived = |state: &ResourceState, to: &ResourceLocation| {
-                // The resource may have come back under another id, in a run that died before it could remove the
-                // departure.
-                stack.record.owns(state)
-                    || self
-                        .record_of(&to.stack, &stack.key.region)
-                        .is_some_and(|destination| destination.owns(state))
-            };
-
-            let left = stack.record.departures().into_iter().filter(|(left, to)| {
-                !stack.wanted.contains_key(left.address()) && !has_arrived(&left.state, to)
-            });
-            left.map(|(left, _)| (left.address().clone(), left.state)).collect()
-        };
-        let strays: Vec<_> = self.stacks.iter().map(strays_of).collect();
-
-        for (stack, strays) in self.stacks.iter_mut().zip(strays) {
-            stack.strays = strays;
+    /// Finds again, for all stacks, the resources that have left but not arrived.
+    fn update_not_arrived(&mut self) {
+        let by_stack: Vec<_> = self.stacks.iter().map(|stack| self.find_not_arrived(stack)).collect();
+        for (stack, resources) in self.stacks.iter_mut().zip(by_stack) {
+            stack.not_arrived = resources;
         }
+    }
+
+    /// Returns the resources that have left `stack` and its templates, and that no stack owns now.
+    fn find_not_arrived(&self, stack: &MovingStack) -> Vec<(ResourceAddress, ResourceState)> {
+        let mut resources = Vec::new();
+        for (departure, to) in stack.record.departures() {
+            // The stack still owns a resource that has come back under another id, in a run that died before it could
+            // remove the departure.
+            if stack.template_types.contains_key(departure.address()) || stack.record.owns(&departure.state) {
+                continue;
+            }
+            if !self.has_arrived(&departure.state, &to, &stack.key.region) {
+                resources.push((departure.address().clone(), departure.state));
+            }
+        }
+        resources
+    }
+
+    /// Whether the stack of the location `to` owns a resource. The answer is no if its record was not read.
+    fn has_arrived(&self, state: &ResourceState, to: &ResourceLocation, region: &Region) -> bool {
+        self.record_of(&to.stack, region).is_some_and(|destination| destination.owns(state))
     }
 
     /// Returns an error for each resource with data that should move but cannot, because the deploy would delete it
     /// or leave it without an owner. `allowed` names the resources whose data may be lost.
     pub fn refusals(&self, allowed: &[String]) -> Vec<Error> {
-        let is_guarded = |type_name: &ResourceType, from: &ResourceLocation| {
-            holds_data(type_name) && !allowed.contains(&from.to_string())
-        };
-        let allow_loss_hint = |from: &ResourceLocation| {
-            format!("or allow the loss of its data with `--allow-data-loss {from}`")
-        };
-
         let mut errors: Vec<Error> =
             self.ambiguities.iter().filter_map(|ambiguity| ambiguity.refusal(allowed)).collect();
-        for (Move { from, to, .. }, why) in
-            self.blocked.iter().filter(|(moved, _)| is_guarded(&moved.type_name, &moved.from))
-        {
-            errors.push(
-                refused(from, to, why)
-                    .hint(format!("first deploy the app without this move, {}", allow_loss_hint(from))),
-            );
-        }
-
-        for stack in &self.stacks {
-            let strays =
-                stack.strays.iter().filter(|(id, state)| is_guarded(state.type_name(), &stack.location(id)));
-            errors.extend(strays.filter_map(|(id, state)| {
-                let from = stack.location(id);
-                let to = state.destination()?;
-                let hint = format!(
-                    "deploy the old and the new stack together, and list the move with `--moves FILE`, {}",
-                    allow_loss_hint(&from)
-                );
-                let message =
-                    format!("an earlier deploy began to move `{from}` to `{to}`, but did not finish. This deploy does not complete \
-                         the move, and could lose the resource");
-                Some(Error::new(Code::CannotMove, message).hint(hint))
-            }));
-        }
-
-        errors.extend(self.unrestored.iter().cloned());
+        errors.extend(self.blocked.iter().filter_map(|blocked| blocked.refusal(allowed)));
+        errors.extend(self.stacks.iter().flat_map(|stack| refusals_of_interrupted_moves(stack, allowed)));
+        errors.extend(self.rollback_refusals.iter().cloned());
         errors.extend(self.refusals_of_former_stacks(allowed));
         errors.extend(self.stacks.iter().flat_map(|stack| self.refusals_of_old_ids(stack)));
         errors
@@ -478,15 +480,21 @@ impl Mover {
         if stack.reason.leaves() || stack.stage.is_none() {
             return Vec::new();
         }
-        let refusal = |(left, to): (PendingDelete, ResourceLocation)| {
-            let has_arrived = self.record_of(&to.stack, &stack.key.region)?.owns(&left.state);
-            let is_created = stack.vacancy(left.address()).is_some();
-            let is_displaced =
-                stack.in_rollback().is_some_and(|stack| stack.is_displaced(left.address(), &left.state));
-            (has_arrived && is_created && !is_displaced)
-                .then(|| old_id_in_use(&stack.location(left.address()), &to))
-        };
-        stack.record.departures().into_iter().filter_map(refusal).collect()
+
+        let mut errors = Vec::new();
+        for (departure, to) in stack.record.departures() {
+            let old_id = departure.address();
+            let is_id_reused = stack.type_to_create(old_id).is_some();
+            if !is_id_reused || !self.has_arrived(&departure.state, &to, &stack.key.region) {
+                continue;
+            }
+            let is_displaced_in_rollback =
+                stack.in_rollback().is_some_and(|restored| restored.is_displaced(old_id, &departure.state));
+            if !is_displaced_in_rollback {
+                errors.push(old_id_in_use(&stack.location(old_id), &to));
+            }
+        }
+        errors
     }
 
     /// Returns the records after the moves, in the order of the stacks.
@@ -498,47 +506,58 @@ impl Mover {
     fn moves_to_resume(&self) -> Vec<Move> {
         let mut moves = Vec::new();
         for stack in &self.stacks {
-            // The new stack may be deployed already. The move is unfinished as long as the old stack has the
-            // departure.
-            let origin_from_departure = |state: &ResourceState| {
-                let former = state.former_stack()?;
-                let departures = self.record_of(&former, &stack.key.region)?.departures();
-                let (left, _) = departures.into_iter().find(|(left, _)| left.state.has_same_id(state))?;
-                Some(ResourceLocation::new(&former, left.address()))
-            };
-
-            // An interrupted move can end in two ways. It is reversed if the templates no longer have the new id, and
-            // it is completed if the resource has left but not arrived.
-            let to_reverse = stack.leavers().filter_map(|(id, state)| {
-                let from =
-                    state.arrival().map(|arrival| arrival.from).or_else(|| origin_from_departure(&state))?;
-                Some((id.to_owned(), from, state))
-            });
-
-            let to_complete = stack
-                .record
-                .departures()
-                .into_iter()
-                .map(|(left, to)| (left.address().clone(), to, left.state));
-            for (id, to, state) in to_reverse.chain(to_complete) {
-                let Some(target) = self.stack(&stack.key.region, &to) else { continue };
-
-                // Only the states in `to_complete` have a destination. Such a move is completed only if the resource
-                // has not arrived, and the old stack does not want it back.
-                let is_unfinished = state.destination().is_none()
-                    || !target.record.owns(&state) && !stack.wanted.contains_key(&id);
-                let is_taken =
-                    moves.iter().any(|moved: &Move| moved.to == to && moved.region == stack.key.region);
-                if is_unfinished
-                    && !is_taken
-                    && target.vacancy(to.address()) == Some(state.type_name())
-                    && is_confirmed(&state)
-                {
-                    moves.push(describe(stack, &id, target, to.address(), &state));
+            // A move is reversed if the templates no longer have the new id.
+            for (id, state) in stack.removed_resources() {
+                if let Some(origin) = self.origin_of_unfinished_move(&state, &stack.key.region) {
+                    self.add_resumed_move(&mut moves, stack, id, &state, &origin);
                 }
+            }
+
+            // A move is completed if the resource has left but not arrived.
+            for (departure, to) in stack.record.departures() {
+                self.add_resumed_move(&mut moves, stack, departure.address(), &departure.state, &to);
             }
         }
         moves
+    }
+
+    /// Returns the location from which a resource has come, if its move is unfinished.
+    fn origin_of_unfinished_move(&self, state: &ResourceState, region: &Region) -> Option<ResourceLocation> {
+        if let Some(arrival) = state.arrival() {
+            return Some(arrival.from);
+        }
+
+        // The new stack may be deployed already. The move is unfinished as long as the old stack has the departure.
+        let former = state.former_stack()?;
+        let departures = self.record_of(&former, region)?.departures();
+        let (departure, _) =
+            departures.into_iter().find(|(departure, _)| departure.state.has_same_id(state))?;
+        Some(ResourceLocation::new(&former, departure.address()))
+    }
+
+    /// Adds the move of the resource `id` of `source` to `moves`, if the templates want it at `to` and it can go there.
+    fn add_resumed_move(
+        &self,
+        moves: &mut Vec<Move>,
+        source: &MovingStack,
+        id: &ResourceAddress,
+        state: &ResourceState,
+        to: &ResourceLocation,
+    ) {
+        let region = &source.key.region;
+        let Some(target) = self.stack(region, to) else { return };
+
+        // A departed resource needs no move if it has arrived, or if its old stack wants it back.
+        let has_departed = state.destination().is_some();
+        if has_departed && (target.record.owns(state) || source.template_types.contains_key(id)) {
+            return;
+        }
+
+        let is_destination_taken = moves.iter().any(|moved| moved.to == *to && moved.region == *region);
+        let fits_destination = target.type_to_create(to.address()) == Some(state.type_name());
+        if !is_destination_taken && fits_destination && is_confirmed(state) {
+            moves.push(build_move(source, id, target, to.address(), state));
+        }
     }
 
     /// Returns the stack of the run that a location is in, or `None` for a stack outside of the run.
@@ -583,18 +602,19 @@ impl Mover {
         }
 
         // A resource cannot move on to a third stack while its previous move is unfinished.
-        let former = state.former_stack().filter(|former| *former != target.key.stack)?;
-        let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(state);
-        is_unfinished.then(|| {
-            format!(
-                "its earlier move from the stack `{former}` is not finished. That takes a deploy of both \
+        let former = state.former_stack()?;
+        let returns_to_former = former == target.key.stack;
+        if returns_to_former || !self.record_of(&former, &source.key.region)?.has_departure_of(state) {
+            return None;
+        }
+        Some(format!(
+            "its earlier move from the stack `{former}` is not finished. That takes a deploy of both \
              stacks, without the new move"
-            )
-        })
+        ))
     }
 
     /// Adds moves, and makes them in the copies of the records.
-    fn make(&mut self, moves: Vec<Move>) {
+    fn make_moves(&mut self, moves: Vec<Move>) {
         if moves.is_empty() {
             return;
         }
@@ -617,12 +637,44 @@ impl Mover {
                 change.apply(record);
             }
         }
-        self.update_strays();
+        self.update_not_arrived();
     }
 }
 
+/// Returns an error for each resource with data that has left `stack` in an earlier deploy, and has not arrived.
+fn refusals_of_interrupted_moves(stack: &MovingStack, allowed: &[String]) -> Vec<Error> {
+    let mut errors = Vec::new();
+    for (id, state) in &stack.not_arrived {
+        let from = stack.location(id);
+        if !has_protected_data(state.type_name(), &from, allowed) {
+            continue;
+        }
+        let Some(to) = state.destination() else { continue };
+
+        let message = format!(
+            "an earlier deploy began to move `{from}` to `{to}`, but did not finish. This deploy does not complete \
+             the move, and could lose the resource"
+        );
+        let hint = format!(
+            "deploy the old and the new stack together, and list the move with `--moves FILE`, {}",
+            allow_loss_hint(&from)
+        );
+        errors.push(Error::new(Code::CannotMove, message).hint(hint));
+    }
+    errors
+}
+
+/// Whether a resource holds data, and `--allow-data-loss` (`allowed`) does not name it.
+fn has_protected_data(type_name: &ResourceType, location: &ResourceLocation, allowed: &[String]) -> bool {
+    holds_data(type_name) && !allowed.contains(&location.to_string())
+}
+
+fn allow_loss_hint(from: &ResourceLocation) -> String {
+    format!("or allow the loss of its data with `--allow-data-loss {from}`")
+}
+
 /// Returns the ids of the resources that the template at a path excludes from moves.
-fn pinned(path: &StackPath, template: &Template) -> Vec<ResourceAddress> {
+fn excluded_from_moves(path: &StackPath, template: &Template) -> Vec<ResourceAddress> {
     let marked = template.resources.iter().filter(|(_, resource)| resource.metadata[DO_NOT_REFACTOR] == true);
     marked.map(|(logical_id, _)| path.join(logical_id)).collect()
 }
@@ -633,25 +685,28 @@ fn is_confirmed(state: &ResourceState) -> bool {
 }
 
 /// Builds the move of a resource from `source` to `target`.
-fn describe(
+fn build_move(
     source: &MovingStack,
     from: &ResourceAddress,
     target: &MovingStack,
     to: &ResourceAddress,
     state: &ResourceState,
 ) -> Move {
+    let mut nested = IndexMap::new();
+    for ancestor in to.ancestors() {
+        let path = ancestor.nested_stack();
+        if let Some(stack_id) = target.nested.get(&path) {
+            nested.insert(path, stack_id.clone());
+        }
+    }
+
     Move {
         region: source.key.region.clone(),
         from: source.location(from),
         to: target.location(to),
         type_name: state.type_name().to_owned(),
         physical_id: state.id().to_owned(),
-        nested: to
-            .ancestors()
-            .filter_map(|stack| {
-                Some((stack.nested_stack(), target.nested.get(&stack.nested_stack())?.clone()))
-            })
-            .collect(),
+        nested,
         displaces: false,
     }
 }

@@ -17,7 +17,7 @@ impl Mover {
         let mut moves = std::mem::take(&mut self.postponed);
         moves.retain(|candidate| self.keeps_owner(candidate, plans));
         let has_moved = !moves.is_empty();
-        self.make(moves);
+        self.make_moves(moves);
         has_moved
     }
 
@@ -49,11 +49,13 @@ impl Mover {
 /// Whether a step links a resource of the type `exclusive` to no other owner than its present `owners`.
 fn step_keeps_owner(exclusive: &str, step: &Step, plan: &Plan, owners: &BTreeSet<String>) -> bool {
     let Some(owner) = owner_through(exclusive, &step.type_name, &step.desired) else { return true };
+    if owners.contains(&owner) {
+        return true;
+    }
+
     // A rule of a new load balancer listener gets its owner from that listener.
-    let mut needed = plan.applies.iter().filter(|other| step.needs.contains(&other.id));
-    owners.contains(&owner)
-        || needed.any(|other| {
-            owner_through(exclusive, &other.type_name, &other.desired)
-                .is_some_and(|owner| owners.contains(&owner))
-        })
+    let dependencies = plan.applies.iter().filter(|other| step.needs.contains(&other.id));
+    let mut indirect_owners = dependencies
+        .filter_map(|dependency| owner_through(exclusive, &dependency.type_name, &dependency.desired));
+    indirect_owners.any(|owner| owners.contains(&owner))
 }

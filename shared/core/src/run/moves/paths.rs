@@ -39,19 +39,8 @@ pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPa
             let chain = successors(Some(to), |location| entries.get(*location)).take(entries.len());
             let final_destination = chain.last().unwrap_or(to);
 
-            let resolved_from = resolver.in_last_deploy(from).or_else(|| resolver.in_app(from));
-            let resolved_to = resolver.in_app(to).or_else(|| resolver.in_last_deploy(to));
-            let mentions_whole_stack =
-                [from, to, final_destination].into_iter().any(|location| resolver.is_stack(location));
-
-            if mentions_whole_stack && resolved_from.is_none() && resolved_to.is_none() {
-                by_logical_id.insert(resolver.stack_name(from), resolver.stack_name(to));
-            } else {
-                by_logical_id.insert(
-                    resolved_from.unwrap_or_else(|| resolver.unmatched_location(from, final_destination)),
-                    resolved_to.unwrap_or_else(|| resolver.unmatched_location(to, final_destination)),
-                );
-            }
+            let (resolved_from, resolved_to) = resolver.resolve_entry(from, to, final_destination);
+            by_logical_id.insert(resolved_from, resolved_to);
         }
         environment.resources = by_logical_id;
     }
@@ -66,8 +55,8 @@ fn is_path(location: &str) -> bool {
 fn enclosing_stacks<'a>(path: &str, app: &'a Selection) -> Vec<(&'a RecordKey, &'a String)> {
     let mut stacks = Vec::new();
     for (key, stack_path) in &app.stack_paths {
-        if path.strip_prefix(stack_path.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        {
+        let Some(rest) = path.strip_prefix(stack_path.as_str()) else { continue };
+        if rest.is_empty() || rest.starts_with('/') {
             stacks.push((key, stack_path));
         }
     }
@@ -105,6 +94,24 @@ struct Resolver<'r> {
 }
 
 impl Resolver<'_> {
+    /// Returns both sides of an entry as `Stack.LogicalId`, or as stack names if the entry renames a whole stack.
+    fn resolve_entry(&self, from: &str, to: &str, final_destination: &str) -> (String, String) {
+        let resolved_from = self.in_last_deploy(from).or_else(|| self.in_app(from));
+        let resolved_to = self.in_app(to).or_else(|| self.in_last_deploy(to));
+
+        let matches_no_resource = resolved_from.is_none() && resolved_to.is_none();
+        let mentions_whole_stack =
+            [from, to, final_destination].into_iter().any(|location| self.is_stack(location));
+        if matches_no_resource && mentions_whole_stack {
+            return (self.stack_name(from), self.stack_name(to));
+        }
+
+        (
+            resolved_from.unwrap_or_else(|| self.unmatched_location(from, final_destination)),
+            resolved_to.unwrap_or_else(|| self.unmatched_location(to, final_destination)),
+        )
+    }
+
     /// Whether a location names a whole stack, not a resource.
     fn is_stack(&self, location: &str) -> bool {
         if !is_path(location) {
@@ -121,13 +128,18 @@ impl Resolver<'_> {
         if !is_path(location) {
             return location.to_owned();
         }
-        let app_stack = self.app.stack_paths.iter().find(|(_, stack_path)| *stack_path == location);
-        app_stack.map_or_else(|| default_stack_name(location), |(key, _)| key.stack.to_string())
+        match self.app.stack_paths.iter().find(|(_, stack_path)| *stack_path == location) {
+            Some((key, _)) => key.stack.to_string(),
+            None => default_stack_name(location),
+        }
     }
 
     /// Returns `Stack.LogicalId` for a construct path in the templates of the run.
     fn in_app(&self, path: &str) -> Option<String> {
-        for stack in self.app.stacks.iter().filter(|_| is_path(path)) {
+        if !is_path(path) {
+            return None;
+        }
+        for stack in &self.app.stacks {
             for (address, construct) in &stack.constructs {
                 if construct.path == shortened(path) {
                     return Some(format!("{}.{address}", stack.name));

@@ -3,14 +3,11 @@
 //! An entry such as `"Old.Table": "New.Table"` gives a deployed resource another logical id or stack in the state
 //! records, so that the deploy does not delete and create it. Each entry is checked against the records and the
 //! templates.
-//!
-//! A *leaver* is a recorded resource that the templates no longer have, a *vacancy* is the reverse, and `wanted` lists
-//! the resources of the templates.
 
 use std::collections::BTreeSet;
 
 use super::mapping::{Entry, Mapping};
-use super::{Move, Mover, MovingStack, describe, refused};
+use super::{Move, Mover, MovingStack, build_move, refused};
 use crate::address::ResourceAddress;
 use crate::error::{Result, nearest};
 use crate::input::moves::MoveResources;
@@ -58,42 +55,36 @@ impl Mover {
                     mapping.own.iter().any(|entry| entry.from == source.location(address))
                 };
                 for new_move in self.moves_for_entry(source, entry.from.address(), &to, is_listed)? {
-                    if moves.iter().any(|moved| moved.overlaps(&new_move) && *moved != new_move) {
-                        return Err(refused(
-                            &new_move.from,
-                            &new_move.to,
-                            "another move has the same source or destination",
-                        )
-                        .hint("list each source and each destination only once in the mapping file"));
-                    }
-                    if !moves.contains(&new_move) {
-                        moves.push(new_move);
-                    }
+                    add_unless_conflicting(&mut moves, new_move)?;
                 }
             }
         }
 
         for (key, new_name) in renamed_stacks {
             for stack in self.stacks.iter_mut().filter(|stack| stack.key == key) {
-                stack.successor = Some(new_name.clone());
+                stack.renamed_to = Some(new_name.clone());
             }
         }
-        self.make(moves);
+        self.make_moves(moves);
         Ok(())
     }
 
     /// Returns where an entry leads: the first location in its chain of moves that the templates of the run have.
     pub(super) fn destination(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> ResourceLocation {
-        mapping.destination(entry, |location| {
-            self.stack(region, location).is_some_and(|stack| {
-                stack.wanted.contains_key(location.address())
-                    || location.address().is_empty() && !stack.wanted.is_empty()
-            })
-        })
+        mapping.destination(entry, |location| self.is_in_templates(region, location))
     }
 
-    /// Returns the moves for one entry. An entry for a nested stack moves each of its resources that the new nested
-    /// stack also has, except those that have an entry of their own.
+    /// Whether the templates of the run have a location. For the location of a whole stack, any resource will do.
+    fn is_in_templates(&self, region: &Region, location: &ResourceLocation) -> bool {
+        let Some(stack) = self.stack(region, location) else { return false };
+        if stack.template_types.contains_key(location.address()) {
+            return true;
+        }
+        let is_whole_stack = location.address().is_empty();
+        is_whole_stack && !stack.template_types.is_empty()
+    }
+
+    /// Returns the moves for the entry from `address` to `to`. `is_listed` says whether a resource has an entry of its own.
     fn moves_for_entry(
         &self,
         source: &MovingStack,
@@ -101,17 +92,28 @@ impl Mover {
         to: &ResourceLocation,
         is_listed: impl Fn(&ResourceAddress) -> bool,
     ) -> Result<Vec<Move>> {
-        let Some((_, state)) = source.leavers().find(|(leaver, _)| *leaver == address) else {
+        let Some((_, state)) = source.removed_resources().find(|(removed, _)| *removed == address) else {
             return Ok(Vec::new());
         };
         if needs_plan(address, &state, to) {
             return Ok(Vec::new());
         }
 
-        if state.type_name() != NESTED {
-            return Ok(vec![self.checked_move(source, address, &state, to)?]);
+        if state.type_name() == NESTED {
+            return self.moves_for_nested_stack(source, address, to, is_listed);
         }
+        Ok(vec![self.checked_move(source, address, &state, to)?])
+    }
 
+    /// Returns a move for each resource of the nested stack at `address` that the nested stack at `to` also has, except
+    /// for those that have an entry of their own.
+    fn moves_for_nested_stack(
+        &self,
+        source: &MovingStack,
+        address: &ResourceAddress,
+        to: &ResourceLocation,
+        is_listed: impl Fn(&ResourceAddress) -> bool,
+    ) -> Result<Vec<Move>> {
         let Some(target) = self
             .stack(&source.key.region, to)
             .filter(|stack| stack.nested.contains_key(to.address().as_str()))
@@ -124,26 +126,23 @@ impl Mover {
             .hint("correct the new logical id in the mapping file, or list the resources of the nested stack one by one"));
         };
 
-        // Each resource of the old nested stack keeps its relative address below the new one.
-        let nested_leavers = source.leavers().filter(|(nested_address, state)| {
-            nested_address.is_inside(address) && state.type_name() != NESTED
-        });
-        let pairs = nested_leavers.filter(|(nested_address, _)| !is_listed(nested_address)).filter_map(
-            |(nested_address, state)| {
-                let new_address =
-                    format!("{}{}", to.address(), nested_address.strip_prefix(address.as_str())?);
-                target.wanted.contains_key(new_address.as_str()).then(|| {
-                    (nested_address, state, target.location(ResourceAddress::borrowed(&new_address)))
-                })
-            },
-        );
+        let mut moves = Vec::new();
+        for (old_address, state) in source.removed_resources() {
+            if !old_address.is_inside(address) || state.type_name() == NESTED || is_listed(old_address) {
+                continue;
+            }
 
-        pairs
-            .filter(|(nested_address, state, new_location)| !needs_plan(nested_address, state, new_location))
-            .map(|(nested_address, state, new_location)| {
-                self.checked_move(source, nested_address, &state, &new_location)
-            })
-            .collect()
+            // The resource keeps its relative address below the new nested stack.
+            let Some(relative_address) = old_address.strip_prefix(address.as_str()) else { continue };
+            let new_address = ResourceAddress::from(format!("{}{relative_address}", to.address()));
+            let new_location = target.location(&new_address);
+            if target.template_types.contains_key(&new_address)
+                && !needs_plan(old_address, &state, &new_location)
+            {
+                moves.push(self.checked_move(source, old_address, &state, &new_location)?);
+            }
+        }
+        Ok(moves)
     }
 
     /// Returns the move of one resource, or the reason why the entry cannot be followed.
@@ -159,22 +158,21 @@ impl Mover {
         let Some(target) = self.stack(region, to) else {
             return Err(not_in_run(&from, to, to, region));
         };
-        let obstacle = match target.vacancy(to.address()) {
+        let obstacle = match target.type_to_create(to.address()) {
             Some(type_name) if type_name == state.type_name() => {
                 self.obstacle(source, address, state, target)
             }
             Some(type_name) => {
                 Some(format!("its type would change from {} to {type_name}", state.type_name()))
             }
-            None if target.wanted.contains_key(to.address()) => {
+            None if target.template_types.contains_key(to.address()) => {
                 Some("another resource is already deployed with the new logical id".to_owned())
             }
             None => {
-                let near = nearest(to.address(), target.wanted.keys());
-                let hint = near.map_or_else(
-                    || "correct the new logical id in the mapping file".to_owned(),
-                    |near| format!("did you mean `{near}`?"),
-                );
+                let hint = match nearest(to.address(), target.template_types.keys()) {
+                    Some(near) => format!("did you mean `{near}`?"),
+                    None => "correct the new logical id in the mapping file".to_owned(),
+                };
                 return Err(
                     refused(&from, to, "the template has no resource with the new logical id").hint(hint)
                 );
@@ -184,17 +182,30 @@ impl Mover {
         match obstacle {
             Some(obstacle) => Err(refused(&from, to, &obstacle)
                 .hint("correct this move in the mapping file, or remove it from the file")),
-            None => Ok(describe(source, address, target, to.address(), state)),
+            None => Ok(build_move(source, address, target, to.address(), state)),
         }
     }
+}
+
+/// Adds a move to `moves`, unless it is there already. Fails if another move has its source or its destination.
+fn add_unless_conflicting(moves: &mut Vec<Move>, new_move: Move) -> Result<()> {
+    if moves.iter().any(|moved| moved.overlaps(&new_move) && *moved != new_move) {
+        let why = "another move has the same source or destination";
+        return Err(refused(&new_move.from, &new_move.to, why)
+            .hint("list each source and each destination only once in the mapping file"));
+    }
+    if !moves.contains(&new_move) {
+        moves.push(new_move);
+    }
+    Ok(())
 }
 
 /// Whether a listed resource is a snapshot (such as a Lambda version), which may move only if the plan shows that it
 /// is up to date.
 fn needs_plan(address: &ResourceAddress, state: &ResourceState, to: &ResourceLocation) -> bool {
     let type_name = state.type_name();
-    has_hashed_id(address, type_name)
-        || snapshot(type_name).is_some() && address.logical_id() != to.address().logical_id()
+    let changes_logical_id = address.logical_id() != to.address().logical_id();
+    has_hashed_id(address, type_name) || (snapshot(type_name).is_some() && changes_logical_id)
 }
 
 /// Returns the error for a move of which one end, `end_outside_run`, is in a stack that the run does not have.

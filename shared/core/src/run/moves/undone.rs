@@ -25,16 +25,8 @@ pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>)
 
             // A retained resource stays in AWS, so it does not matter which stack has it.
             let is_retained = retained.all || retained.listed.iter().any(|id| is_name_of(id, &to));
-            let physical_id = departure.state.id();
-
-            // The type is compared too, because a bucket and its policy have the same physical id.
-            let is_already_reversed = moves.iter().any(|moved| {
-                moved.region == old.region
-                    && moved.type_name == departure.state.type_name()
-                    && moved.physical_id == physical_id
-            });
-
-            if is_retained || is_already_reversed || record.view(&old_location.logical_id).is_some() {
+            let is_old_id_in_use = record.view(&old_location.logical_id).is_some();
+            if is_retained || is_old_id_in_use || has_move_of(&moves, old, &departure) {
                 continue;
             }
 
@@ -43,13 +35,23 @@ pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>)
                 from,
                 to: old_location,
                 type_name: departure.state.type_name().to_owned(),
-                physical_id: physical_id.to_owned(),
+                physical_id: departure.state.id().to_owned(),
                 nested: IndexMap::new(),
                 displaces: false,
             });
         }
     }
     moves
+}
+
+/// Whether one of `moves` is already about the resource that has departed from the stack `old`.
+fn has_move_of(moves: &[Move], old: &RecordKey, departure: &PendingDelete) -> bool {
+    // The type is compared too, because a bucket and its policy have the same physical id.
+    moves.iter().any(|moved| {
+        moved.region == old.region
+            && moved.type_name == departure.state.type_name()
+            && moved.physical_id == departure.state.id()
+    })
 }
 
 fn is_name_of(name: &str, location: &ResourceLocation) -> bool {
@@ -71,7 +73,7 @@ fn current_location(
     let state = new_record.view(to.address()).filter(|state| state.has_same_id(&departure.state))?;
 
     // An arrival is `published` once the new stack has been deployed with the resource.
-    state.arrival().is_some_and(|arrival| !arrival.published).then(|| to.clone())
+    if state.arrival()?.published { None } else { Some(to.clone()) }
 }
 
 #[cfg(test)]

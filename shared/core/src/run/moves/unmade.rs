@@ -4,17 +4,18 @@
 //! meant to move. A harmless entry, such as a move that is already done, is skipped, with a note only if that may
 //! matter. So a file can stay in a pipeline without causing a warning in every run.
 //!
-//! `wanted` lists the resources of a stack's templates. A *leaver* is a recorded resource that is not among them, and a *vacancy* is
-//! one of them that is not on record. A *snapshot* captures other resources, as a Lambda version does.
+//! A *snapshot* is a resource that captures other resources, as a Lambda version does.
 
 use std::collections::BTreeMap;
+
+use indexmap::IndexSet;
 
 use super::mapping::{Entry, Mapping, malformed};
 use super::requested::not_in_run;
 use super::{Mover, MovingStack, refused};
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result, nearest};
-use crate::name::{Account, RecordKey, Region};
+use crate::name::{Account, RecordKey, Region, ResourceType};
 use crate::references::abridged;
 use crate::resource_types::snapshot;
 use crate::stack_plan::{Operation, Plan};
@@ -23,7 +24,16 @@ use crate::state::ResourceLocation;
 /// How many entries a note names.
 const MAX_LISTED: usize = 5;
 
-/// Why an entry needs no move. [`SkipReason::in_words`] explains each variant.
+/// Whether the app has a location, as far as this run can tell.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum InApp {
+    Yes,
+    No,
+    /// The stack of the location is outside of the run.
+    Unknown,
+}
+
+/// Why an entry needs no move. [`SkipReason::explanation`] explains each variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum SkipReason {
     Done,
@@ -33,7 +43,7 @@ enum SkipReason {
 }
 
 impl SkipReason {
-    const fn in_words(self) -> &'static str {
+    const fn explanation(self) -> &'static str {
         match self {
             Self::Done => "these moves in the mapping file are done already, and are skipped",
             Self::NotDeployed => {
@@ -64,17 +74,33 @@ pub struct UnmadeEntries {
 impl UnmadeEntries {
     /// Refuses a plan that replaces a resource of a `doubtful` entry. The entry was probably meant to prevent that.
     pub fn check(&self, plan: &Plan) -> Vec<Error> {
-        let is_replaced = |location: &ResourceLocation| {
-            let mut steps = plan.applies.iter().filter(|step| step.id == location.address());
-            location.stack == plan.key.stack && steps.any(|step| step.operation == Operation::Replace)
-        };
-        let entries_in_region =
-            self.doubtful.iter().filter(|(region, _)| *region == plan.key.region).map(|(_, entry)| entry);
-        entries_in_region
-            .filter(|entry| is_replaced(&entry.from) || is_replaced(&entry.to))
-            .map(both_in_use)
-            .collect()
+        let mut errors = Vec::new();
+        for (region, entry) in &self.doubtful {
+            if *region == plan.key.region && (replaces(plan, &entry.from) || replaces(plan, &entry.to)) {
+                errors.push(both_in_use(entry));
+            }
+        }
+        errors
     }
+}
+
+/// The entries of the mapping files, sorted by what the run does with them.
+#[derive(Default)]
+struct SortedEntries<'m> {
+    /// The entries that name a stack of the run.
+    for_run: Vec<&'m Entry>,
+    /// The texts of the skipped entries, by the stack with which they are shown and by the reason.
+    skipped: BTreeMap<(&'m RecordKey, SkipReason), Vec<String>>,
+    /// See [`UnmadeEntries::doubtful`].
+    doubtful: Vec<(Region, Entry)>,
+    /// The errors about the entries that look like mistakes.
+    errors: Vec<Error>,
+}
+
+/// Whether a plan replaces the resource at a location of its region.
+fn replaces(plan: &Plan, location: &ResourceLocation) -> bool {
+    let mut steps = plan.applies.iter().filter(|step| step.id == location.address());
+    location.stack == plan.key.stack && steps.any(|step| step.operation == Operation::Replace)
 }
 
 fn both_in_use(Entry { from, to }: &Entry) -> Error {
@@ -91,104 +117,134 @@ impl Mover {
     /// Returns `CannotMove` for each entry that looks like a mistake, and for an entry that is listed for another
     /// account or region but would move a resource here.
     pub fn account_for_entries(&self, account: &Account) -> Result<UnmadeEntries> {
-        let mut unmade = UnmadeEntries::default();
-        let mut errors = Vec::new();
-        let mut skipped: BTreeMap<(&RecordKey, SkipReason), Vec<String>> = BTreeMap::new();
-        let mut entries_for_run = Vec::new();
-        let Some(first_stack) = self.stacks.first() else { return Ok(unmade) };
+        let Some(first_stack) = self.stacks.first() else { return Ok(UnmadeEntries::default()) };
 
-        // Sort each entry into made, skipped or mistaken. `entry` is the listed one, with the final destination of a
-        // chain of moves.
+        let mut sorted = SortedEntries::default();
         for (mapping, region) in &self.mappings {
             for listed_entry in &mapping.own {
-                let entry = Entry {
-                    from: listed_entry.from.clone(),
-                    to: self.destination(mapping, region, listed_entry),
-                };
-                let Some(stack) = self.stack(region, &entry.to).or(self.stack(region, &entry.from)) else {
-                    // An entry without dots renames a stack. If its "stack" is a deployed logical id, the user has
-                    // forgotten the stack name.
-                    let is_logical_id =
-                        |stack: &MovingStack| stack.record.view(entry.from.stack.as_str()).is_some();
-                    if entry.renames_stack() && self.stacks.iter().any(is_logical_id) {
-                        errors.push(malformed(entry.from.stack.as_str()));
-                    }
-                    continue;
-                };
-
-                entries_for_run.push(listed_entry);
-                match self.reason_to_skip(mapping, region, &entry) {
-                    Ok(Some(reason)) => {
-                        skipped.entry((&stack.key, reason)).or_default().push(listed_entry.to_string());
-                        if reason == SkipReason::Done
-                            && entry.from != entry.to
-                            && self.is_deployed(region, &entry.from)
-                        {
-                            unmade.doubtful.push((region.clone(), entry));
-                        }
-                    }
-                    Ok(None) => {}
-                    Err(error) => errors.push(error),
-                }
+                self.sort_entry(&mut sorted, mapping, region, listed_entry);
             }
-
-            // An entry for another account or region is a mistake if it would have moved a resource here.
-            let misaddressed = mapping.foreign.iter().filter(|(entry, _)| self.would_move(region, entry));
-            errors.extend(misaddressed.map(|(Entry { from, to }, environment)| {
-                let why =
-                    format!("the mapping file lists this move for {environment}, but this deploy goes to {account}/{region}");
-                refused(from, to, &why)
-                    .hint("correct `account` and `region` in the mapping file, or deploy without the file")
-            }));
+            sorted.errors.extend(self.refusals_of_foreign_entries(mapping, account, region));
         }
-
+        let SortedEntries { for_run, mut skipped, doubtful, errors } = sorted;
         Error::all(errors)?;
-        let entries_for_other_stacks = self
-            .mappings
-            .iter()
-            .flat_map(|(mapping, _)| &mapping.own)
-            .filter(|entry| !entries_for_run.contains(entry));
 
-        for entry in entries_for_other_stacks.map(ToString::to_string).collect::<indexmap::IndexSet<_>>() {
+        for entry in self.entries_for_other_stacks(&for_run) {
             skipped.entry((&first_stack.key, SkipReason::OtherStacks)).or_default().push(entry);
         }
 
-        // Write one note for each stack and reason, but only if the skipped entries may explain something in this
-        // deploy.
+        // Write one note for each stack and reason.
+        let mut unmade = UnmadeEntries { notes: BTreeMap::new(), doubtful };
         for ((key, reason), entries) in skipped {
-            let may_matter = match reason {
-                SkipReason::Done => !unmade.doubtful.is_empty(),
-                SkipReason::NotDeployed => self.loses_resources() || !self.moves.is_empty(),
-                SkipReason::OutdatedSnapshot => true,
-                SkipReason::OtherStacks => self.loses_resources(),
-            };
-
-            if !may_matter {
-                continue;
+            if self.is_worth_a_note(reason, &unmade) {
+                let note = format!("{}: {}", reason.explanation(), abridged(&entries, MAX_LISTED, ", "));
+                unmade.notes.entry(key.clone()).or_default().push(note);
             }
-            let note = format!("{}: {}", reason.in_words(), abridged(&entries, MAX_LISTED, ", "));
-            unmade.notes.entry(key.clone()).or_default().push(note);
         }
 
-        if self.mappings.iter().all(|(mapping, _)| mapping.own.is_empty() && !mapping.foreign.is_empty())
-            && !self.mappings.is_empty()
-        {
-            let regions: Vec<&str> = self.mappings.iter().map(|(_, region)| region.as_str()).collect();
-            let note = format!(
-                "the mapping file has no move for account {account} in {}, so nothing in it applies to \
-                 this deploy. If you expected moves, correct `account` and `region` in the file",
-                regions.join(" or ")
-            );
+        if let Some(note) = self.note_if_all_entries_are_foreign(account) {
             unmade.notes.entry(first_stack.key.clone()).or_default().push(note);
         }
         Ok(unmade)
+    }
+
+    /// Finds out whether an entry is made, skipped or mistaken, and adds it to `sorted`.
+    fn sort_entry<'m>(
+        &'m self,
+        sorted: &mut SortedEntries<'m>,
+        mapping: &Mapping,
+        region: &Region,
+        listed_entry: &'m Entry,
+    ) {
+        // If the file has a chain of moves, only the final destination counts.
+        let entry =
+            Entry { from: listed_entry.from.clone(), to: self.destination(mapping, region, listed_entry) };
+        let Some(stack) = self.stack(region, &entry.to).or(self.stack(region, &entry.from)) else {
+            if self.lacks_stack_name(&entry) {
+                sorted.errors.push(malformed(entry.from.stack.as_str()));
+            }
+            return;
+        };
+
+        sorted.for_run.push(listed_entry);
+        match self.reason_to_skip(mapping, region, &entry) {
+            Ok(Some(reason)) => {
+                sorted.skipped.entry((&stack.key, reason)).or_default().push(listed_entry.to_string());
+                let is_source_still_deployed =
+                    entry.from != entry.to && self.is_deployed(region, &entry.from);
+                if reason == SkipReason::Done && is_source_still_deployed {
+                    sorted.doubtful.push((region.clone(), entry));
+                }
+            }
+            Ok(None) => {}
+            Err(error) => sorted.errors.push(error),
+        }
+    }
+
+    /// Whether the user has forgotten the stack name: the entry has no dots, as if it renamed a stack, but that "stack"
+    /// is a deployed logical id.
+    fn lacks_stack_name(&self, entry: &Entry) -> bool {
+        let name = entry.from.stack.as_str();
+        entry.renames_stack() && self.stacks.iter().any(|stack| stack.record.view(name).is_some())
+    }
+
+    /// Returns an error for each entry for another account or region that would have moved a resource here.
+    fn refusals_of_foreign_entries(
+        &self,
+        mapping: &Mapping,
+        account: &Account,
+        region: &Region,
+    ) -> Vec<Error> {
+        let mut errors = Vec::new();
+        for (entry, environment) in &mapping.foreign {
+            if self.would_move(region, entry) {
+                let why = format!(
+                    "the mapping file lists this move for {environment}, but this deploy goes to {account}/{region}"
+                );
+                let hint = "correct `account` and `region` in the mapping file, or deploy without the file";
+                errors.push(refused(&entry.from, &entry.to, &why).hint(hint));
+            }
+        }
+        errors
+    }
+
+    /// Returns the texts of the entries for this account and region that are not among `entries_for_run`.
+    fn entries_for_other_stacks(&self, entries_for_run: &[&Entry]) -> IndexSet<String> {
+        let entries = self.mappings.iter().flat_map(|(mapping, _)| &mapping.own);
+        entries.filter(|entry| !entries_for_run.contains(entry)).map(ToString::to_string).collect()
+    }
+
+    /// Whether the entries that are skipped for a reason may explain something in this deploy.
+    fn is_worth_a_note(&self, reason: SkipReason, unmade: &UnmadeEntries) -> bool {
+        match reason {
+            SkipReason::Done => !unmade.doubtful.is_empty(),
+            SkipReason::NotDeployed => self.loses_resources() || !self.moves.is_empty(),
+            SkipReason::OutdatedSnapshot => true,
+            SkipReason::OtherStacks => self.loses_resources(),
+        }
+    }
+
+    /// Returns a note if the mapping files have entries only for other accounts and regions.
+    fn note_if_all_entries_are_foreign(&self, account: &Account) -> Option<String> {
+        let are_all_foreign =
+            self.mappings.iter().all(|(mapping, _)| mapping.own.is_empty() && !mapping.foreign.is_empty());
+        if self.mappings.is_empty() || !are_all_foreign {
+            return None;
+        }
+
+        let regions: Vec<&str> = self.mappings.iter().map(|(_, region)| region.as_str()).collect();
+        Some(format!(
+            "the mapping file has no move for account {account} in {}, so nothing in it applies to \
+             this deploy. If you expected moves, correct `account` and `region` in the file",
+            regions.join(" or ")
+        ))
     }
 
     /// Whether a resource leaves its stack without a move, which a mistaken entry may have been meant to prevent.
     fn loses_resources(&self) -> bool {
         self.stacks
             .iter()
-            .flat_map(MovingStack::leavers)
+            .flat_map(MovingStack::removed_resources)
             .any(|(_, state)| snapshot(state.type_name()).is_none())
     }
 
@@ -200,28 +256,37 @@ impl Mover {
         })
     }
 
-    /// Whether the templates have a location. Returns `None` for a stack outside of the run.
-    fn is_wanted(&self, region: &Region, location: &ResourceLocation) -> Option<bool> {
-        let stack = self.stack(region, location)?;
-        Some(match location.address().as_str() {
+    fn in_app(&self, region: &Region, location: &ResourceLocation) -> InApp {
+        let Some(stack) = self.stack(region, location) else { return InApp::Unknown };
+        let is_in_app = match location.address().as_str() {
             "" => !stack.reason.leaves(),
-            id => stack.wanted.contains_key(id),
-        })
+            id => stack.template_types.contains_key(id),
+        };
+        if is_in_app { InApp::Yes } else { InApp::No }
     }
 
     /// Whether an entry would have moved a resource to a location at which the run now creates one.
     fn would_move(&self, region: &Region, Entry { from, to }: &Entry) -> bool {
-        let is_snapshot = |stack: &MovingStack| {
-            stack.wanted.get(to.address()).is_some_and(|type_name| snapshot(type_name).is_some())
-        };
-        self.is_deployed(region, from)
-            && self.is_wanted(region, from) != Some(true)
-            && !self.is_deployed(region, to)
-            && self.is_wanted(region, to) == Some(true)
-            && !self.stack(region, to).is_some_and(is_snapshot)
+        let Some(target) = self.stack(region, to) else { return false };
+        if target.template_types.get(to.address()).is_some_and(|type_name| snapshot(type_name).is_some()) {
+            return false;
+        }
+
+        let may_lose_source = self.is_deployed(region, from) && self.in_app(region, from) != InApp::Yes;
+        let creates_destination = !self.is_deployed(region, to) && self.in_app(region, to) == InApp::Yes;
+        may_lose_source && creates_destination
     }
 
-    /// Returns why an entry needs no move, or `None` if the run makes it.
+    /// Whether the run makes the move of an entry, or renames its stack.
+    fn is_made(&self, region: &Region, entry: &Entry) -> bool {
+        let Entry { from, to } = entry;
+        if self.moves.iter().any(|moved| moved.region == *region && moved.to == *to && moved.from == *from) {
+            return true;
+        }
+        entry.renames_stack() && self.stack(region, from).is_some_and(|stack| stack.renamed_to.is_some())
+    }
+
+    /// Returns why an entry needs no move, or `None` if the run makes it. Fails if the entry looks like a mistake.
     fn reason_to_skip(
         &self,
         mapping: &Mapping,
@@ -229,61 +294,77 @@ impl Mover {
         entry: &Entry,
     ) -> Result<Option<SkipReason>> {
         let Entry { from, to } = entry;
-        let refuse = |why: &str, hint: &str| Err(refused(from, to, why).hint(hint));
-        let is_made =
-            self.moves.iter().any(|moved| moved.region == *region && moved.to == *to && moved.from == *from)
-                || entry.renames_stack()
-                    && self.stack(region, from).is_some_and(|stack| stack.successor.is_some());
-        if is_made || from == to {
-            return Ok((!is_made).then_some(SkipReason::Done));
+        if self.is_made(region, entry) {
+            return Ok(None);
+        }
+        if from == to {
+            return Ok(Some(SkipReason::Done));
         }
 
         let is_at_source = self.is_deployed(region, from);
-        let is_at_destination = self.is_deployed(region, to);
-        let app_has_source = self.is_wanted(region, from);
-        let app_has_destination = self.is_wanted(region, to);
-        if entry.renames_stack() && (is_at_source || app_has_source == Some(true)) {
-            return refuse(
-                "the app still has the old stack",
-                "in the mapping file, write the old stack name first, and the new one second",
-            );
+        let source_in_app = self.in_app(region, from);
+        if entry.renames_stack() && (is_at_source || source_in_app == InApp::Yes) {
+            return Err(refused(from, to, "the app still has the old stack")
+                .hint("in the mapping file, write the old stack name first, and the new one second"));
         }
 
-        // `app_has_source` and `app_has_destination` are `None` for a stack outside of the run.
-        match (is_at_source, app_has_source) {
-            // A listed resource that has left the template and has not moved is a snapshot (such as a Lambda version)
-            // or a nested stack.
-            (true, Some(false)) => {
-                let state = self.stack(region, from).and_then(|stack| stack.record.view(from.address()));
-                Ok(state.and_then(|state| snapshot(state.type_name())).map(|_| SkipReason::OutdatedSnapshot))
-            }
-            // The resource is still in a stack outside of the run.
-            (true, None) if !is_at_destination => Err(not_in_run(from, to, from, region)),
-            // Both resources are deployed, and another entry moves the second one away, as in a swap.
-            (true, Some(true)) if is_at_destination && mapping.own.iter().any(|other| other.from == *to) => {
-                Err(both_in_use(entry))
-            }
-            (true, Some(true)) if !is_at_destination && app_has_destination == Some(true) => refuse(
-                "the template still has the old logical id, as well as the new one",
-                "deploy the move first, without the old logical id in the app; you can use that id again in the next deploy",
-            ),
-            (_, Some(true)) if app_has_destination == Some(false) && (is_at_source || is_at_destination) => {
-                refuse(
-                    "the template has the old id, and not the new one",
+        // A listed resource that has left the template and has not moved is a snapshot, or a nested stack whose resources
+        // move one by one.
+        if is_at_source && source_in_app == InApp::No {
+            let state = self.stack(region, from).and_then(|stack| stack.record.view(from.address()));
+            let is_snapshot = state.is_some_and(|state| snapshot(state.type_name()).is_some());
+            return Ok(is_snapshot.then_some(SkipReason::OutdatedSnapshot));
+        }
+
+        if source_in_app == InApp::Yes {
+            self.check_source_still_in_app(mapping, region, entry)?;
+        }
+        if self.is_deployed(region, to) {
+            return Ok(Some(SkipReason::Done));
+        }
+        // Only a source in a stack outside of the run can still be deployed here.
+        if is_at_source {
+            return Err(not_in_run(from, to, from, region));
+        }
+
+        match self.probably_meant(region, entry) {
+            Some(near) => Err(refused(from, to, "no resource is deployed with the old logical id")
+                .hint(format!("did you mean `{near}`?"))),
+            None => Ok(Some(SkipReason::NotDeployed)),
+        }
+    }
+
+    /// Checks an entry whose old id the templates still have. That is harmless if the move is done and the app uses
+    /// the id again, or if neither id is deployed.
+    fn check_source_still_in_app(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> Result<()> {
+        let Entry { from, to } = entry;
+        let is_at_source = self.is_deployed(region, from);
+        let is_at_destination = self.is_deployed(region, to);
+        if !is_at_source && !is_at_destination {
+            return Ok(());
+        }
+
+        // Both resources are deployed, and another entry moves the second one away, as in a swap.
+        if is_at_source && is_at_destination && mapping.own.iter().any(|other| other.from == *to) {
+            return Err(both_in_use(entry));
+        }
+
+        match self.in_app(region, to) {
+            InApp::No => {
+                let why = "the template has the old id, and not the new one";
+                Err(refused(from, to, why).hint(
                     "in the mapping file, write the old id first, and the new one second; if you undid the rename in the \
-                 app, remove the move from the file",
-                )
+                     app, remove the move from the file",
+                ))
             }
-            // The arms above leave only a destination in a stack outside of the run.
-            (true, Some(true)) if !is_at_destination => Err(not_in_run(from, to, to, region)),
-            _ if is_at_destination => Ok(Some(SkipReason::Done)),
-            _ => match self.probably_meant(region, entry) {
-                Some(near) => refuse(
-                    "no resource is deployed with the old logical id",
-                    &format!("did you mean `{near}`?"),
-                ),
-                None => Ok(Some(SkipReason::NotDeployed)),
-            },
+            InApp::Yes | InApp::Unknown if is_at_destination => Ok(()),
+            InApp::Yes => {
+                let why = "the template still has the old logical id, as well as the new one";
+                Err(refused(from, to, why).hint(
+                    "deploy the move first, without the old logical id in the app; you can use that id again in the next deploy",
+                ))
+            }
+            InApp::Unknown => Err(not_in_run(from, to, to, region)),
         }
     }
 
@@ -297,37 +378,54 @@ impl Mover {
             return None;
         }
 
-        let wanted_type = self.stack(region, to).and_then(|stack| stack.vacancy(to.address()));
+        let is_whole_stack = from.address().is_empty();
+        if is_whole_stack {
+            return None;
+        }
+
+        // A similar id wins over an equal type.
+        let deleted = self.deleted_resources_near(region, from);
+        let near = nearest(from.address(), deleted.iter().map(|(location, _)| location.address()));
+        for (location, _) in &deleted {
+            // People also write the name of the construct, to which CDK adds a hash.
+            if near == Some(location.address()) || location.address().starts_with(from.address().as_str()) {
+                return Some(location.clone());
+            }
+        }
+
+        let destination_type = self.stack(region, to)?.type_to_create(to.address())?;
+        let (location, _) = deleted.into_iter().find(|(_, type_name)| type_name == destination_type)?;
+        Some(location)
+    }
+
+    /// Returns the resources other than snapshots that the deploy would delete from the stack of `from`, each with its
+    /// type. If that stack is unknown, its name may be misspelled too, so all stacks of the region are searched.
+    fn deleted_resources_near(
+        &self,
+        region: &Region,
+        from: &ResourceLocation,
+    ) -> Vec<(ResourceLocation, ResourceType)> {
         let is_source_stack_known = self.record_of(&from.stack, region).is_some();
-        let stacks = self.stacks.iter().filter(|stack| {
-            stack.key.region == *region && (!is_source_stack_known || stack.key.stack == from.stack)
-        });
-
-        // The resources that the deploy would delete, each with whether it has the type of the destination. A similar
-        // id wins over an equal type.
-        let leavers: Vec<(ResourceLocation, bool)> = stacks
-            .flat_map(|stack| stack.leavers().map(move |(id, state)| (stack.location(id), state)))
-            .filter(|(_, state)| snapshot(state.type_name()).is_none() && !from.address().is_empty())
-            .map(|(location, state)| (location, wanted_type == Some(state.type_name())))
-            .collect();
-        let near = nearest(from.address(), leavers.iter().map(|(location, _)| location.address()));
-
-        // People also write the name of the construct, to which CDK adds a hash.
-        let is_near = |location: &ResourceLocation| {
-            near == Some(location.address()) || location.address().starts_with(from.address().as_str())
-        };
-        let found = leavers.iter().find(|(location, _)| is_near(location));
-        found
-            .or_else(|| leavers.iter().find(|(_, has_destination_type)| *has_destination_type))
-            .map(|(location, _)| location.clone())
+        let mut deleted = Vec::new();
+        for stack in self.stacks.iter().filter(|stack| stack.key.region == *region) {
+            if is_source_stack_known && stack.key.stack != from.stack {
+                continue;
+            }
+            for (id, state) in stack.removed_resources() {
+                if snapshot(state.type_name()).is_none() {
+                    deleted.push((stack.location(id), state.type_name().clone()));
+                }
+            }
+        }
+        deleted
     }
 }
 
 impl MovingStack {
     /// Whether the run creates a resource with this id, or with a similar id.
     fn may_create(&self, address: &ResourceAddress) -> bool {
-        let vacancies: Vec<&ResourceAddress> =
-            self.wanted.keys().filter(|id| self.vacancy(id).is_some()).collect();
-        vacancies.iter().any(|id| id.starts_with(address.as_str())) || nearest(address, vacancies).is_some()
+        let new_ids: Vec<&ResourceAddress> =
+            self.template_types.keys().filter(|id| self.type_to_create(id).is_some()).collect();
+        new_ids.iter().any(|id| id.starts_with(address.as_str())) || nearest(address, new_ids).is_some()
     }
 }

@@ -38,8 +38,9 @@ impl Certainty {
                 self.values.insert(path.record_key(stack.key()), &part.certain - &rerouted);
             }
         }
-        self.has_changes |= !(is_certain && is_idle);
-        is_certain && is_idle
+        let is_unchanged = is_certain && is_idle;
+        self.has_changes |= !is_unchanged;
+        is_unchanged
     }
 
     /// Whether a stack is certain to use no outdated value of another stack.
@@ -62,7 +63,7 @@ impl Certainty {
         // An earlier stack may create an SSM parameter that is still missing, or change the result of any lookup but that of the
         // Availability Zones.
         let may_read_changed_values =
-            lookups.lacks_parameters() || self.has_changes && lookups.reads_resources();
+            lookups.lacks_parameters() || (self.has_changes && lookups.reads_resources());
         !may_read_changed_values && self.keeps_imports(planned)
     }
 
@@ -71,16 +72,21 @@ impl Certainty {
         let imports = &planned.plan.imports;
         let exports = imports.exports.iter().map(|(name, found)| (&found.producer, name.as_str()));
         let outputs = imports.outputs.iter().map(|(read, found)| (&found.producer, read.output.as_str()));
-        let is_value_certain = |(producer, name): (&RecordKey, &str)| {
-            !self.stacks.contains(&root_stack_of(producer))
-                || self.values.get(producer).is_some_and(|names| names.contains(name))
-        };
-        exports.chain(outputs).all(is_value_certain)
+        exports.chain(outputs).all(|(producer, name)| self.is_value_certain(producer, name))
+    }
+
+    /// Whether the run leaves the export or output `name` of `producer` as it was planned.
+    fn is_value_certain(&self, producer: &RecordKey, name: &str) -> bool {
+        let is_deployed_by_run = self.stacks.contains(&root_stack_of(producer));
+        !is_deployed_by_run || self.values.get(producer).is_some_and(|names| names.contains(name))
     }
 }
 
-/// Returns the exports that pass on an imported value, if the record lists an import that the templates do not have. The deploy drops
-/// that import. Even with the same value, such an export may then come from other resources, and its importers have to record that.
+/// Returns the exports that may come from other resources after the deploy, even if their values stay the same. Their
+/// importers have to record that.
+///
+/// This happens if the record lists an import that the templates do not have. The deploy drops that import, which may
+/// affect each export that passes on an imported value.
 fn rerouted_exports(stack: &UnplannedStack) -> BTreeSet<String> {
     if !stack.has_left_over_imports() {
         return BTreeSet::new();

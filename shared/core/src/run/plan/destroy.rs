@@ -75,9 +75,11 @@ impl FoundStack {
 
 /// Returns an error if the stack may not be destroyed, because it has termination protection (requirement P13).
 pub fn protection(key: &RecordKey, record: &Record) -> Option<Error> {
-    record.deploy().is_some_and(|deploy| deploy.termination_protection).then(|| {
-        Error::new(Code::TerminationProtected, format!("{key} has termination protection enabled"))
-            .hint("deploy it with `terminationProtection: false`, then destroy it")
-            .detail("stack", key.stack.as_str())
-    })
+    if !record.deploy()?.termination_protection {
+        return None;
+    }
+    let error = Error::new(Code::TerminationProtected, format!("{key} has termination protection enabled"))
+        .hint("deploy it with `terminationProtection: false`, then destroy it")
+        .detail("stack", key.stack.as_str());
+    Some(error)
 }

@@ -17,7 +17,7 @@ pub struct PlanFeedback {
     parameters: WrittenParameters,
     /// The followers (stacks that are redeployed only to get new values) that take part in a move but cannot be
     /// deployed, each with its warning. The next plan leaves them out, so that their resources do not move.
-    stranded: BTreeMap<RecordKey, Option<String>>,
+    omitted_followers: BTreeMap<RecordKey, Option<String>>,
 }
 
 impl PlanFeedback {
@@ -29,17 +29,20 @@ impl PlanFeedback {
     }
 
     pub fn leaves_out(&self, key: &RecordKey) -> bool {
-        self.stranded.contains_key(key)
+        self.omitted_followers.contains_key(key)
     }
 
     /// Learns from a plan that was made with this feedback, and adds the omitted followers to the plan. Returns
     /// whether the run has to be planned again.
     pub fn learn(&mut self, plan: &mut RunPlan<'_>) -> bool {
         let before = self.clone();
-        let stranded = plan.left_alone.iter().filter(|(key, _)| plan.moves.involve(key));
-        self.stranded.extend(stranded.map(|(key, warning)| (key.clone(), warning.clone())));
+        for (key, warning) in &plan.left_alone {
+            if plan.moves.involve(key) {
+                self.omitted_followers.insert(key.clone(), warning.clone());
+            }
+        }
         self.parameters = WrittenParameters::from_plan(plan);
-        plan.left_alone.extend(self.stranded.clone());
+        plan.left_alone.extend(self.omitted_followers.clone());
         *self != before
     }
 }

@@ -35,15 +35,7 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
         return Vec::new();
     }
 
-    // Collect the leftovers that stay, because their delete needs a consent that the input does not give. What they
-    // depend on stays too.
-    let mut leftovers = Vec::new();
-    for (address, state) in stack.record.resource_states().chain(stack.record.pending_resources()) {
-        if needs_consent(state) && !state.is_custom_leftover() && !stack.allowed_leftovers.contains(address) {
-            leftovers.extend(state.depends_on().cloned());
-            leftovers.push(address.clone());
-        }
-    }
+    let leftovers = remaining_leftovers(stack);
     if leftovers.is_empty() {
         return Vec::new();
     }
@@ -65,4 +57,18 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
         }
     }
     held
+}
+
+/// Returns the leftovers that stay because their delete needs a consent that the input does not give, and the
+/// resources on which they depend.
+fn remaining_leftovers(stack: &UnplannedStack) -> Vec<ResourceAddress> {
+    let mut leftovers = Vec::new();
+    for (address, state) in stack.record.resource_states().chain(stack.record.pending_resources()) {
+        let lacks_consent = needs_consent(state) && !stack.allowed_leftovers.contains(address);
+        if lacks_consent && !state.is_custom_leftover() {
+            leftovers.extend(state.depends_on().cloned());
+            leftovers.push(address.clone());
+        }
+    }
+    leftovers
 }

@@ -202,29 +202,22 @@ impl StackPlan {
     fn edges(&self) -> BTreeSet<Edge> {
         let mut edges = BTreeSet::new();
         for (path, record) in self.records() {
-            edges.extend(Edge::from_reads(
-                &path.record_key(self.key()),
-                &Reads::from_record(record).unwrap_or_default(),
-            ));
+            let recorded_reads = Reads::from_record(record).unwrap_or_default();
+            edges.extend(Edge::from_reads(&path.record_key(self.key()), &recorded_reads));
         }
 
-        for part in self.deployment().into_iter().flat_map(|deployment| deployment.planned.parts.values()) {
-            edges.extend(Edge::from_reads(self.key(), &part.reads));
+        if let Some(deployment) = self.deployment() {
+            for part in deployment.planned.parts.values() {
+                edges.extend(Edge::from_reads(self.key(), &part.reads));
+            }
         }
 
         // The reads above lack the outputs whose values are not known yet.
-        let later = self
-            .plan()
-            .imports
-            .later_outputs
-            .values()
-            .map(root_stack_of)
-            .filter(|source| source != self.key());
-        edges.extend(later.map(|producer| Edge {
-            kind: EdgeKind::Read,
-            consumer: self.key().clone(),
-            producer,
-        }));
+        for producer in self.plan().imports.later_outputs.values().map(root_stack_of) {
+            if producer != *self.key() {
+                edges.insert(Edge { kind: EdgeKind::Read, consumer: self.key().clone(), producer });
+            }
+        }
         edges
     }
 }

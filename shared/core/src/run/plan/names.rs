@@ -14,7 +14,7 @@ use crate::resource_types::facts;
 use crate::run::stack::UnplannedStack;
 use crate::stack_plan::is_wanted_in;
 use crate::stack_plan::removal::leftovers::needs_consent;
-use crate::state::ResourceState;
+use crate::state::{Record, ResourceState};
 
 /// The construct paths of a stack's resources, by their ids.
 pub type Paths = BTreeMap<ResourceAddress, String>;
@@ -42,40 +42,33 @@ impl Names<'_> {
 /// Returns `names`, with each name that matches exactly one recorded resource replaced by `Stack.LogicalId`. `paths`
 /// has an element for each stack.
 pub fn qualified_names(names: &[String], stacks: &[UnplannedStack], paths: &[Paths]) -> Vec<String> {
-    let qualify = |name: &String| {
-        let mut matches: Vec<String> = Vec::new();
-        for (stack, paths) in stacks.iter().zip(paths) {
-            let stack_names = Names { key: stack.key(), paths };
-            matches.extend(
-                stack
-                    .record
-                    .addresses()
-                    .filter(|id| stack_names.is_called(id, name))
-                    .map(|id| stack_names.qualified(id)),
-            );
-        }
+    names.iter().map(|name| qualified_name(name, stacks, paths)).collect()
+}
 
-        match matches.as_slice() {
-            [only] => only.clone(),
-            _ => name.clone(),
+fn qualified_name(name: &str, stacks: &[UnplannedStack], paths: &[Paths]) -> String {
+    let mut matches: Vec<String> = Vec::new();
+    for (stack, paths) in stacks.iter().zip(paths) {
+        let names = Names { key: stack.key(), paths };
+        for id in stack.record.addresses().filter(|id| names.is_called(id, name)) {
+            matches.push(names.qualified(id));
         }
-    };
-    names.iter().map(qualify).collect()
+    }
+
+    match matches.as_slice() {
+        [only] => only.clone(),
+        _ => name.to_owned(),
+    }
 }
 
 /// Marks the leftovers (resources that an earlier run failed to delete) whose delete the input allows. `paths` has an
 /// element for each stack.
 pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack], paths: &[Paths]) {
     for name in allowed {
-        let mut matches = BTreeSet::new();
+        let mut matches: BTreeSet<(usize, ResourceAddress)> = BTreeSet::new();
         for (position, (stack, paths)) in stacks.iter().zip(paths).enumerate() {
             let names = Names { key: stack.key(), paths };
             let record = &stack.record;
-            if !record
-                .resource_states()
-                .chain(record.pending_resources())
-                .any(|(_, state)| needs_consent(state))
-            {
+            if !has_leftover_that_needs_consent(record) {
                 continue;
             }
 
@@ -84,12 +77,18 @@ pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack],
             matches.extend(matching_addresses.map(|address| (position, address.clone())));
         }
 
-        // The conversion succeeds only for exactly one match. A name allows nothing if it matches several resources, as
-        // a logical id does in the stacks of two stages.
-        if let Ok([(position, address)]) = <[_; 1]>::try_from(Vec::from_iter(matches)) {
+        // A name allows nothing if it matches several resources, as a logical id does in the stacks of two stages.
+        if matches.len() == 1
+            && let Some((position, address)) = matches.pop_first()
+        {
             stacks[position].allowed_leftovers.push(address);
         }
     }
+}
+
+fn has_leftover_that_needs_consent(record: &Record) -> bool {
+    let mut resources = record.resource_states().chain(record.pending_resources());
+    resources.any(|(_, state)| needs_consent(state))
 }
 
 /// A resource that is deployed, and that its template still has.

@@ -16,7 +16,17 @@ use crate::template::{Lookup, LookupResult, Lookups};
 /// For each stack, the values that its lookups will have when it is deployed. `None` means that the value is not
 /// known before the deploy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct WrittenParameters(BTreeMap<RecordKey, BTreeMap<Lookup, Option<LookupResult>>>);
+pub(super) struct WrittenParameters {
+    by_reader: BTreeMap<RecordKey, BTreeMap<Lookup, Option<LookupResult>>>,
+}
+
+/// The lookup of an SSM parameter by a stack of the run.
+struct ParameterLookup<'p, 'n> {
+    reader: &'p RecordKey,
+    /// The name of the parameter.
+    name: &'n str,
+    lookup: Lookup,
+}
 
 impl WrittenParameters {
     /// Returns the parameters that the steps of a plan write, and that later stacks of it look up.
@@ -26,8 +36,8 @@ impl WrittenParameters {
             let values: BTreeMap<_, _> =
                 writer.plan().applies.iter().filter_map(|step| written_value(writer, step)).collect();
             let names: Vec<&str> = values.keys().copied().collect();
-            for (reader, name, lookup) in plan.later_lookups(writer, &names) {
-                written.0.entry(reader.clone()).or_default().insert(lookup, values[name].clone());
+            for ParameterLookup { reader, name, lookup } in plan.later_lookups(writer, &names) {
+                written.by_reader.entry(reader.clone()).or_default().insert(lookup, values[name].clone());
             }
         }
         written
@@ -35,7 +45,7 @@ impl WrittenParameters {
 
     /// Overrides the current values in the lookups of a stack with the values that the run will write.
     pub fn apply(&self, key: &RecordKey, lookups: &Lookups) {
-        for (lookup, value) in self.0.get(key).into_iter().flatten() {
+        for (lookup, value) in self.by_reader.get(key).into_iter().flatten() {
             match value {
                 Some(value) => lookups.extend([(lookup.clone(), value.clone())]),
                 // The plan then treats the value as unknown.
@@ -62,7 +72,7 @@ impl RunPlan<'_> {
             let deleted_names = stack.plan().steps().filter_map(deleted_name);
             let lost_names: Vec<_> =
                 deleted_names.filter(|name| !desired_parameters.contains(&(&key.region, *name))).collect();
-            for (reader, name, _) in self.later_lookups(stack, &lost_names) {
+            for ParameterLookup { reader, name, .. } in self.later_lookups(stack, &lost_names) {
                 let message = format!(
                     "{reader} looks up the SSM parameter `{name}`, but {key} deletes it earlier in the deploy"
                 );
@@ -73,9 +83,8 @@ impl RunPlan<'_> {
         errors
     }
 
-    /// Returns the lookups of the parameters `names` by the stacks that depend on `writer`, each with its stack and
-    /// the parameter's name.
-    fn later_lookups<'n>(&self, writer: &StackPlan, names: &[&'n str]) -> Vec<(&RecordKey, &'n str, Lookup)> {
+    /// Returns the lookups of the parameters `names` by the stacks that depend on `writer`.
+    fn later_lookups<'n>(&self, writer: &StackPlan, names: &[&'n str]) -> Vec<ParameterLookup<'_, 'n>> {
         let mut matches = Vec::new();
         if names.is_empty() {
             return matches;
@@ -83,20 +92,20 @@ impl RunPlan<'_> {
 
         let readers = self.deployments().map(|deployment| &deployment.stack);
         for reader in readers.filter(|reader| reader.key().region == writer.key().region) {
-            for name in names {
+            for &name in names {
                 let lookups = [
-                    Lookup::Parameter((*name).to_owned()),
+                    Lookup::Parameter(name.to_owned()),
                     Lookup::Token(format!("{{{{resolve:ssm:{name}}}}}")),
                 ];
                 let used = lookups.into_iter().filter(|lookup| reader.stack.lookups.has(lookup));
-                matches.extend(used.map(|lookup| (reader.key(), *name, lookup)));
+                matches.extend(used.map(|lookup| ParameterLookup { reader: reader.key(), name, lookup }));
             }
         }
 
         if !matches.is_empty() {
             let order: Edges = self.config.order().into_iter().collect();
             let dependents_of_writer = order.dependents([writer.key()]);
-            matches.retain(|(reader, ..)| dependents_of_writer.contains(*reader));
+            matches.retain(|found| dependents_of_writer.contains(found.reader));
         }
         matches
     }
@@ -104,7 +113,9 @@ impl RunPlan<'_> {
 
 /// Returns the name that the SSM parameter of a step has in the template, or `None` for any other type.
 fn desired_name(step: &Step) -> Option<&str> {
-    step.desired[facts(&step.type_name).plan.parameter_name?].as_str()
+    // Only the type of an SSM parameter has a `parameter_name`.
+    let name_property = facts(&step.type_name).plan.parameter_name?;
+    step.desired[name_property].as_str()
 }
 
 /// Returns the name of the SSM parameter that a step deletes, if it does.
@@ -115,8 +126,11 @@ fn deleted_name(step: &Step) -> Option<&str> {
         Operation::Replace => step.phase == Phase::Apply && !step.retains(),
         _ => false,
     };
-    // `parameter_name` is the property that has the name. Only the type of an SSM parameter has one.
-    if deletes { before.properties()[facts(before.type_name()).plan.parameter_name?].as_str() } else { None }
+    if !deletes {
+        return None;
+    }
+    let name_property = facts(before.type_name()).plan.parameter_name?;
+    before.properties()[name_property].as_str()
 }
 
 /// Returns the name of the parameter that a step creates or changes, with its new value if that is certain.

@@ -76,12 +76,8 @@ impl<'c> RunPlanner<'c> {
     /// Adds the next stack with its plan, or with the error from planning it.
     pub fn add(&mut self, stack: UnplannedStack, planned: Result<Planned>) {
         let key = stack.key().clone();
-        // An import that a failed deploy has left on record would block the producer. Deploying the follower
-        // clears it.
-        let has_to_drop_imports = self.removes_exports_or_resources && stack.has_left_over_imports();
         let is_follower = stack.reason() == StackReason::Follower;
-        let may_stay_out =
-            is_follower && !has_to_drop_imports && !self.moves.involve(&key) && stack.recreate.is_empty();
+        let may_stay_out = is_follower && !self.has_work_besides_new_values(&stack);
 
         match &planned {
             Ok(planned) if may_stay_out && self.certainty.is_current(&stack, planned) => {
@@ -99,20 +95,29 @@ impl<'c> RunPlanner<'c> {
                 self.leave_alone(key, Some(warning));
                 return;
             }
-            Ok(planned) => {
-                self.removes_exports_or_resources |= !planned.deleted.is_empty();
-                let is_idle = !planned.plan.has_steps();
-                self.certainty.add(&stack, planned, is_idle);
-
-                // Make the planned outputs available to the stacks that are planned next.
-                for (path, part) in &planned.parts {
-                    self.planned_stacks.plan(&path.record_key(&key), &part.listing);
-                }
-            }
+            Ok(planned) => self.note_plan(&stack, planned),
             Err(_) => self.planned_stacks.fail(&key),
         }
         // An error is kept for `finish`, so that one run reports the errors of all stacks.
         self.deployments.push(planned.map(|planned| Deployment { stack, planned }));
+    }
+
+    /// Whether a follower has to be deployed even if all values that it uses stay the same.
+    fn has_work_besides_new_values(&self, follower: &UnplannedStack) -> bool {
+        // An import that a failed deploy has left on record would block the producer. Deploying the follower clears it.
+        let has_to_drop_imports = self.removes_exports_or_resources && follower.has_left_over_imports();
+        has_to_drop_imports || self.moves.involve(follower.key()) || !follower.recreate.is_empty()
+    }
+
+    /// Notes what the plan of a stack means for the stacks that are planned next, such as its planned outputs.
+    fn note_plan(&mut self, stack: &UnplannedStack, planned: &Planned) {
+        self.removes_exports_or_resources |= !planned.deleted.is_empty();
+        let is_idle = !planned.plan.has_steps();
+        self.certainty.add(stack, planned, is_idle);
+
+        for (path, part) in &planned.parts {
+            self.planned_stacks.plan(&path.record_key(stack.key()), &part.listing);
+        }
     }
 
     /// Returns the stacks outside of the run whose values a stack of the run stops using.
@@ -166,14 +171,7 @@ impl<'c> RunPlanner<'c> {
             stacks.push(StackPlan { paths, basis, work: Work::Deploy(Box::new(deployment)) });
         }
 
-        // The run may have to watch the alarms of its followers too.
-        let mut guards = config.deploy()?.guards.clone();
-        if config.deploy()?.watches_followers() {
-            let followers = stacks.iter().filter(|stack| stack.reason() == StackReason::Follower);
-            let follower_triggers = followers.filter_map(|stack| stack.record().deploy()?.rollback_triggers);
-            guards.triggers = RollbackTriggers::together(follower_triggers.chain(guards.triggers));
-        }
-
+        let guards = guards_of_run(config, &stacks)?;
         let plan = RunPlan::new(config, guards, stacks, moves, &former_producers);
         Ok(RunPlan { dropped, left_alone, ..plan })
     }
@@ -197,6 +195,18 @@ impl<'c> RunPlan<'c> {
             Work::Destroy(_) => None,
         })
     }
+}
+
+/// Returns the guards of the input. If the run watches its followers, their alarms are added.
+fn guards_of_run(config: &RunConfig, stacks: &[StackPlan]) -> Result<Guards> {
+    let task = config.deploy()?;
+    let mut guards = task.guards.clone();
+    if task.watches_followers() {
+        let followers = stacks.iter().filter(|stack| stack.reason() == StackReason::Follower);
+        let follower_triggers = followers.filter_map(|stack| stack.record().deploy()?.rollback_triggers);
+        guards.triggers = RollbackTriggers::together(follower_triggers.chain(guards.triggers));
+    }
+    Ok(guards)
 }
 
 /// Adds a hint to an error if `--moves auto` would move a resource, which may be what the user wanted.

@@ -80,8 +80,9 @@ impl PreparedStack {
         if let Some(bound) = &self.bound {
             bound.enforce(&mut planned.plan)?;
         }
-        self.permissions
-            .as_ref()
-            .map_or(Ok(()), |permissions| permissions.check(&planned.plan, &stack.record))
+        if let Some(permissions) = &self.permissions {
+            permissions.check(&planned.plan, &stack.record)?;
+        }
+        Ok(())
     }
 }
