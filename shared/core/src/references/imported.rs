@@ -215,13 +215,22 @@ impl Imported {
         Some(Provenance::unknown(Some(digest(&foreign.value.as_str().into()))))
     }
 
-    /// Returns the record's field `builtOn`: the digest of the imported value for each export that the record lists as an import.
+    /// Returns the record's field `builtOn`: the digest of the imported value for each export that the record's stack uses.
     pub fn built_on(&self, record: &Record) -> Map<String, Value> {
         let imports = record.reads::<Import>().unwrap_or_default();
+        let holds = record.holds();
+
         let mut digests = Map::new();
         for import in imports {
-            if let Some(found) = self.exports.get(import.export()) {
-                digests.insert(import.export_name, digest(&found.value).into());
+            let Some(found) = self.exports.get(import.export()) else { continue };
+            let value = digest(&found.value);
+
+            // A record may list an import only because of a leftover, while another stack of the tree gets the new value.
+            let is_used = holds.get(&import.export_name).is_none_or(|values| {
+                values.iter().any(|held| held.value.as_ref().is_none_or(|held_value| *held_value == value))
+            });
+            if is_used {
+                digests.insert(import.export_name, value.into());
             }
         }
         digests
