@@ -36,7 +36,7 @@ use crate::stack_plan::identity::ResourceIdentity;
 use crate::state::{Change, ResourceState};
 
 /// How often a read is tried in all if it is throttled or not answered.
-const MAX_READ_TRIES: u32 = 8;
+pub(super) const MAX_READ_TRIES: u32 = 8;
 /// The time between two polls of whether AWS has finished a resource.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 

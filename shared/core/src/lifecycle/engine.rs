@@ -14,11 +14,12 @@ use futures::channel::mpsc::UnboundedSender;
 use futures::lock::{Mutex, OwnedMutexGuard};
 
 use super::between_stacks::early::Interrupt;
+use super::calls::MAX_READ_TRIES;
 use super::host::{Host, Reach};
 use super::recovery::give_up::GivingUp;
 use super::step_log::StepLog;
 use crate::address::ResourceAddress;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::name::{PhysicalId, RecordKey};
 use crate::protocol::call::{End, TimeBudget};
 use crate::protocol::journal::{Entry, Journal};
@@ -26,6 +27,7 @@ use crate::protocol::recorded::{RecordedResource, all_recorded};
 use crate::provider::{self, Open, Routing};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
+use crate::schedule::backoff;
 use crate::stack_plan::identity::{self, PhysicalResource, ResourceIdentity};
 use crate::state::{Change, Record, ResourceState};
 use crate::timestamp::Timestamp;
@@ -297,7 +299,17 @@ impl<'h> Engine<'h> {
             }
         };
 
-        self.host.other_stacks(reach, &mut visit).await?;
+        // A failure would fail the delete, and with it a rollback. So the records are read again if S3 was unavailable.
+        let mut tries = 1;
+        while let Err(error) = self.host.other_stacks(reach, &mut visit).await {
+            if error.kind() != Kind::Retryable || tries == MAX_READ_TRIES {
+                return Err(error);
+            }
+            let jitter = true;
+            self.sleep_within_budget(backoff(tries), jitter).await;
+            tries += 1;
+        }
+
         let owner = owner_by_identity.get(identity).cloned();
         cache.insert(reach, owner_by_identity);
         Ok(owner)
