@@ -222,8 +222,14 @@ pub(crate) fn resources(
 ) -> (Vec<Resource>, Vec<NotCompared>) {
     let mut resources = Vec::new();
     let mut not_compared = Vec::new();
+    let deploy = record.deploy().unwrap_or_default();
     for (logical_id, state) in record.resource_states() {
-        match readable_resources(logical_id, state) {
+        let parts = match readable_resources(logical_id, state) {
+            // No template says what such a resource should be, so a revert could not undo its drift.
+            Ok(_) if deploy.has_left_over(logical_id) => Err("the app no longer has it"),
+            parts => parts,
+        };
+        match parts {
             Ok(parts) => resources.extend(parts.into_iter().map(|mut part| {
                 part.identifier = provider::located(&part.identifier, account, region);
                 part.with_defaults()
