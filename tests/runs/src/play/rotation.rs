@@ -115,9 +115,14 @@ impl Player<'_> {
     /// Returns the ids of the queues and parameters of a stack that have the old password. The apps give no others a secret.
     fn with_old_password(&self, stack: StackName) -> Vec<String> {
         let cloud = self.account.cloud.borrow();
+        let published = self.checker.published(stack);
         let mut ids = Vec::new();
-        for id in self.checker.view.stack(stack).ids.values() {
-            let Some(resource) = cloud.resources.get(id) else { continue };
+        for (path, id) in &self.checker.view.stack(stack).ids {
+            // A resource that only stays for a retired export has no template from which it could get the new password.
+            let has_left_app = published.is_some_and(|template| {
+                template.resources.iter().all(|(slot, own)| own.path(*slot) != *path)
+            });
+            let Some(resource) = cloud.resources.get(id).filter(|_| !has_left_app) else { continue };
             let value = resource.value();
             let is_old = value.contains(SECRET.1) && !value.contains(ROTATED_SUFFIX);
             if is_old && [QUEUE, PARAMETER].contains(&resource.type_name.as_str()) {
