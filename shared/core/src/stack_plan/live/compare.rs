@@ -156,8 +156,13 @@ impl Differences {
     /// Whether a difference is already reported for this location, or for a child or parent of it.
     fn has_overlap_with(&self, location: &PropertyLocation) -> bool {
         let mut reported = self.deployed.iter().chain(&self.others).map(|difference| &difference.property);
-        reported.any(|name| name.starts_with(&location.name) || location.name.starts_with(name.as_str()))
+        reported.any(|name| is_at_or_below(name, &location.name) || is_at_or_below(&location.name, name))
     }
+}
+
+/// Whether a path, such as `RunConfig.MemoryInMB`, is the path `ancestor` or leads through it.
+pub(super) fn is_at_or_below(path: &str, ancestor: &str) -> bool {
+    path.strip_prefix(ancestor).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
 /// Whether a list may get items that are no drift: from AWS, or from other resources whose items cdkd cannot recognize.
@@ -623,6 +628,20 @@ mod tests {
                 assert_eq!(differences == Differences::default(), is_same, "{type_name}: {found}");
             }
         }
+    }
+
+    #[test]
+    fn drift_hides_no_change_of_a_property_with_a_longer_name() {
+        let schema = lookup("AWS::SQS::Queue").unwrap();
+        let deployed = json!({"RedrivePolicy": {"max": 1}});
+        let earlier = json!({"RedrivePolicy": {"max": 1, "maxReceiveCount": 3}});
+        let live = json!({"RedrivePolicy": {"max": 2, "maxReceiveCount": 4}});
+
+        let differences = compare(&schema, &deployed, Some(&earlier), &live);
+
+        let all = differences.deployed.iter().chain(&differences.others);
+        let names: Vec<&str> = all.map(|difference| difference.property.as_str()).collect();
+        assert_eq!(names, ["RedrivePolicy.max", "RedrivePolicy.maxReceiveCount"]);
     }
 
     #[test]

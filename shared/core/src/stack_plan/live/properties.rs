@@ -407,10 +407,7 @@ fn is_public_condition_key(name: &str) -> bool {
 
 /// Whether a difference is at a path, such as `RunConfig`, or below it.
 fn is_within(difference: &Difference, location: &str) -> bool {
-    difference
-        .property
-        .strip_prefix(location)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+    super::compare::is_at_or_below(&difference.property, location)
 }
 
 /// Whether a text looks like `ENABLED`, `db.t4g.small`, a schedule, or an identifier of AWS.
