@@ -389,7 +389,7 @@ impl Resolver {
 
         if let Some(key) = self.unpublished.get(name) {
             return error.hint(format!(
-                "a deploy of `{}` started to add, change or remove the export, and has not finished. If \
+                "a deploy or destroy of `{}` started to add, change or remove the export, and has not finished. If \
                  it is still running, wait for it; otherwise deploy that stack again. Then run this \
                  command again",
                 key.stack
