@@ -229,6 +229,10 @@ impl Scan {
         let size = if is_extension { size_in_header } else { self.overrides.size.unwrap_or(size_in_header) };
         let content_start = header_offset + TAR_BLOCK_SIZE;
         let content = content_start..content_start.checked_add(size).ok_or_else(not_a_tar_error)?;
+        // The padding of the content and the next header need offsets too.
+        if content.end > u64::MAX - 2 * TAR_BLOCK_SIZE {
+            return Err(not_a_tar_error());
+        }
 
         if is_extension {
             if size > MAX_DOCUMENT_BYTES {
@@ -680,6 +684,18 @@ mod tests {
             "layers": [descriptor(layer, layer_type)],
         });
         (manifest.to_string().into_bytes(), [(path(config), config), (path(layer), layer)])
+    }
+
+    #[test]
+    fn an_entry_whose_padding_ends_beyond_all_offsets_is_refused() {
+        let mut header = Header::new_gnu();
+        header.set_entry_type(EntryType::Directory);
+        header.set_size(u64::MAX - TAR_BLOCK_SIZE);
+        header.set_cksum();
+
+        let error = scan(header.as_bytes()).err().unwrap();
+
+        assert_eq!(error.message(), "its tar file is not a tar file");
     }
 
     #[test]
