@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cdkd_core::value::MASK;
 use serde_json::{Value, json};
 
 use super::{Player, dry_run, perform};
@@ -37,9 +38,16 @@ impl Player<'_> {
             }
         }
 
-        for step in STACKS.into_iter().flat_map(|stack| steps_of(&plan.plans, stack)) {
-            let is_overwritten =
-                before.get(text(step, "identifier")).is_some_and(|queue| overwrites(step, queue));
+        let steps =
+            STACKS.into_iter().flat_map(|stack| steps_of(&plan.plans, stack).map(move |step| (stack, step)));
+        for (stack, step) in steps {
+            // A plan may mask parts of an identifier, if they equal a value that a reference to a secret replaces.
+            let mut identifier = text(step, "identifier");
+            if identifier.contains(MASK) {
+                identifier =
+                    self.checker.view.stack(stack).ids.get(text(step, "id")).map_or("", String::as_str);
+            }
+            let is_overwritten = before.get(identifier).is_some_and(|queue| overwrites(step, queue));
 
             let mut expected = Value::Null;
             if is_overwritten && !is_named_as_not_compared(step) {
