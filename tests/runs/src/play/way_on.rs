@@ -29,12 +29,13 @@ impl Player<'_> {
             return None;
         }
 
-        let published =
-            STACKS.into_iter().filter_map(|name| Some((name, self.checker.published(name)?.clone())));
-        let stacks: BTreeMap<StackName, Stack> = published.collect();
-
+        let stacks = self.published_stacks();
         let mut own = stacks.iter().filter(|(name, _)| app_of(**name) == app);
         own.all(|(name, stack)| self.can_be_repeated(*name, stack)).then_some(LiveApp { app, stacks })
+    }
+
+    fn published_stacks(&self) -> BTreeMap<StackName, Stack> {
+        STACKS.into_iter().filter_map(|name| Some((name, self.checker.published(name)?.clone()))).collect()
     }
 
     /// Whether a live stack could be deployed once more. It cannot if what it looks up is gone, or if it declines the proxy stack that
@@ -191,10 +192,14 @@ impl Player<'_> {
         };
         let deploy = Deploy { app, options, adopts_resources: true, ..Deploy::default() };
         let last = self.apps.clone();
+        let mut before_last_edits = last.clone();
+        before_last_edits.edit(&[Edit::Revert(app)]);
+        // Several steps may have failed in a row. Then the app before the last edits has never been live either.
+        let live = last.with_stacks(self.published_stacks());
+
         let mut failures = Vec::new();
-        for (edits, moves_equal) in [(vec![], true), (vec![Edit::Revert(app)], false)] {
-            self.apps = last.clone();
-            self.apps.edit(&edits);
+        for (apps, moves_equal) in [(last, true), (before_last_edits, false), (live, false)] {
+            self.apps = apps;
             let repairs = STACKS.map(|name| {
                 [Edit::Set(name, Setting::Broken(false)), Edit::Set(name, Setting::Protected(false))]
             });
@@ -213,7 +218,7 @@ impl Player<'_> {
         }
         Err(Violation::new(
             Invariant::NoDeadEnd,
-            "neither the last app nor the one before can be deployed",
+            "neither the last app nor an earlier one can be deployed",
             &format!("{failures:?}"),
         ))
     }
