@@ -278,6 +278,9 @@ impl Run {
             .map(|object| serde_json::from_slice(&object.body));
         let result: Value = result.and_then(Result::ok).unwrap_or_default();
         account().tell(|| format!("  warnings: {}", result["warnings"]));
+        if let Some(error) = result["error"]["details"].get("rollback") {
+            account().tell(|| format!("  the rollback fails: {error}"));
+        }
         Self { result, ..run }
     }
 
