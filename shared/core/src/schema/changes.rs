@@ -31,16 +31,21 @@ pub fn changed(type_name: &str, before: &Value, desired: &Value) -> Vec<String> 
 /// Whether an update does harm if it sends a property again, because AWS cannot tell that the value is the same. For example, a
 /// database would be replaced by one from its old snapshot.
 pub(crate) fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
-    let path = PropertyPath::new([name]);
-    let facts = facts(&schema.type_name);
+    let request = &facts(&schema.type_name).request;
+    if request.carried_out_again.contains(&name) {
+        return true;
+    }
+    if request.needs_write_only_again {
+        return false;
+    }
 
-    // A write-only property is sent again blindly. If a change of it may replace the resource, so may the repetition.
-    let may_replace = !facts.request.needs_write_only_again
-        && schema.conditional_create_only.iter().any(|fixed| fixed.covers(&path));
-    facts.request.carried_out_again.contains(&name) || may_replace && schema.is_write_only(&path)
+    // AWS cannot compare a write-only property with its old value. If a change of it may replace the resource, so may the repetition.
+    let path = PropertyPath::new([name]);
+    let may_replace = schema.conditional_create_only.iter().any(|create_only| create_only.covers(&path));
+    may_replace && schema.is_write_only(&path)
 }
 
-/// Returns the property that an operation of a patch changes.
+/// Returns the property that an operation of a JSON Patch changes. Its path has `~1` for `/`, and `~0` for `~`.
 pub fn patched(operation: &Value) -> Option<String> {
     let name = operation["path"].as_str()?.strip_prefix('/')?;
     Some(name.replace("~1", "/").replace("~0", "~"))

@@ -70,10 +70,15 @@ fn coerce_value(object_shapes: &[&str], shape: &str, value: &mut Value) {
     }
 }
 
-/// Returns the number that JSON writes as this text, or else the integer that it spells.
+/// Parses a number that is written exactly as JSON would write it, or an integer in another spelling, such as `+7` or `007`.
 fn parse_number(text: &str) -> Option<Number> {
-    let written_as_json = text.parse().ok().filter(|number: &Number| number.to_string() == text);
-    written_as_json.or_else(|| text.parse::<i64>().ok().map(Number::from))
+    if let Ok(number) = text.parse::<Number>() {
+        let as_json = number.to_string();
+        if as_json == text {
+            return Some(number);
+        }
+    }
+    text.parse::<i64>().ok().map(Number::from)
 }
 
 /// Returns the path of the first value that does not have the type that the schema names, such as a list in the place of a boolean. Code
@@ -86,21 +91,33 @@ pub(crate) fn find_misfit(schema: &TypeSchema, properties: &Value) -> Option<Str
 }
 
 fn misfit_in_object(object_shapes: &[&str], position: usize, map: &Map<String, Value>) -> Option<String> {
-    members(object_shapes.get(position)?).find_map(|(name, shape)| {
-        let rest_of_path = misfit_in_value(object_shapes, shape, map.get(name)?)?;
-        Some(format!("{name}{rest_of_path}"))
-    })
+    for (name, shape) in members(object_shapes.get(position)?) {
+        let Some(value) = map.get(name) else { continue };
+        if let Some(rest_of_path) = misfit_in_value(object_shapes, shape, value) {
+            return Some(format!("{name}{rest_of_path}"));
+        }
+    }
+    None
 }
 
-/// Returns the rest of the path, which is empty for the value itself.
+/// Returns the path from this value to the first misfit in it. The path is empty if the value itself has the wrong type.
 fn misfit_in_value(object_shapes: &[&str], shape: &str, value: &Value) -> Option<String> {
-    let fits = match (Shape::parse(shape), value) {
-        (Shape::List(shape), Value::Array(items)) => {
-            return items.iter().find_map(|item| misfit_in_value(object_shapes, shape, item));
+    match (Shape::parse(shape), value) {
+        (Shape::List(item_shape), Value::Array(items)) => {
+            items.iter().find_map(|item| misfit_in_value(object_shapes, item_shape, item))
         }
         (Shape::Object(position), Value::Object(map)) => {
-            return misfit_in_object(object_shapes, position, map).map(|path| format!(".{path}"));
+            misfit_in_object(object_shapes, position, map).map(|path| format!(".{path}"))
         }
+        (shape, _) if is_accepted_as(shape, value) => None,
+        _ => Some(String::new()),
+    }
+}
+
+/// Whether a value may stand where the schema has this shape. The caller handles the lists and objects that it has to look into.
+fn is_accepted_as(shape: Shape<'_>, value: &Value) -> bool {
+    match (shape, value) {
+        // An object may be given as JSON in a string.
         (Shape::Object(_), Value::String(document)) => document.trim_start().starts_with('{'),
         (Shape::Integer | Shape::Number, Value::String(text)) => parse_number(text).is_some(),
         (Shape::Text, other) => !other.is_array() && !other.is_object(),
@@ -109,8 +126,7 @@ fn misfit_in_value(object_shapes: &[&str], shape: &str, value: &Value) -> Option
         | (Shape::Integer | Shape::Number, Value::Number(_))
         | (Shape::Boolean, Value::Bool(_)) => true,
         _ => false,
-    };
-    (!fits).then(String::new)
+    }
 }
 
 /// Whether the number is written as an integer. `1.0` and `1e3` are not.

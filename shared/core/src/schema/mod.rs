@@ -125,11 +125,13 @@ pub struct TypeSchema {
 ///
 /// The first call decompresses the table, which takes some milliseconds.
 pub fn lookup(type_name: &str) -> Option<Cow<'static, TypeSchema>> {
-    let Some(entry) = Entry::find(type_name) else {
-        let unknown = || TypeSchema { type_name: type_name.into(), ..TypeSchema::default() };
-        return may_be_registered(type_name).then(unknown).map(Cow::Owned);
-    };
-    entry.schema().map(Cow::Borrowed)
+    if let Some(entry) = Entry::find(type_name) {
+        return entry.schema().map(Cow::Borrowed);
+    }
+    if !may_be_registered(type_name) {
+        return None;
+    }
+    Some(Cow::Owned(TypeSchema { type_name: type_name.into(), ..TypeSchema::default() }))
 }
 
 /// Whether the table has a type.
@@ -137,13 +139,17 @@ pub fn is_listed(type_name: &str) -> bool {
     Entry::find(type_name).is_some()
 }
 
-/// Whether the registry of an account may have a type that the table lacks: a newer one, a private one, or one of a third party. The
-/// types of the Serverless Application Model are macros.
+/// Whether the registry of an account may have a type that the table lacks: a newer one, a private one, or one of a third party.
 fn may_be_registered(type_name: &str) -> bool {
-    let is_valid_part =
-        |part: &str| part.len() >= 2 && part.chars().all(|letter| letter.is_ascii_alphanumeric());
-    let is_custom_or_macro = is_custom(type_name) || type_name.starts_with("AWS::Serverless::");
-    type_name.split("::").count() == 3 && type_name.split("::").all(is_valid_part) && !is_custom_or_macro
+    // A macro expands the types of the Serverless Application Model, so they are in no registry.
+    if is_custom(type_name) || type_name.starts_with("AWS::Serverless::") {
+        return false;
+    }
+    type_name.split("::").count() == 3 && type_name.split("::").all(is_valid_in_type_name)
+}
+
+fn is_valid_in_type_name(part: &str) -> bool {
+    part.len() >= 2 && part.chars().all(|letter| letter.is_ascii_alphanumeric())
 }
 
 /// Parts of names, in lower case, that secrets have.
@@ -157,7 +163,8 @@ pub(crate) fn has_secret_word(name: &str) -> bool {
 
 /// Masks the texts in an attribute that may be secrets by their names, at any depth.
 pub fn mask_secrets(name: &str, value: &mut Value) {
-    mask(name, false, value);
+    let is_inside_secret = false;
+    mask(name, is_inside_secret, value);
 }
 
 /// Does the work of [`mask_secrets`]. `is_inside_secret` says whether an enclosing value has a name that suggests a secret.
@@ -180,7 +187,7 @@ fn mask(name: &str, is_inside_secret: bool, value: &mut Value) {
 impl TypeSchema {
     /// Returns how a resource with these properties takes tags, if it does.
     pub(crate) fn tagging_with(&self, properties: &Value) -> Option<&Tagging> {
-        let properties_forbidding_tags = crate::resource_types::facts(&self.type_name).request.no_tags_with;
+        let properties_forbidding_tags = facts(&self.type_name).request.no_tags_with;
         if properties_forbidding_tags.iter().any(|name| properties.get(name).is_some()) {
             return None;
         }
@@ -199,7 +206,9 @@ impl TypeSchema {
     fn apply_facts(&mut self) {
         name::apply_naming_facts(self);
         let facts = facts(&self.type_name);
-        self.reference = facts.attributes.reference.map(str::to_owned).or(self.reference.take());
+        if let Some(property) = facts.attributes.reference {
+            self.reference = Some(property.to_owned());
+        }
         if facts.cloudformation.needs_template {
             // Such a type is deployed through CloudFormation. Without handlers, it does not count as provisionable.
             self.handlers.clear();
@@ -221,33 +230,25 @@ impl TypeSchema {
     pub fn from_schema_alone(schema: &Value) -> Option<Self> {
         let type_name = schema.get("typeName")?.as_str()?.to_owned();
         let paths = |key: &str| sorted(read_paths(schema.get(key)));
-        let handlers = schema.get("handlers");
         let create_only = paths("createOnlyProperties");
         let write_only = paths("writeOnlyProperties");
+
         // Some schemas also declare a property read-only that a create may set
         // (`AWS::Signer::SigningProfile.ProfileName`).
         let mut read_only = paths("readOnlyProperties");
         read_only.retain(|path| !create_only.iter().chain(&write_only).any(|settable| path.covers(settable)));
         let set_by_aws =
             |name: &str| read_only.iter().any(|path| matches!(path.segments(), [top] if top == name));
+
         Some(Self {
             shapes: Shapes::from_schema(schema, set_by_aws),
-            handlers: Handler::ALL
-                .into_iter()
-                .filter(|handler| handlers.is_some_and(|handlers| handlers.get(handler.key()).is_some()))
-                .collect(),
+            handlers: read_handlers(schema),
             create_only,
             conditional_create_only: paths("conditionalCreateOnlyProperties"),
             read_only,
             write_only,
             primary_identifier: read_paths(schema.get("primaryIdentifier")),
-            additional_identifiers: schema
-                .get("additionalIdentifiers")
-                .and_then(Value::as_array)
-                .map(|identifiers| {
-                    identifiers.iter().map(|identifier| read_paths(Some(identifier))).collect()
-                })
-                .unwrap_or_default(),
+            additional_identifiers: read_additional_identifiers(schema),
             required: sorted(read_strings(schema.get("required"))),
             delete_then_create: schema.get("replacementStrategy").and_then(Value::as_str)
                 == Some("delete_then_create"),
@@ -288,30 +289,35 @@ impl TypeSchema {
     /// The table lacks properties that accept any value, so those that the template sets count as well. If
     /// nothing is known about the type, every attribute is possible.
     pub fn may_have_attribute(&self, name: &str, properties: &Value) -> bool {
-        let top = name.split('.').next().unwrap_or(name);
         let known_names = self.attribute_names();
-        known_names.is_empty()
-            || known_names.iter().any(|known| *known == top || *known == "*")
-            || properties.get(top).is_some()
-            || reference::has_alias(&self.type_name, name)
+        let accepts_any_name = known_names.is_empty() || known_names.contains(&"*");
+        if accepts_any_name {
+            return true;
+        }
+
+        let top = name.split('.').next().unwrap_or(name);
+        let is_property = known_names.contains(&top) || properties.get(top).is_some();
+        is_property || reference::has_alias(&self.type_name, name)
     }
 
     /// The names of the properties, as far as the table has them.
     pub fn attribute_names(&self) -> Vec<&str> {
-        let paths = [
+        let path_lists = [
             &self.read_only,
             &self.primary_identifier,
             &self.create_only,
             &self.conditional_create_only,
             &self.write_only,
         ];
-        let top_level_names = paths.into_iter().flatten().chain(self.additional_identifiers.iter().flatten());
-        let top_level_names = top_level_names.filter_map(|path| path.segments().first()).map(String::as_str);
-        let members = self.shapes.members();
-        top_level_names
-            .chain(self.required.iter().chain(&self.more_attributes).map(String::as_str))
-            .chain(members)
-            .collect()
+
+        let mut names: Vec<&str> = Vec::new();
+        for paths in path_lists.into_iter().chain(&self.additional_identifiers) {
+            names.extend(paths.iter().filter_map(|path| path.segments().first()).map(String::as_str));
+        }
+        names.extend(self.required.iter().map(String::as_str));
+        names.extend(self.more_attributes.iter().map(String::as_str));
+        names.extend(self.shapes.members());
+        names
     }
 
     /// Whether only AWS sets the value at this path.
@@ -445,6 +451,16 @@ fn split_paths(text: &str) -> Vec<PropertyPath> {
     text.split(',').filter_map(PropertyPath::parse).collect()
 }
 
+fn read_handlers(schema: &Value) -> Vec<Handler> {
+    let Some(offered) = schema.get("handlers") else { return Vec::new() };
+    Handler::ALL.into_iter().filter(|handler| offered.get(handler.key()).is_some()).collect()
+}
+
+fn read_additional_identifiers(schema: &Value) -> Vec<Vec<PropertyPath>> {
+    let Some(Value::Array(identifiers)) = schema.get("additionalIdentifiers") else { return Vec::new() };
+    identifiers.iter().map(|identifier| read_paths(Some(identifier))).collect()
+}
+
 fn read_strings(value: Option<&Value>) -> Vec<String> {
     let items = value.and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     items.iter().filter_map(Value::as_str).map(str::to_owned).collect()
@@ -482,14 +498,11 @@ fn resolve<'s>(schema: &'s Value, mut node: &'s Value) -> Option<&'s Value> {
 /// Returns the values of the properties that name a resource.
 pub(crate) fn names_in(type_name: &str, properties: &Value) -> Value {
     let schema = lookup(type_name).unwrap_or_default();
-    let own_name = schema.name.iter().map(|naming| naming.property.as_str());
-    schema
-        .primary_identifier
-        .iter()
-        .map(PropertyPath::top)
-        .chain(own_name)
-        .map(|name| properties[name].clone())
-        .collect()
+    let mut naming_properties: Vec<&str> = schema.primary_identifier.iter().map(PropertyPath::top).collect();
+    if let Some(rule) = &schema.name {
+        naming_properties.push(&rule.property);
+    }
+    naming_properties.into_iter().map(|name| properties[name].clone()).collect()
 }
 
 #[cfg(test)]

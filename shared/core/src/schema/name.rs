@@ -77,10 +77,7 @@ impl NameRule {
 
     /// Builds the name. Returns `None` if the hash and the suffix alone use up the allowed length.
     fn compose(&self, seed: &NameSeed<'_>, properties: &Value) -> Option<String> {
-        let suffix = self
-            .suffix
-            .filter(|suffix| properties.get(suffix.when).and_then(scalar).as_deref() == Some("true"))
-            .map_or("", |suffix| suffix.text);
+        let suffix = self.needed_suffix(properties);
         let separator = self.separator.map(String::from).unwrap_or_default();
         let room_before_hash = self.max_length.checked_sub(HASH_LENGTH + separator.len() + suffix.len())?;
         if room_before_hash == 0 {
@@ -104,6 +101,13 @@ impl NameRule {
         Some(words.join(&separator) + suffix)
     }
 
+    /// Returns the ending that these properties require, such as `.fifo` for a FIFO queue, or an empty text.
+    fn needed_suffix(&self, properties: &Value) -> &'static str {
+        let Some(suffix) = self.suffix else { return "" };
+        let is_switched_on = properties.get(suffix.when).and_then(scalar).as_deref() == Some("true");
+        if is_switched_on { suffix.text } else { "" }
+    }
+
     /// Replaces other characters by the separator. Several of them become one separator, because some
     /// services refuse names with `--`.
     fn with_allowed_characters(&self, text: &str) -> String {
@@ -125,63 +129,22 @@ impl NameRule {
     /// name that the service refuses would break a correct template. [`apply_naming_facts`] adds naming rules for
     /// some of these types.
     pub(super) fn from_schema(type_name: &str, schema: &Value) -> Option<Self> {
-        let last_part_of_type = type_name.rsplit("::").next()?.to_ascii_lowercase();
-        let top_level_properties = |key: &str| -> Vec<String> {
-            read_strings(schema.get(key))
-                .iter()
-                .filter_map(|pointer| pointer.strip_prefix("/properties/"))
-                .filter(|path| !path.contains('/'))
-                .map(str::to_owned)
-                .collect()
-        };
-        // The name is among the properties that cannot be changed. cdkd sets none that AWS or the template has to set, and none that a
-        // rule of the schema mentions, because setting it might break that rule.
-        let unchangeable =
-            [top_level_properties("createOnlyProperties"), top_level_properties("primaryIdentifier")]
-                .concat();
-        let set_by_others =
-            [top_level_properties("readOnlyProperties"), read_strings(schema.get("required"))].concat();
-        let combination_rules: String =
-            ["oneOf", "anyOf", "allOf", "requiredXor", "requiredOr", "dependentExcluded"]
-                .iter()
-                .filter_map(|key| Some(schema.get(key)?.to_string()))
-                .collect();
+        let property = find_name_property(type_name, schema)?;
 
-        // `QueueName` is preferred to `Name`, and `Name` to the name of a part (`FilterName` of a metric
-        // filter).
-        let rank = |property: &str| {
-            let property = property.to_ascii_lowercase();
-            let stem = property.strip_suffix("name")?;
-            match stem {
-                _ if stem == last_part_of_type => Some(0),
-                "" => Some(1),
-                _ if last_part_of_type.ends_with(stem) => Some(2),
-                _ => None,
-            }
-        };
-
-        let mut candidates: Vec<(usize, &String)> = unchangeable
-            .iter()
-            .filter(|property| {
-                !set_by_others.contains(property) && !combination_rules.contains(&format!("\"{property}\""))
-            })
-            .filter_map(|property| Some((rank(property)?, property)))
-            .collect();
-        candidates.sort();
-        let (_, property) = candidates.first()?;
-
-        // The best candidate has to be a free string with a pattern that cdkd understands, and with room for a long enough name.
-        let node = resolve(schema, schema.get("properties")?.get(property)?)?;
-        if node.get("type")?.as_str()? != "string" || node.get("enum").is_some() {
+        let node = resolve(schema, schema.get("properties")?.get(&property)?)?;
+        let is_free_text = node.get("type")?.as_str()? == "string" && node.get("enum").is_none();
+        if !is_free_text {
             return None;
         }
+
         let pattern = Pattern::parse(node.get("pattern")?.as_str()?)?;
-        let limit = |key: &str| node.get(key).and_then(Value::as_u64).and_then(|n| usize::try_from(n).ok());
-        let max_length = pattern.max_length.into_iter().chain(limit("maxLength")).min()?;
-        if max_length < SHORTEST_NAME || limit("minLength").is_some_and(|min| min > SHORTEST_NAME) {
+        // The pattern and `maxLength` may each set a limit, and the lower one applies.
+        let max_length = pattern.max_length.into_iter().chain(read_length(node, "maxLength")).min()?;
+        let min_length = read_length(node, "minLength").unwrap_or(0);
+        if max_length < SHORTEST_NAME || min_length > SHORTEST_NAME {
             return None;
         }
-        Some(Self::new((*property).clone(), max_length, pattern.lower_case, pattern.separator))
+        Some(Self::new(property, max_length, pattern.lower_case, pattern.separator))
     }
 
     /// Reads the text that [`fmt::Display`] writes.
@@ -190,12 +153,9 @@ impl NameRule {
         let property = words.next()?.to_owned();
         let max_length = words.next()?.parse().ok()?;
         let case_and_separator = words.next()?;
-        Some(Self::new(
-            property,
-            max_length,
-            case_and_separator.starts_with('a'),
-            case_and_separator.chars().nth(1),
-        ))
+        let lower_case = case_and_separator.starts_with('a');
+        let separator = case_and_separator.chars().nth(1);
+        Some(Self::new(property, max_length, lower_case, separator))
     }
 }
 
@@ -207,6 +167,62 @@ impl fmt::Display for NameRule {
         let separator = self.separator.map(String::from).unwrap_or_default();
         write!(f, "{}:{}:{case}{separator}", self.property, self.max_length)
     }
+}
+
+/// Returns the property that most likely is the optional name of a type. It is among those that cannot be changed.
+fn find_name_property(type_name: &str, schema: &Value) -> Option<String> {
+    let last_part_of_type = type_name.rsplit("::").next()?.to_ascii_lowercase();
+    let mut unchangeable = top_level_properties(schema, "createOnlyProperties");
+    unchangeable.extend(top_level_properties(schema, "primaryIdentifier"));
+
+    // cdkd sets no property that AWS or the template has to set.
+    let mut set_by_others = top_level_properties(schema, "readOnlyProperties");
+    set_by_others.extend(read_strings(schema.get("required")));
+    // Nor does it set one that a rule of the schema mentions, because that might break the rule.
+    let combination_rules: String =
+        ["oneOf", "anyOf", "allOf", "requiredXor", "requiredOr", "dependentExcluded"]
+            .iter()
+            .filter_map(|key| Some(schema.get(key)?.to_string()))
+            .collect();
+
+    let mut candidates: Vec<(usize, String)> = Vec::new();
+    for property in unchangeable {
+        if set_by_others.contains(&property) || combination_rules.contains(&format!("\"{property}\"")) {
+            continue;
+        }
+        if let Some(rank) = rank_as_name(&property, &last_part_of_type) {
+            candidates.push((rank, property));
+        }
+    }
+    let (_, best) = candidates.into_iter().min()?;
+    Some(best)
+}
+
+/// Says how well a property fits as the name, where 0 is best. `QueueName` of a queue is preferred to `Name`, and `Name` to
+/// `FilterName` of a metric filter. Returns `None` for any other property.
+fn rank_as_name(property: &str, last_part_of_type: &str) -> Option<usize> {
+    let property = property.to_ascii_lowercase();
+    let stem = property.strip_suffix("name")?;
+    match stem {
+        _ if stem == last_part_of_type => Some(0),
+        "" => Some(1),
+        _ if last_part_of_type.ends_with(stem) => Some(2),
+        _ => None,
+    }
+}
+
+/// Returns the properties that a schema lists under `key`, without the nested ones.
+fn top_level_properties(schema: &Value, key: &str) -> Vec<String> {
+    read_strings(schema.get(key))
+        .iter()
+        .filter_map(|pointer| pointer.strip_prefix("/properties/"))
+        .filter(|path| !path.contains('/'))
+        .map(str::to_owned)
+        .collect()
+}
+
+fn read_length(node: &Value, key: &str) -> Option<usize> {
+    usize::try_from(node.get(key)?.as_u64()?).ok()
 }
 
 /// Returns the first 50 bits of a SHA-256 in lower-case base32. The hash covers the parts of the seed, one on
@@ -242,10 +258,26 @@ impl CharacterSet {
         Self(text.bytes().filter(u8::is_ascii).fold(0, |set, byte| set | 1 << byte))
     }
 
+    /// Returns the characters that `\w` stands for.
+    fn word_characters() -> Self {
+        Self::from_text(&[LOWER, UPPER, DIGITS, "_"].concat())
+    }
+
+    fn insert_all(&mut self, other: Self) {
+        self.0 |= other.0;
+    }
+
     fn contains_all(self, text: &str) -> bool {
         let wanted = Self::from_text(text).0;
         self.0 & wanted == wanted
     }
+}
+
+/// A character class with its quantifier, such as `[a-z0-9-]{1,30}`.
+struct RepeatedClass {
+    characters: CharacterSet,
+    /// `None` means that there is no limit.
+    max_repetitions: Option<usize>,
 }
 
 const LOWER: &str = "abcdefghijklmnopqrstuvwxyz";
@@ -257,79 +289,89 @@ impl Pattern {
     /// patterns have this form. Returns `None` for all others: groups, alternatives, negated classes and
     /// look-ahead.
     fn parse(pattern: &str) -> Option<Self> {
-        let mut rest = pattern.trim_start_matches('^').trim_end_matches('$');
-        let mut classes: Vec<(CharacterSet, Option<usize>)> = Vec::new();
-        while !rest.is_empty() {
-            let (set, after) = parse_class(rest)?;
-            let (max_repetitions, after) = parse_quantifier(after)?;
-            classes.push((set, max_repetitions));
-            rest = after;
-        }
-        // The names that cdkd creates start with a letter, end with a letter or digit, and may contain all of
-        // these characters in between.
-        let allowed_inside = |wanted: &str| {
-            classes
-                .iter()
-                .filter(|(_, max_repetitions)| *max_repetitions != Some(1))
-                .all(|(set, _)| set.contains_all(wanted))
-        };
-        // `allowed_inside` skips the classes that match only one character, whereas `allowed_everywhere` asks all of them.
-        let allowed_everywhere = |wanted: &str| classes.iter().all(|(set, _)| set.contains_all(wanted));
-        let allows_digits =
-            classes.iter().skip(1).all(|(set, _)| set.contains_all(DIGITS)) && allowed_inside(DIGITS);
-        if classes.is_empty() || !allows_digits || !allowed_everywhere(LOWER) {
+        let classes = parse_classes(pattern)?;
+        let (_, after_first) = classes.split_first()?;
+
+        // The names that cdkd creates start with a letter, and may have letters and digits at any other position.
+        let allows_digits = all_allow(after_first, DIGITS) && all_repeated_allow(&classes, DIGITS);
+        if !allows_digits || !all_allow(&classes, LOWER) {
             return None;
         }
         Some(Self {
             // The sum is `None` as soon as one class may repeat without limit.
-            max_length: classes.iter().map(|(_, max_repetitions)| *max_repetitions).sum(),
-            lower_case: !allowed_everywhere(UPPER),
-            separator: ['-', '_'].into_iter().find(|c| allowed_inside(&c.to_string())),
+            max_length: classes.iter().map(|class| class.max_repetitions).sum(),
+            lower_case: !all_allow(&classes, UPPER),
+            separator: ['-', '_']
+                .into_iter()
+                .find(|separator| all_repeated_allow(&classes, &separator.to_string())),
         })
     }
+}
+
+fn all_allow(classes: &[RepeatedClass], characters: &str) -> bool {
+    classes.iter().all(|class| class.characters.contains_all(characters))
+}
+
+/// Like [`all_allow`], but skips the classes that match only one character. Those usually restrict the first or last one of a name.
+fn all_repeated_allow(classes: &[RepeatedClass], characters: &str) -> bool {
+    let mut repeated = classes.iter().filter(|class| class.max_repetitions != Some(1));
+    repeated.all(|class| class.characters.contains_all(characters))
+}
+
+fn parse_classes(pattern: &str) -> Option<Vec<RepeatedClass>> {
+    let mut rest = pattern.trim_start_matches('^').trim_end_matches('$');
+    let mut classes = Vec::new();
+    while !rest.is_empty() {
+        let (characters, after_class) = parse_class(rest)?;
+        let (max_repetitions, after_quantifier) = parse_quantifier(after_class)?;
+        classes.push(RepeatedClass { characters, max_repetitions });
+        rest = after_quantifier;
+    }
+    Some(classes)
 }
 
 /// Parses `[…]` or `\w`. Returns the characters and the rest of the pattern.
 fn parse_class(text: &str) -> Option<(CharacterSet, &str)> {
     if let Some(rest) = text.strip_prefix("\\w") {
-        return Some((CharacterSet::from_text(&[LOWER, UPPER, DIGITS, "_"].concat()), rest));
+        return Some((CharacterSet::word_characters(), rest));
     }
-    let mut chars = text.strip_prefix('[')?.chars().peekable();
-    let mut character_bits = 0_u128;
-    // The previous character, if it can begin a range such as `a-z`.
-    let mut range_start = None::<char>;
-    let mut is_first = true;
-    loop {
-        let c = chars.next()?;
-        match c {
-            '^' if is_first => return None,
-            ']' => break,
-            '\\' => match chars.next()? {
-                'w' => character_bits |= CharacterSet::from_text(&[LOWER, UPPER, DIGITS, "_"].concat()).0,
-                'd' => character_bits |= CharacterSet::from_text(DIGITS).0,
-                's' => character_bits |= CharacterSet::from_text(" ").0,
-                escaped if escaped.is_ascii_alphanumeric() => return None,
-                escaped => character_bits |= CharacterSet::from_text(&escaped.to_string()).0,
-            },
-            '-' if range_start.is_some()
-                && chars.peek().is_some_and(|next| *next != ']' && *next != '\\') =>
-            {
-                let from = range_start?;
-                let to = chars.next()?;
-                character_bits |= (from..=to)
-                    .fold(0, |range_bits, c| range_bits | CharacterSet::from_text(&c.to_string()).0);
-                range_start = None;
-                is_first = false;
-                continue;
-            }
-            c => character_bits |= CharacterSet::from_text(&c.to_string()).0,
-        }
-        range_start = (c != '\\').then_some(c);
-        is_first = false;
+    let is_negated = text.starts_with("[^");
+    if is_negated {
+        return None;
     }
 
-    // The characters that have not been consumed are the rest of the pattern.
-    Some((CharacterSet(character_bits), text.get(text.len() - chars.collect::<String>().len()..)?))
+    let mut chars = text.strip_prefix('[')?.chars();
+    let mut allowed = CharacterSet(0);
+    // The previous character, if it can begin a range such as `a-z`.
+    let mut range_start: Option<char> = None;
+    loop {
+        let character = chars.next()?;
+        match (character, range_start.take()) {
+            (']', _) => return Some((allowed, chars.as_str())),
+            ('\\', _) => allowed.insert_all(parse_escape(chars.next()?)?),
+            // Before the end of the class or an escape, `-` stands for itself.
+            ('-', Some(first)) if !chars.as_str().starts_with([']', '\\']) => {
+                let last = chars.next()?;
+                let range: String = (first..=last).collect();
+                allowed.insert_all(CharacterSet::from_text(&range));
+            }
+            _ => {
+                allowed.insert_all(CharacterSet::from_text(&character.to_string()));
+                range_start = Some(character);
+            }
+        }
+    }
+}
+
+/// Returns what a character stands for after a backslash, or `None` for an escape that cdkd does not know, such as `\p`.
+fn parse_escape(escaped: char) -> Option<CharacterSet> {
+    match escaped {
+        'w' => Some(CharacterSet::word_characters()),
+        'd' => Some(CharacterSet::from_text(DIGITS)),
+        's' => Some(CharacterSet::from_text(" ")),
+        _ if escaped.is_ascii_alphanumeric() => None,
+        _ => Some(CharacterSet::from_text(&escaped.to_string())),
+    }
 }
 
 /// Parses `*`, `+`, `{n}`, `{n,}`, `{n,m}` or nothing. Returns the largest number of repetitions, or `None`

@@ -23,7 +23,10 @@ impl PropertyPath {
     pub fn parse(text: &str) -> Option<Self> {
         let bare = text.strip_prefix("/properties/").unwrap_or(text);
         let segments: Vec<String> = bare.split('/').map(str::to_owned).collect();
-        (!segments.iter().any(String::is_empty)).then_some(Self(segments))
+        if segments.iter().any(String::is_empty) {
+            return None;
+        }
+        Some(Self(segments))
     }
 
     /// Creates a path from its segments.
@@ -94,16 +97,19 @@ pub fn loosely_equal(a: &Value, b: &Value) -> bool {
         (Value::Object(a), Value::Object(b)) => {
             a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| loosely_equal(a, b)))
         }
-        (Value::Number(a), Value::Number(b)) => {
-            a == b || ((a.is_f64() || b.is_f64()) && equal_as_floats(a, b))
-        }
+        (Value::Number(a), Value::Number(b)) => is_same_number(a, b),
         _ => a == b || scalar(a).is_some_and(|text| Some(text) == scalar(b)),
     }
 }
 
-/// Compares numbers as floating-point values. Two integers must not be compared like this, because large ones
-/// would lose their last digits.
-fn equal_as_floats(a: &Number, b: &Number) -> bool {
+fn is_same_number(a: &Number, b: &Number) -> bool {
+    if a == b {
+        return true;
+    }
+    // Two integers must not be compared as floating-point values, because large ones would lose their last digits.
+    if !a.is_f64() && !b.is_f64() {
+        return false;
+    }
     a.as_f64().is_some_and(|a| b.as_f64() == Some(a))
 }
 
@@ -132,30 +138,53 @@ fn differs(path: &[String], value_type: ValueType<'_>, old: Option<&Value>, new:
         Value::Array(_) => {
             // A path that omits `*` goes on unchanged in the items.
             let rest = if segment == "*" { rest } else { path };
-            let count_items = |value: Option<&Value>| value.and_then(Value::as_array).map_or(0, Vec::len);
-            (0..count_items(old).max(count_items(new))).any(|i| {
-                differs(rest, value_type.item(), old.and_then(|v| v.get(i)), new.and_then(|v| v.get(i)))
-            })
+            any_item_differs(rest, value_type.item(), old, new)
         }
-        Value::Object(_) => {
-            let member_differs = |name: &String| {
-                let [old, new] = [old, new].map(|object| object?.get(name));
-                differs(rest, value_type.member(name), old, new)
-            };
-            if segment != "*" {
-                return member_differs(segment);
-            }
-            [old, new]
-                .into_iter()
-                .flatten()
-                .filter_map(Value::as_object)
-                .flat_map(Map::keys)
-                .any(member_differs)
+        Value::Object(_) if segment == "*" => {
+            let mut names = member_names(old).chain(member_names(new));
+            names.any(|name| member_differs(name, rest, value_type, old, new))
         }
+        Value::Object(_) => member_differs(segment, rest, value_type, old, new),
         // A scalar may stand where the schema has an object, as the result of an expression or as JSON in a
         // string. Then the whole value is compared.
         _ => differs(&[], value_type, old, new),
     }
+}
+
+/// Compares two lists position by position, at `path` within the items.
+fn any_item_differs(
+    path: &[String],
+    item_type: ValueType<'_>,
+    old: Option<&Value>,
+    new: Option<&Value>,
+) -> bool {
+    let length = count_items(old).max(count_items(new));
+    (0..length).any(|index| {
+        let old_item = old.and_then(|list| list.get(index));
+        let new_item = new.and_then(|list| list.get(index));
+        differs(path, item_type, old_item, new_item)
+    })
+}
+
+/// Compares the member `name` of two objects, at `path` within that member.
+fn member_differs(
+    name: &str,
+    path: &[String],
+    object_type: ValueType<'_>,
+    old: Option<&Value>,
+    new: Option<&Value>,
+) -> bool {
+    let old_member = old.and_then(|object| object.get(name));
+    let new_member = new.and_then(|object| object.get(name));
+    differs(path, object_type.member(name), old_member, new_member)
+}
+
+fn count_items(list: Option<&Value>) -> usize {
+    list.and_then(Value::as_array).map_or(0, Vec::len)
+}
+
+fn member_names(object: Option<&Value>) -> impl Iterator<Item = &String> {
+    object.and_then(Value::as_object).into_iter().flat_map(Map::keys)
 }
 
 fn remove(path: &[String], value: &mut Value) -> bool {
@@ -167,11 +196,7 @@ fn remove(path: &[String], value: &mut Value) -> bool {
                 map.clear();
                 return had_entries;
             }
-            let mut has_removed = false;
-            for value in map.values_mut() {
-                has_removed |= remove(rest, value);
-            }
-            has_removed
+            remove_in_each(rest, map.values_mut())
         }
         Value::Object(map) if rest.is_empty() => map.shift_remove(segment).is_some(),
         Value::Object(map) => {
@@ -189,14 +214,19 @@ fn remove(path: &[String], value: &mut Value) -> bool {
                 items.clear();
                 return had_items;
             }
-            let mut has_removed = false;
-            for item in items {
-                has_removed |= remove(rest, item);
-            }
-            has_removed
+            remove_in_each(rest, items.iter_mut())
         }
         _ => false,
     }
+}
+
+/// Removes `path` in all of the values. Returns whether any of them had it.
+fn remove_in_each<'v>(path: &[String], values: impl Iterator<Item = &'v mut Value>) -> bool {
+    let mut has_removed = false;
+    for value in values {
+        has_removed |= remove(path, value);
+    }
+    has_removed
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 //! `properties.txt` has a line for each type: its name, and its objects, separated by `;`. The first object has the properties of
 //! the resource. The members of an object are separated by commas. `!` after a name says that the member is required, and `:`
 //! with a number that it is the object at this position, or a list of such objects. The member `*` allows all other names.
+//!
+//! For example, `Name!,Tags:1;Key!,Value` has the required property `Name`, and `Tags`, whose objects need a `Key` and may have a `Value`.
 
 use std::sync::LazyLock;
 
@@ -70,16 +72,22 @@ pub(crate) fn document_on_path<'p>(type_name: &str, path: &'p [String]) -> Optio
 /// Returns the objects in the line of a type, or none if the table lacks the type.
 fn objects_of_type(type_name: &str) -> Vec<&'static str> {
     let line_start = format!("\n{type_name} ");
-    let line = memchr::memmem::find(TABLE.as_bytes(), line_start.as_bytes())
-        .and_then(|at| TABLE.get(at + line_start.len()..)?.lines().next());
-    line.into_iter().flat_map(|line| line.split(';')).collect()
+    let Some(position) = memchr::memmem::find(TABLE.as_bytes(), line_start.as_bytes()) else {
+        return Vec::new();
+    };
+    let rest_of_table = TABLE.get(position + line_start.len()..).unwrap_or_default();
+    let Some(line) = rest_of_table.lines().next() else { return Vec::new() };
+    line.split(';').collect()
 }
 
 /// Compares a value with the object at `position`, and adds the mistakes to `found`. `prefix` is the path of the value with a dot at its
 /// end, or empty for the properties themselves.
 fn compare(objects: &[&'static str], position: usize, value: &Value, prefix: &str, found: &mut Vec<Mistake>) {
-    for item in value.as_array().into_iter().flatten() {
-        compare(objects, position, item, prefix, found);
+    if let Value::Array(items) = value {
+        for item in items {
+            compare(objects, position, item, prefix, found);
+        }
+        return;
     }
     let (Some(given), Some(object)) = (value.as_object(), objects.get(position)) else { return };
 
@@ -93,11 +101,7 @@ fn compare(objects: &[&'static str], position: usize, value: &Value, prefix: &st
             }
             Some(_) => {}
             None => {
-                let meant_by_typo = unset
-                    .iter()
-                    .filter_map(|member| Some((typos(name, member.name)?, member.name)))
-                    .min()
-                    .map(|(_, name)| name);
+                let meant_by_typo = find_meant_by_typo(name, &unset);
                 let meant = meant_by_typo.or_else(|| nearest(name, unset.iter().map(|member| member.name)));
                 // A misspelt property is not missing as well.
                 unset.retain(|member| Some(member.name) != meant_by_typo);
@@ -107,6 +111,18 @@ fn compare(objects: &[&'static str], position: usize, value: &Value, prefix: &st
     }
     let missing = unset.into_iter().filter(|member| member.is_required);
     found.extend(missing.map(|member| Mistake::Missing { path: format!("{prefix}{}", member.name) }));
+}
+
+/// Returns the member of which `written` is a misspelling. Of several, it is the one with the fewest typos.
+fn find_meant_by_typo(written: &str, members: &[&Member]) -> Option<&'static str> {
+    let mut candidates = Vec::new();
+    for member in members {
+        if let Some(typo_count) = typos(written, member.name) {
+            candidates.push((typo_count, member.name));
+        }
+    }
+    let (_, name) = candidates.into_iter().min()?;
+    Some(name)
 }
 
 /// Parses a member such as `Rules!:3`.

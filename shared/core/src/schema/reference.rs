@@ -50,9 +50,10 @@ pub fn reference(type_name: &str, identifier: &str, model: &Value) -> String {
         _ => referred_property(type_name),
     };
     let Some(property) = property else { return identifier.to_owned() };
-    identifier_part(type_name, identifier, property)
-        .or_else(|| attribute(type_name, model, property).and_then(scalar))
-        .unwrap_or_else(|| identifier.to_owned())
+    if let Some(part) = identifier_part(type_name, identifier, property) {
+        return part;
+    }
+    attribute(type_name, model, property).and_then(scalar).unwrap_or_else(|| identifier.to_owned())
 }
 
 /// Returns the identifier for Cloud Control of a resource that CloudFormation has created: the reverse of [`reference()`].
@@ -88,56 +89,79 @@ pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Valu
         return Some(reference.to_owned());
     }
     if !reference.contains('|')
-        && let Some(identifier) =
-            facts(type_name).identifier.identifier_of_properties.and_then(|find| find(model))
+        && let Some(identifier_of) = facts(type_name).identifier.identifier_of_properties
+        && let Some(identifier) = identifier_of(model)
     {
         return Some(identifier);
     }
 
-    // For some types, a part that the model lacks can be computed from the physical id.
-    let computed_part =
-        facts(type_name).identifier.missing_identifier_part.and_then(|find| find(reference, model));
-    let mut model = model.clone();
-    if let (Some((name, value)), Some(model)) = (computed_part, model.as_object_mut()) {
-        model.entry(name).or_insert(value.into());
-    }
-    // The physical id may have another form than the properties, such as a domain name without its last dot.
+    let mut model = model_with_computed_part(type_name, reference, model);
+    // The identifier has to lead back to the physical id, which may have another form than the properties, such as a domain name
+    // without its last dot.
     if let Some(from_model) = identifier(schema, &model)
-        .filter(|from_model| self::reference(type_name, from_model, &model) == reference)
+        && self::reference(type_name, &from_model, &model) == reference
     {
         return Some(from_model);
     }
 
-    // A template has all parts but the one that AWS generates. The physical id is that part, unless the schema says which property
-    // `Ref` returns.
-    let identifier_paths = &schema.primary_identifier;
-    let generated_parts: Vec<_> = identifier_paths
-        .iter()
-        .filter(|name| identifier_paths.len() == 1 || schema.is_read_only(name))
-        .collect();
-    let only_generated_part =
-        if let [only_generated_part] = generated_parts[..] { Some(only_generated_part.top()) } else { None };
-    if let (Some(property), Some(model)) =
-        (schema.reference.as_deref().or(only_generated_part), model.as_object_mut())
+    if let Some(property) = property_with_physical_id(schema)
+        && let Some(members) = model.as_object_mut()
     {
-        model.insert(property.to_owned(), reference.into());
+        members.insert(property.to_owned(), reference.into());
+    }
+    if let Some(with_physical_id) = identifier(schema, &model) {
+        return Some(with_physical_id);
     }
 
     // The model of a plan does not have all values yet.
-    let has_all_parts = || schema.primary_identifier.len() == schema.split_identifier(reference).count();
-    identifier(schema, &model).or_else(|| has_all_parts().then(|| reference.to_owned()))
+    let has_all_parts = schema.primary_identifier.len() == schema.split_identifier(reference).count();
+    has_all_parts.then(|| reference.to_owned())
+}
+
+/// Returns a copy of the model. For some types, it gets a missing part of the identifier that can be computed from the physical id.
+fn model_with_computed_part(type_name: &str, reference: &str, model: &Value) -> Value {
+    let mut completed = model.clone();
+    if let Some(compute_part) = facts(type_name).identifier.missing_identifier_part
+        && let Some((name, value)) = compute_part(reference, model)
+        && let Some(members) = completed.as_object_mut()
+    {
+        members.entry(name).or_insert(value.into());
+    }
+    completed
+}
+
+/// Returns the property whose value is the physical id. Unless the schema names it, it is the only part of the identifier, or the only
+/// one that AWS generates: a template has all the others.
+fn property_with_physical_id(schema: &TypeSchema) -> Option<&str> {
+    if let Some(property) = &schema.reference {
+        return Some(property.as_str());
+    }
+    if let [only_part] = schema.primary_identifier.as_slice() {
+        return Some(only_part.top());
+    }
+
+    let generated_parts: Vec<&PropertyPath> =
+        schema.primary_identifier.iter().filter(|path| schema.is_read_only(path)).collect();
+    let [only_generated_part] = generated_parts[..] else { return None };
+    Some(only_generated_part.top())
 }
 
 /// Whether a physical id is a compound identifier, whose parts are those of the model as far as it has them.
 pub(crate) fn is_compound_identifier(schema: &TypeSchema, id: &str, model: &Value) -> bool {
     let parts: Vec<&str> = id.split('|').collect();
     let identifier_paths = &schema.primary_identifier;
-    let agrees_with_model = |(path, part): (&PropertyPath, &&str)| {
-        path.first(model).and_then(scalar).is_none_or(|value| value == *part)
-    };
-    identifier_paths.len() > 1
-        && identifier_paths.len() == parts.len()
-        && identifier_paths.iter().zip(&parts).all(agrees_with_model)
+    if identifier_paths.len() < 2 || identifier_paths.len() != parts.len() {
+        return false;
+    }
+
+    for (path, part) in identifier_paths.iter().zip(parts) {
+        if let Some(in_model) = path.first(model).and_then(scalar)
+            && in_model != part
+        {
+            return false;
+        }
+    }
+    true
 }
 
 /// Whether [`reference()`] may need the model for this type.
@@ -192,21 +216,35 @@ fn identifier_part(type_name: &str, identifier: &str, property: &str) -> Option<
 /// Returns the value of `Fn::GetAtt` from the properties and attributes of a resource. A dot in the name
 /// leads into an object (`Endpoint.Address`), unless the model has a key with exactly this name.
 pub fn attribute<'m>(type_name: &str, model: &'m Value, name: &str) -> Option<&'m Value> {
-    let find = |name: &str| {
-        model.get(name).or_else(|| name.split('.').try_fold(model, |value, segment| value.get(segment)))
+    let value = match find_in_model(model, name) {
+        Some(value) => value,
+        None => find_in_model(model, property_of_alias(type_name, name)?)?,
     };
-    find(name)
-        .or_else(|| {
-            let (_, property) =
-                facts(type_name).attributes.attribute_aliases.iter().find(|(alias, _)| *alias == name)?;
-            find(property)
-        })
-        .filter(|value| !value.is_null())
+    if value.is_null() { None } else { Some(value) }
+}
+
+fn find_in_model<'m>(model: &'m Value, name: &str) -> Option<&'m Value> {
+    if let Some(value) = model.get(name) {
+        return Some(value);
+    }
+
+    let mut value = model;
+    for segment in name.split('.') {
+        value = value.get(segment)?;
+    }
+    Some(value)
+}
+
+/// Returns the property that `Fn::GetAtt` reads for an attribute that has another name.
+fn property_of_alias(type_name: &str, attribute: &str) -> Option<&'static str> {
+    let aliases = facts(type_name).attributes.attribute_aliases;
+    let (_, property) = aliases.iter().find(|(alias, _)| *alias == attribute)?;
+    Some(*property)
 }
 
 /// Whether `Fn::GetAtt` finds a property under this other name.
 pub(super) fn has_alias(type_name: &str, attribute: &str) -> bool {
-    facts(type_name).attributes.attribute_aliases.iter().any(|(alias, _)| *alias == attribute)
+    property_of_alias(type_name, attribute).is_some()
 }
 
 /// Returns the attributes of a type that are secrets generated by AWS. Their values are never stored.

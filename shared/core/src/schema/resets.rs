@@ -28,10 +28,11 @@ fn lines() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
 
 /// Returns how a property is reset, or `None` if it is enough to remove it. `desired` are the properties that stay.
 pub fn reset(type_name: &str, property: &str, desired: &Value) -> Option<Reset> {
-    let (.., rest) = lines().find(|line| (line.0, line.1) == (type_name, property))?;
+    let (.., rest) = lines()
+        .find(|&(listed_type, listed_property, _)| listed_type == type_name && listed_property == property)?;
     // A line such as `… unless A B` does not apply if the resource still has one of those properties.
-    let (value, others) = rest.split_once(" unless ").unwrap_or((rest, ""));
-    if others.split(' ').any(|other| desired.get(other).is_some()) {
+    let (value, excluding_properties) = rest.split_once(" unless ").unwrap_or((rest, ""));
+    if excluding_properties.split(' ').any(|name| desired.get(name).is_some()) {
         return None;
     }
 

@@ -25,24 +25,27 @@ impl<'a> SecretIdentifier<'a> {
     /// Returns `None` unless the identifiers of this type have a credential.
     pub fn parse(type_name: &str, id: &'a str) -> Option<Self> {
         let property = facts(type_name).identifier.parent_of_credential?;
-        let split_arn = || Some((id.rsplit('/').nth(2)?, id.rsplit('/').next()?));
-        let (parent, last) = id.split_once('|').or_else(split_arn)?;
+        let (parent, last) = id.split_once('|').or_else(|| split_arn(id))?;
         Some(Self { parent: (property, parent), last })
     }
 
     /// Returns the credential, unless it is concealed.
     pub fn credential(self) -> Option<&'a str> {
-        Some(self.last).filter(|last| !last.is_empty() && !last.starts_with(DIGEST_PREFIX))
+        if self.last.is_empty() || self.last.starts_with(DIGEST_PREFIX) { None } else { Some(self.last) }
     }
 
     /// Returns the identifier for Cloud Control, unless the credential is concealed.
     pub fn plain(self) -> Option<String> {
-        Some(format!("{}|{}", self.parent.1, self.credential()?))
+        let (_, parent) = self.parent;
+        Some(format!("{parent}|{}", self.credential()?))
     }
 
     /// Returns a text with the digest in the place of the credential.
     pub fn conceal(self, text: &str) -> String {
-        self.credential().map_or_else(|| text.to_owned(), |plain| text.replace(plain, &self.digest()))
+        match self.credential() {
+            Some(plain) => text.replace(plain, &self.digest()),
+            None => text.to_owned(),
+        }
     }
 
     /// Whether both name the same resource, whichever of them is concealed.
@@ -58,9 +61,20 @@ impl<'a> SecretIdentifier<'a> {
     }
 }
 
+/// Returns the parent and the credential of an ARN that ends with `parent/kind/credential`.
+fn split_arn(arn: &str) -> Option<(&str, &str)> {
+    let mut from_end = arn.rsplit('/');
+    let credential = from_end.next()?;
+    let parent = from_end.nth(1)?;
+    Some((parent, credential))
+}
+
 /// Returns an identifier or a physical id as it may be stored.
 pub fn concealed(type_name: &str, id: &str) -> String {
-    SecretIdentifier::parse(type_name, id).map_or_else(|| id.to_owned(), |secret| secret.conceal(id))
+    match SecretIdentifier::parse(type_name, id) {
+        Some(identifier) => identifier.conceal(id),
+        None => id.to_owned(),
+    }
 }
 
 /// The fields with the type and the id of a resource: in a resource state, and in a note about a secret that
@@ -72,8 +86,8 @@ const FIELDS: [(&str, &str); 2] = [("resourceType", "physicalId"), ("type", "ide
 pub(crate) fn conceal_all(value: &mut Value, found: &mut dyn FnMut(&str, &str)) {
     for (type_field, id_field) in FIELDS {
         if let (Some(type_name), Some(id)) = (value[type_field].as_str(), value[id_field].as_str())
-            && SecretIdentifier::parse(type_name, id)
-                .is_some_and(|identifier| identifier.credential().is_some())
+            && let Some(identifier) = SecretIdentifier::parse(type_name, id)
+            && identifier.credential().is_some()
         {
             found(type_name, id);
             value[id_field] = concealed(type_name, id).into();

@@ -76,6 +76,13 @@ pub(super) fn members(object: &str) -> impl Iterator<Item = (&str, &str)> {
     members.map(|member| member.split_at(member.find(SIGNS).unwrap_or(member.len())))
 }
 
+/// Returns the shape of the member with this name, or else that of the member `*`.
+fn shape_of_member<'t>(object: &'t str, wanted: &str) -> Option<Shape<'t>> {
+    let exact = members(object).find(|(name, _)| *name == wanted);
+    let (_, shape) = exact.or_else(|| members(object).find(|(name, _)| *name == "*"))?;
+    Some(Shape::parse(shape))
+}
+
 impl Shapes {
     /// Reads the shapes from the schema of a type, without the properties for which `skip` returns true.
     pub(super) fn from_schema(schema: &Value, skip: impl Fn(&str) -> bool) -> Self {
@@ -102,7 +109,8 @@ impl Shapes {
 
     /// Returns the names of the resource's properties that have a shape.
     pub fn members(&self) -> impl Iterator<Item = &str> {
-        self.objects().into_iter().next().into_iter().flat_map(members).map(|(name, _)| name)
+        let root_object = self.0.split(';').next().unwrap_or_default();
+        members(root_object).map(|(name, _)| name)
     }
 
     /// Whether people choose the names of the members of the object at a path, as in a map. `*` stands for the items of a
@@ -113,15 +121,7 @@ impl Shapes {
         for segment in path {
             shape = match shape {
                 Shape::List(item) if segment == "*" => Shape::parse(item),
-                Shape::Object(position) => {
-                    let mut members: Vec<_> = members(objects.get(position)?).collect();
-
-                    // `*` goes last, so that a member with the exact name wins.
-                    members.sort_by_key(|(name, _)| *name == "*");
-                    let name_and_shape =
-                        members.into_iter().find(|(name, _)| name == segment || *name == "*")?;
-                    Shape::parse(name_and_shape.1)
-                }
+                Shape::Object(position) => shape_of_member(objects.get(position)?, segment)?,
                 _ => return None,
             };
         }
@@ -222,14 +222,25 @@ impl<'s> SchemaReader<'s> {
 
     /// Reads the members of an object. One without any known members allows every value.
     fn read_object(&mut self, node: &'s Value, depth: usize) -> Form<'s> {
-        let named = node.get("properties").and_then(Value::as_object).into_iter().flatten();
-        let mut members: Members<_> =
-            named.map(|(name, node)| (name.clone(), self.read(node, depth - 1))).collect();
-        let patterns = node.get("patternProperties").and_then(Value::as_object).into_iter().flatten();
-        let additional = node.get("additionalProperties").filter(|additional| additional.is_object());
+        let mut members = Members::new();
+        if let Some(Value::Object(properties)) = node.get("properties") {
+            for (name, property) in properties {
+                members.insert(name.clone(), self.read(property, depth - 1));
+            }
+        }
+
+        let mut forms_of_unnamed = Vec::new();
+        if let Some(Value::Object(patterns)) = node.get("patternProperties") {
+            for property in patterns.values() {
+                forms_of_unnamed.push(self.read(property, depth - 1));
+            }
+        }
+        if let Some(additional) = node.get("additionalProperties")
+            && additional.is_object()
+        {
+            forms_of_unnamed.push(self.read(additional, depth - 1));
+        }
         // All patterns of names are combined, because they nearly always have the same form.
-        let forms_of_unnamed: Vec<_> =
-            patterns.map(|(_, node)| node).chain(additional).map(|node| self.read(node, depth - 1)).collect();
         if let Some(form_of_unnamed) = forms_of_unnamed.into_iter().reduce(|a, b| self.union(a, b, depth)) {
             members.insert("*".to_owned(), form_of_unnamed);
         }
@@ -380,63 +391,55 @@ impl<'s> Layout<'s> {
         self.remove_members_without_scalars();
         let classes = self.equivalence_classes();
 
-        // The objects are numbered anew, in the order in which the text refers to them. `old_positions` has their old positions, and grows
-        // while it is worked off. `new_position_by_class` has the new position of each class of equal objects.
-        let mut old_positions: Vec<usize> = vec![0];
-        let mut new_position_by_class: HashMap<usize, usize> = HashMap::new();
-        new_position_by_class.extend(classes.first().map(|class| (*class, 0)));
-        let mut text = String::new();
-        let mut next = 0;
-        while let Some(object) = old_positions.get(next).and_then(|object| self.objects.get(*object)) {
-            if next > 0 {
-                text.push(';');
-            }
-            text.push_str(&write_object(object, &mut |position| {
-                let class = classes.get(position).copied().unwrap_or_default();
-                *new_position_by_class.entry(class).or_insert_with(|| {
-                    old_positions.push(position);
-                    old_positions.len() - 1
-                })
-            }));
-            next += 1;
+        let mut order =
+            WritingOrder { classes, old_positions: Vec::new(), new_position_by_class: HashMap::new() };
+        // The object with the properties of the resource stays first.
+        order.assign_position(0);
+
+        // Writing an object adds the objects to which it refers to `order`, so the loop goes on until all of them are written.
+        let mut texts: Vec<String> = Vec::new();
+        while let Some(&old_position) = order.old_positions.get(texts.len()) {
+            let Some(object) = self.objects.get(old_position) else { break };
+            texts.push(write_object(object, &mut |position| order.assign_position(position)));
         }
-        text
+        texts.join(";")
     }
 
     /// Drops the members below which nothing has to be converted. Beside a member `*` they stay as `Open`, so that `*` does not apply to
     /// them.
     fn remove_members_without_scalars(&mut self) {
-        let mut has_scalars = vec![false; self.objects.len()];
-        // The loop ends when no further object is found to contain scalars. Objects that only lead to each
-        // other in a cycle contain none.
-        loop {
-            let after_this_round: Vec<bool> = self
-                .objects
-                .iter()
-                .map(|object| object.values().any(|numbered| contains_scalars(numbered, &has_scalars)))
-                .collect();
-            if after_this_round == has_scalars {
-                break;
-            }
-            has_scalars = after_this_round;
-        }
+        let has_scalars = self.find_objects_with_scalars();
         for object in &mut self.objects {
             for numbered in object.values_mut() {
                 if !contains_scalars(numbered, &has_scalars) {
                     *numbered = NumberedForm::Open;
                 }
             }
-            // The text cannot contain such names. Without them it is not known either which names `*` stands
-            // for.
-            let is_unwritable = |name: &str| {
-                name.contains([',', ';', ' ', '=', '\n']) || name.contains(SIGNS) || !name.is_ascii()
-            };
+            // If a member has to be left out, `*` would wrongly apply to it, so `*` is left out as well.
             if object.keys().any(|name| is_unwritable(name)) {
                 object.retain(|name, _| !is_unwritable(name) && name != "*");
             }
             if !object.contains_key("*") {
                 object.retain(|_, numbered| !matches!(numbered, NumberedForm::Open));
             }
+        }
+    }
+
+    /// Says for each object whether it contains a scalar, directly or in another object. Objects that only lead to each other in a
+    /// cycle contain none.
+    fn find_objects_with_scalars(&self) -> Vec<bool> {
+        let mut has_scalars = vec![false; self.objects.len()];
+        // Each round finds the objects that refer to those of the round before.
+        loop {
+            let mut after_this_round = Vec::with_capacity(has_scalars.len());
+            for object in &self.objects {
+                after_this_round
+                    .push(object.values().any(|numbered| contains_scalars(numbered, &has_scalars)));
+            }
+            if after_this_round == has_scalars {
+                return has_scalars;
+            }
+            has_scalars = after_this_round;
         }
     }
 
@@ -462,6 +465,35 @@ impl<'s> Layout<'s> {
             previous_class_count = class_by_text.len();
         }
     }
+}
+
+/// Numbers the objects anew, in the order in which the text refers to them. Equal objects share one position.
+struct WritingOrder {
+    /// The equivalence class of each object, by its old position.
+    classes: Vec<usize>,
+    /// The objects to write, in their new order.
+    old_positions: Vec<usize>,
+    new_position_by_class: HashMap<usize, usize>,
+}
+
+impl WritingOrder {
+    /// Returns the new position of an object. The first object of its class is added to those to write.
+    fn assign_position(&mut self, old_position: usize) -> usize {
+        let class = self.classes.get(old_position).copied().unwrap_or_default();
+        if let Some(&new_position) = self.new_position_by_class.get(&class) {
+            return new_position;
+        }
+
+        let new_position = self.old_positions.len();
+        self.old_positions.push(old_position);
+        self.new_position_by_class.insert(class, new_position);
+        new_position
+    }
+}
+
+/// Whether a name has a character that the text of [`Shapes`] or the table of types reserves or cannot hold.
+fn is_unwritable(name: &str) -> bool {
+    name.contains([',', ';', ' ', '=', '\n']) || name.contains(SIGNS) || !name.is_ascii()
 }
 
 /// Whether a form contains a scalar with a known type.

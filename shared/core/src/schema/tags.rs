@@ -43,14 +43,12 @@ impl Tagging {
     /// Reads `tagging`, and the older `taggable`, from a schema. A type has its tags in `Tags` unless the
     /// schema says otherwise. Some schemas declare tags but lack the property; such a type has none.
     pub(super) fn from_schema(schema: &Value) -> Option<Self> {
-        let tagging = schema.get("tagging");
-        let is_not_switched_off =
-            |key: &str| tagging.and_then(|tagging| tagging.get(key)).and_then(Value::as_bool).unwrap_or(true);
-        if !is_not_switched_off("taggable") || schema.get("taggable").and_then(Value::as_bool) == Some(false)
-        {
+        let tagging = &schema["tagging"];
+        if is_switched_off(tagging, "taggable") || is_switched_off(schema, "taggable") {
             return None;
         }
-        let pointer = tagging.and_then(|tagging| tagging.get("tagProperty")).and_then(Value::as_str);
+
+        let pointer = tagging["tagProperty"].as_str();
         let property = PropertyPath::parse(pointer.unwrap_or("/properties/Tags"))?;
         let mut node = schema;
         for segment in property.segments() {
@@ -60,8 +58,8 @@ impl Tagging {
         Some(Self {
             property,
             shape,
-            on_create: is_not_switched_off("tagOnCreate"),
-            updatable: is_not_switched_off("tagUpdatable"),
+            on_create: !is_switched_off(tagging, "tagOnCreate"),
+            updatable: !is_switched_off(tagging, "tagUpdatable"),
             accepts_marks: true,
             most: MOST_TAGS,
         })
@@ -96,24 +94,35 @@ impl fmt::Display for Tagging {
     }
 }
 
+/// Whether a flag is `false`. A missing flag counts as `true`.
+fn is_switched_off(node: &Value, flag: &str) -> bool {
+    node[flag].as_bool() == Some(false)
+}
+
+/// Returns the form of the tags that `node`, the schema of the property, describes.
 fn tag_shape(schema: &Value, node: &Value) -> Option<TagShape> {
     if is_type(node, "array") {
         let item = resolve(schema, node.get("items")?)?;
         // If the schema allows several forms, the first known one counts.
-        let forms =
-            item.get("oneOf").and_then(Value::as_array).map_or(std::slice::from_ref(item), Vec::as_slice);
-        for form in forms {
-            let properties = &form["properties"];
-            if properties.get("Key").is_some() && properties.get("Value").is_some() {
-                let is_propagating = properties.get("PropagateAtLaunch").is_some();
-                return Some(if is_propagating { TagShape::PropagatingList } else { TagShape::List });
-            }
-        }
-        return None;
+        return match item.get("oneOf") {
+            Some(Value::Array(forms)) => forms.iter().find_map(list_shape),
+            _ => list_shape(item),
+        };
     }
 
-    let is_map = is_type(node, "object") || node.get("patternProperties").is_some();
-    (is_map && node.get("properties").is_none()).then_some(TagShape::Map)
+    let is_object = is_type(node, "object") || node.get("patternProperties").is_some();
+    let has_fixed_names = node.get("properties").is_some();
+    if is_object && !has_fixed_names { Some(TagShape::Map) } else { None }
+}
+
+/// Returns the form of a list of tags from the schema of its items.
+fn list_shape(item: &Value) -> Option<TagShape> {
+    let properties = &item["properties"];
+    if properties.get("Key").is_none() || properties.get("Value").is_none() {
+        return None;
+    }
+    let is_propagating = properties.get("PropagateAtLaunch").is_some();
+    Some(if is_propagating { TagShape::PropagatingList } else { TagShape::List })
 }
 
 #[cfg(test)]

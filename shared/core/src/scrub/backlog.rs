@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::inventory::{StoredObject, Unit, objects_of_earlier_deploys};
+use crate::timestamp::Timestamp;
 
 /// How many recent objects are examined together with those of the current deploy.
 const RECENT: Limit = Limit { objects: 2000, bytes: 16_000_000 };
@@ -23,13 +24,16 @@ struct Limit {
 impl Limit {
     /// Returns how many of the first objects are within the limit.
     fn count_fitting<'o>(&self, objects: impl Iterator<Item = &'o StoredObject>) -> usize {
+        let mut count = 0;
         let mut bytes = 0;
-        let fits = |object: &&StoredObject| {
+        for object in objects.take(self.objects) {
             bytes += object.size;
-            bytes <= self.bytes
-        };
-
-        objects.take(self.objects).take_while(fits).count()
+            if bytes > self.bytes {
+                break;
+            }
+            count += 1;
+        }
+        count
     }
 }
 
@@ -41,22 +45,9 @@ pub struct Division<'u> {
 
 impl<'u> Division<'u> {
     pub fn new(unit: &'u Unit) -> Self {
-        // The objects of the current deploy never go into the backlog. They are the current objects of the state bucket, without
-        // the history and the older revisions.
-        let current = unit.objects.iter().filter(|object| object.current);
-        let earlier =
-            objects_of_earlier_deploys(current.map(|object| (object.key.as_str(), object.modified)));
-        let is_of_current_deploy = |object: &StoredObject| {
-            object.current && object.version.is_some() && !earlier.contains(&object.key)
-        };
-
-        // Objects that were never examined come first, so that a daily scrub has them all among the recent objects. Next, the
-        // versioned objects of the state bucket come before the documents of runs, which give no evidence.
-        let mut others: Vec<(usize, &StoredObject)> =
-            unit.objects.iter().enumerate().filter(|(_, object)| !is_of_current_deploy(object)).collect();
-        others.sort_by_key(|(_, object)| {
-            (object.known, object.version.is_none(), !object.current, Reverse(object.modified))
-        });
+        // The objects of the current deploy never go into the backlog. The others compete for the room among the recent objects.
+        let mut others = objects_outside_current_deploy(unit);
+        others.sort_by_key(|(_, object)| Priority::of(object));
 
         let recent_count = RECENT.count_fitting(others.iter().map(|(_, object)| *object));
         let in_backlog: BTreeSet<usize> =
@@ -89,6 +80,45 @@ impl<'u> Division<'u> {
     }
 }
 
+/// Returns the objects that do not belong to the current deploy, each with its position in the unit. The current deploy has the
+/// current objects of the state bucket, without the history and the older revisions.
+fn objects_outside_current_deploy(unit: &Unit) -> Vec<(usize, &StoredObject)> {
+    let current = unit.objects.iter().filter(|object| object.current);
+    let keys_of_earlier_deploys =
+        objects_of_earlier_deploys(current.map(|object| (object.key.as_str(), object.modified)));
+
+    let mut others = Vec::new();
+    for (position, object) in unit.objects.iter().enumerate() {
+        let is_current_in_state_bucket = object.current && object.version.is_some();
+        if !is_current_in_state_bucket || keys_of_earlier_deploys.contains(&object.key) {
+            others.push((position, object));
+        }
+    }
+    others
+}
+
+/// The order in which objects get a place among the recent ones. The fields are compared from top to bottom, and `false` comes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Priority {
+    /// Objects that were never examined come first, so that a daily scrub has them all among the recent objects.
+    was_examined: bool,
+    /// The documents of runs give no evidence.
+    is_document_of_run: bool,
+    is_old_version: bool,
+    newest_first: Reverse<Timestamp>,
+}
+
+impl Priority {
+    fn of(object: &StoredObject) -> Self {
+        Self {
+            was_examined: object.known,
+            is_document_of_run: object.version.is_none(),
+            is_old_version: !object.current,
+            newest_first: Reverse(object.modified),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -96,7 +126,6 @@ mod tests {
     use super::*;
     use crate::name::RecordKey;
     use crate::scrub::inventory::Owner;
-    use crate::timestamp::Timestamp;
 
     /// Returns a stack whose record has versions of these sizes, the newest first.
     fn unit(sizes: &[u64]) -> Unit {

@@ -15,7 +15,7 @@ use super::evidence::Evidence;
 use crate::resource_types::facts;
 use crate::schema::{PropertyPath, TypeSchema};
 use crate::secrets::chance::{is_common, is_inside_word};
-use crate::secrets::redactor::{Found, Redactor};
+use crate::secrets::redactor::{Found, Redactor, find_counterpart};
 use crate::value::{MASK, Node, Piece, Secret, Text};
 
 /// One occurrence of a secret in plain text.
@@ -151,8 +151,8 @@ impl<'c> Cleaner<'c> {
         result
     }
 
-    /// Reports a digest that was computed from a plaintext, because a short secret could be guessed from it. `hash_function` is the hash
-    /// function. Returns the secret if the caller may replace the digest.
+    /// Reports a digest that `hash_function` has computed from a plaintext, because a short secret could be guessed from it. Returns
+    /// the secret if the caller may replace the digest.
     pub fn report_digest(
         &mut self,
         stored_digest: &str,
@@ -210,14 +210,11 @@ impl<'c> Cleaner<'c> {
 
         // The new findings with `Obstacle::Name` are the real leaks: the evidence had no other explanation for them.
         let mut has_leak = false;
-        for new_finding in self
-            .findings
-            .iter_mut()
-            .skip(earlier_count)
-            .filter(|new_finding| new_finding.stays == Some(Obstacle::Name))
-        {
-            new_finding.stays = None;
-            has_leak = true;
+        for new_finding in self.findings.iter_mut().skip(earlier_count) {
+            if new_finding.stays == Some(Obstacle::Name) {
+                new_finding.stays = None;
+                has_leak = true;
+            }
         }
         has_leak
     }
@@ -226,9 +223,12 @@ impl<'c> Cleaner<'c> {
     /// template can make of a secret. So a key that is a secret as a whole counts, even if it is a mere word.
     pub fn report_output_key(&mut self, key: &str) {
         let whole_key = self.redactor.find(key).into_iter().find(|found| found.range == (0..key.len()));
-        match whole_key.and_then(|found| Some((self.secret_of(&found)?, found))) {
-            Some((secret, found)) => self.add_finding_in_name(key, &secret, found, Obstacle::Name),
-            None => self.report_name(key, Obstacle::Name),
+        if let Some(found) = whole_key
+            && let Some(secret) = self.secret_of(&found)
+        {
+            self.add_finding_in_name(key, &secret, found, Obstacle::Name);
+        } else {
+            self.report_name(key, Obstacle::Name);
         }
     }
 
@@ -266,78 +266,81 @@ impl<'c> Cleaner<'c> {
 
         // Take the new findings out again, and put back only those that tell something new.
         for new_finding in self.findings.split_off(earlier_count) {
-            let is_alike = |other: &Finding| {
-                other.secret == new_finding.secret && other.is_by_chance() == new_finding.is_by_chance()
-            };
-            if !self.findings.iter().any(|other| other.stays.is_some() && is_alike(other)) {
+            if !self.is_reported_as_staying(&new_finding) {
                 self.findings.push(new_finding);
             }
         }
     }
 
+    /// Whether an earlier finding says that the same secret stays, and agrees on whether the match is by chance.
+    fn is_reported_as_staying(&self, finding: &Finding) -> bool {
+        let mut staying = self.findings.iter().filter(|earlier| earlier.stays.is_some());
+        staying.any(|earlier| {
+            earlier.secret == finding.secret && earlier.is_by_chance() == finding.is_by_chance()
+        })
+    }
+
     /// Returns a value with its plaintexts replaced, and reports them. `in_template` is the template's value at the same path.
     pub fn clean_node(&mut self, node: Node, in_template: Option<&Node>, field: Field<'_>) -> Node {
         match node {
-            Node::Text(text) => {
-                let in_template =
-                    if let Some(Node::Text(in_template)) = in_template { Some(in_template) } else { None };
-                Node::Text(self.clean_text(text, in_template, field))
+            Node::Text(text) => Node::Text(self.clean_text(text, text_with_secret(in_template), field)),
+            Node::Number(number) => {
+                // A secret that consists of digits may have become a number. Only the template can show that.
+                let Some(template_text) = text_with_secret(in_template) else { return Node::Number(number) };
+                let text = Text::plain(number.to_string());
+                let cleaned = self.clean_text(text.clone(), Some(template_text), field);
+                if cleaned == text { Node::Number(number) } else { Node::Text(cleaned) }
             }
-            // A secret that consists of digits may have become a number. Elsewhere, a number is no secret.
-            Node::Number(number) => match in_template {
-                Some(Node::Text(in_template)) if in_template.secrets().next().is_some() => {
-                    let text = Text::plain(number.to_string());
-                    let cleaned = self.clean_text(text.clone(), Some(in_template), field);
-                    if cleaned == text { Node::Number(number) } else { Node::Text(cleaned) }
-                }
-                _ => Node::Number(number),
-            },
-            Node::List(items) => {
-                let template_children = if let Some(Node::List(in_template)) = in_template {
-                    in_template.as_slice()
-                } else {
-                    &[]
-                };
-
-                let mut cleaned = Vec::new();
-                for (index, item) in items.into_iter().enumerate() {
-                    let in_template =
-                        crate::secrets::redactor::find_counterpart(&item.preview(), index, template_children);
-                    cleaned.push(
-                        self.within(&index.to_string(), |this| this.clean_node(item, in_template, field)),
-                    );
-                }
-                Node::List(cleaned)
-            }
-            Node::Map(map) => {
-                let template_children =
-                    if let Some(Node::Map(in_template)) = in_template { Some(in_template) } else { None };
-
-                let mut cleaned = IndexMap::new();
-                for (key, item) in map {
-                    let in_template =
-                        template_children.and_then(|template_children| template_children.get(&key));
-                    let item = self.within(&key, |this| {
-                        this.report_name(&key, Obstacle::Name);
-                        this.clean_node(item, in_template, field)
-                    });
-                    cleaned.insert(key, item);
-                }
-                Node::Map(cleaned)
-            }
+            Node::List(items) => Node::List(self.clean_list(items, in_template, field)),
+            Node::Map(map) => Node::Map(self.clean_map(map, in_template, field)),
             other => other,
         }
     }
 
-    /// Replaces the plaintexts in a text. If the template has a secret in this text, the text is matched against the template.
-    /// Otherwise it is searched for the values of secrets.
-    fn clean_text(&mut self, text: Text, in_template: Option<&Text>, field: Field<'_>) -> Text {
+    fn clean_list(&mut self, items: Vec<Node>, in_template: Option<&Node>, field: Field<'_>) -> Vec<Node> {
+        let template_items: &[Node] = match in_template {
+            Some(Node::List(template_items)) => template_items.as_slice(),
+            _ => &[],
+        };
+
+        let mut cleaned = Vec::new();
+        for (index, item) in items.into_iter().enumerate() {
+            let template_item = find_counterpart(&item.preview(), index, template_items);
+            cleaned.push(self.within(&index.to_string(), |this| this.clean_node(item, template_item, field)));
+        }
+        cleaned
+    }
+
+    fn clean_map(
+        &mut self,
+        map: IndexMap<String, Node>,
+        in_template: Option<&Node>,
+        field: Field<'_>,
+    ) -> IndexMap<String, Node> {
+        let mut cleaned = IndexMap::new();
+        for (key, item) in map {
+            let template_item = match in_template {
+                Some(Node::Map(template_map)) => template_map.get(&key),
+                _ => None,
+            };
+            let item = self.within(&key, |this| {
+                this.report_name(&key, Obstacle::Name);
+                this.clean_node(item, template_item, field)
+            });
+            cleaned.insert(key, item);
+        }
+        cleaned
+    }
+
+    /// Replaces the plaintexts in a text. `template_text` is the template's text at the same path, if that has a secret. The text is
+    /// matched against it. Without a match, the text is searched for the values of secrets.
+    fn clean_text(&mut self, text: Text, template_text: Option<&Text>, field: Field<'_>) -> Text {
         let stored = text.stored().unwrap_or_default();
-        if let Some(in_template) = in_template.filter(|in_template| in_template.secrets().next().is_some()) {
-            if in_template.stored().as_ref() == Some(&stored) {
+        if let Some(template_text) = template_text {
+            if template_text.stored().as_ref() == Some(&stored) {
                 return text;
             }
-            if let Some(parts) = self.split_like_template(&stored, in_template.pieces()) {
+            if let Some(parts) = self.split_like_template(&stored, template_text.pieces()) {
                 return self.replace_by_position(parts, field);
             }
         }
@@ -365,10 +368,14 @@ impl<'c> Cleaner<'c> {
     /// Splits a text into the parts from which the template has built it. A secret matches its reference or one of its
     /// plaintexts, and an unknown piece matches anything. Returns `None` if the text does not match.
     fn split_like_template<'t>(&self, text: &'t str, pieces: &[Piece]) -> Option<Vec<Part<'t>>> {
-        let Some((piece, later_pieces)) = pieces.split_first() else { return text.is_empty().then(Vec::new) };
+        let Some((piece, later_pieces)) = pieces.split_first() else {
+            // The template has ended, so the text has to end here too.
+            return if text.is_empty() { Some(Vec::new()) } else { None };
+        };
 
-        for (length, first_part) in self.candidates(text, piece) {
-            if let Some(mut parts) = self.split_like_template(text.get(length..)?, later_pieces) {
+        for first_part in self.candidates(text, piece) {
+            let rest = text.get(first_part.stored_text().len()..)?;
+            if let Some(mut parts) = self.split_like_template(rest, later_pieces) {
                 parts.insert(0, first_part);
                 return Some(parts);
             }
@@ -376,42 +383,39 @@ impl<'c> Cleaner<'c> {
         None
     }
 
-    /// Returns the prefixes of `text` that one piece of the template may stand for, each with its length. Exact matches come
-    /// first. If the piece can have any length, all prefixes follow, from the shortest to the longest.
-    fn candidates<'t>(&self, text: &'t str, piece: &Piece) -> impl Iterator<Item = (usize, Part<'t>)> {
-        let start_equal_to = |expected: &str| text.get(..expected.len()).filter(|start| *start == expected);
-        let mut exact_matches = Vec::new();
-
+    /// Returns the prefixes of `text` that one piece of the template may stand for. Exact matches come first. If the piece can have any
+    /// length, all prefixes follow, from the shortest to the longest.
+    fn candidates<'t>(&self, text: &'t str, piece: &Piece) -> impl Iterator<Item = Part<'t>> {
         // An unknown value may have any length, and so may a secret whose value is lost.
         let has_any_length = match piece {
-            Piece::Plain(plain) => {
-                exact_matches.extend(start_equal_to(plain).map(|part| (part.len(), Part::Text(part))));
-                false
-            }
-            Piece::Secret(secret) => {
-                let as_reference = start_equal_to(&secret.token).map(|part| (part, None));
-                let as_plaintext = self
-                    .redactor
-                    .plaintexts_at_start(text, secret)
-                    .into_iter()
-                    .map(|(part, number)| (part, Some(number)));
-                for (part, number) in as_reference.into_iter().chain(as_plaintext) {
-                    exact_matches.push((part.len(), Part::Secret { secret: secret.clone(), part, number }));
-                }
-                self.unreadable_secrets.contains(secret)
-            }
+            Piece::Plain(_) => false,
+            Piece::Secret(secret) => self.unreadable_secrets.contains(secret),
             Piece::Unknown(_) => true,
         };
 
-        let ends = text.char_indices().map(|(index, _)| index).skip(1).chain([text.len()]);
-        let of_any_length = ends.take_while(move |_| has_any_length).map(move |end| {
-            let (part, _) = text.split_at(end);
-            match piece {
-                Piece::Secret(secret) => (end, Part::Secret { secret: secret.clone(), part, number: None }),
-                _ => (end, Part::Text(part)),
-            }
+        let of_any_length = prefixes(text).take_while(move |_| has_any_length).map(move |part| match piece {
+            Piece::Secret(secret) => Part::Secret { secret: secret.clone(), part, number: None },
+            _ => Part::Text(part),
         });
-        exact_matches.into_iter().chain(of_any_length)
+        self.exact_matches(text, piece).into_iter().chain(of_any_length)
+    }
+
+    /// Returns the prefixes of `text` that equal a piece of the template. A secret equals its reference and each of its plaintexts.
+    fn exact_matches<'t>(&self, text: &'t str, piece: &Piece) -> Vec<Part<'t>> {
+        let mut parts = Vec::new();
+        match piece {
+            Piece::Plain(plain) => parts.extend(prefix_equal_to(text, plain).map(Part::Text)),
+            Piece::Secret(secret) => {
+                if let Some(part) = prefix_equal_to(text, &secret.token) {
+                    parts.push(Part::Secret { secret: secret.clone(), part, number: None });
+                }
+                for (part, number) in self.redactor.plaintexts_at_start(text, secret) {
+                    parts.push(Part::Secret { secret: secret.clone(), part, number: Some(number) });
+                }
+            }
+            Piece::Unknown(_) => {}
+        }
+        parts
     }
 
     /// Puts a text together again, with the reference of each secret in the place of its part.
@@ -464,7 +468,11 @@ impl<'c> Cleaner<'c> {
     /// Returns the secret to which a plaintext belongs. If several secrets have it, it is the first one, and the next
     /// deploy of the stack corrects the record if it was another.
     fn secret_of(&self, found: &Found<'_>) -> Option<Secret> {
-        found.secret.or_else(|| self.redactor.secret_by_number(*found.numbers.first()?)).cloned()
+        if let Some(secret) = found.secret {
+            return Some(secret.clone());
+        }
+        let first_number = *found.numbers.first()?;
+        self.redactor.secret_by_number(first_number).cloned()
     }
 
     /// Whether the current property, or a part of it, is fixed when the resource is created, or says how a secret is generated.
@@ -472,9 +480,9 @@ impl<'c> Cleaner<'c> {
         let after_properties =
             self.path.iter().rposition(|segment| segment == "properties").map_or(0, |index| index + 1);
         let path = PropertyPath::new(self.path.get(after_properties..).unwrap_or_default().iter().cloned());
-        schema.is_create_only(&path)
-            || schema.is_conditional_create_only(&path)
-            || facts(&schema.type_name).update.generator == Some(path.top())
+
+        let may_replace = schema.is_create_only(&path) || schema.is_conditional_create_only(&path);
+        may_replace || facts(&schema.type_name).update.generator == Some(path.top())
     }
 }
 
@@ -488,4 +496,30 @@ enum Part<'t> {
         part: &'t str,
         number: Option<usize>,
     },
+}
+
+impl<'t> Part<'t> {
+    const fn stored_text(&self) -> &'t str {
+        match *self {
+            Self::Text(part) | Self::Secret { part, .. } => part,
+        }
+    }
+}
+
+/// Returns the template's value if it is a text with a secret in it.
+fn text_with_secret(in_template: Option<&Node>) -> Option<&Text> {
+    match in_template {
+        Some(Node::Text(text)) if text.secrets().next().is_some() => Some(text),
+        _ => None,
+    }
+}
+
+/// Returns the prefixes of a text, from its first character to the whole text.
+fn prefixes(text: &str) -> impl Iterator<Item = &str> {
+    let ends = text.char_indices().map(|(index, _)| index).skip(1).chain([text.len()]);
+    ends.filter_map(move |end| text.get(..end))
+}
+
+fn prefix_equal_to<'t>(text: &'t str, expected: &str) -> Option<&'t str> {
+    text.get(..expected.len()).filter(|prefix| *prefix == expected)
 }

@@ -103,60 +103,88 @@ impl Evidence {
             // a resource still uses it.
             let is_used_by_resource =
                 schema::is_custom(&minted.type_name) && self.computed.contains(matched_text);
-            return (is_used_by_resource || self.deploy_inputs.contains(matched_text))
-                .then_some(Obstacle::InApp);
+            let is_needed = is_used_by_resource || self.deploy_inputs.contains(matched_text);
+            return is_needed.then_some(Obstacle::InApp);
         }
 
         // The value is a setting in a JSON secret, and the app does not even refer to that field.
         if sensitivity == Sensitivity::OtherSetting {
             return Some(Obstacle::Chance);
         }
-
-        // The value is a public id, which somebody has copied into the secret.
-        if self.public_ids.contains(matched_text)
-            || self.chosen_by_handlers.contains(matched_text) && may_be_returned_id(secret, matched_text)
-        {
+        if self.is_public_id(secret, matched_text) || self.is_setting_in_stacks(secret, matched_text) {
             return Some(Obstacle::Chance);
         }
-
-        // The resource that a run names may since have been deleted or moved, so only the search of the stacks knows its id.
-        let has_leaked = self.in_stacks.leaked.contains(&secret.token);
-        if self.in_stacks.settings.contains(&secret.token)
-            && !has_leaked
-            && may_be_public(secret, matched_text)
-        {
-            return Some(Obstacle::Chance);
-        }
-
-        let is_from_other_tool_or_leaked = self.from_other_tools.contains(matched_text) || has_leaked;
-        let is_credential = sensitivity == Sensitivity::Credential;
 
         // A setting or a plain word is a leak only if nothing else explains it.
         if sensitivity == Sensitivity::Setting || is_common(matched_text) {
-            let may_have_leaked = is_credential || is_from_other_tool_or_leaked && !is_common(matched_text);
-            return (!may_have_leaked || self.explained.contains(matched_text)).then_some(Obstacle::Chance);
+            let may_have_leaked = sensitivity == Sensitivity::Credential
+                || self.may_have_leaked_as_setting(secret, matched_text);
+            let is_leak = may_have_leaked && !self.explained.contains(matched_text);
+            return if is_leak { None } else { Some(Obstacle::Chance) };
         }
 
-        // An app that shows a field in an output treats it as a setting, unless the value has come from another stack.
-        let may_be_imported = self.from_other_tools.contains(matched_text)
-            || self.references_in_outputs.contains(&secret.token);
-        if self.declared_outputs.contains(matched_text)
-            && may_be_setting(secret, matched_text)
-            && !may_be_imported
-            && !is_from_other_tool_or_leaked
-        {
+        if self.is_setting_in_output(secret, matched_text) {
             return Some(Obstacle::InOutput);
         }
-
         if sensitivity == Sensitivity::OtherRandomField {
             return Some(Obstacle::OnlyLooksRandom);
         }
+        self.is_needed_by_app(secret, matched_text).then_some(Obstacle::InApp)
+    }
 
-        // The deployed app may need the value in plain text. That does not apply to an attribute that cdkd keeps in Secrets
-        // Manager: it never changes, so its reference always means the same.
-        let is_computed = self.computed.contains(matched_text) && !may_be_imported && !is_kept(secret);
-        let is_needed_by_app = self.deploy_inputs.contains(matched_text) || is_computed;
-        is_needed_by_app.then_some(Obstacle::InApp)
+    /// Whether the text is an id that AWS or a handler has chosen, and that somebody has copied into the secret.
+    fn is_public_id(&self, secret: &Secret, text: &str) -> bool {
+        if self.public_ids.contains(text) {
+            return true;
+        }
+        self.chosen_by_handlers.contains(text) && may_be_returned_id(secret, text)
+    }
+
+    /// Whether the search of the stacks has judged the value to be only a setting. The documents of a run rely on that verdict,
+    /// because the resource that they name may since have been deleted or moved.
+    fn is_setting_in_stacks(&self, secret: &Secret, text: &str) -> bool {
+        if self.has_leaked_in_stacks(secret) {
+            return false;
+        }
+        self.in_stacks.settings.contains(&secret.token) && may_be_public(secret, text)
+    }
+
+    fn has_leaked_in_stacks(&self, secret: &Secret) -> bool {
+        self.in_stacks.leaked.contains(&secret.token)
+    }
+
+    /// Whether there is a sign that a setting was copied out of the secret. A plain word is never taken for such a copy.
+    fn may_have_leaked_as_setting(&self, secret: &Secret, text: &str) -> bool {
+        if is_common(text) {
+            return false;
+        }
+        self.from_other_tools.contains(text) || self.has_leaked_in_stacks(secret)
+    }
+
+    /// Whether the app treats the value as a setting, which it does by showing it in an output. That proves nothing if the value may
+    /// have come from another stack, or is known to have leaked.
+    fn is_setting_in_output(&self, secret: &Secret, text: &str) -> bool {
+        if self.may_be_imported(secret, text) || self.has_leaked_in_stacks(secret) {
+            return false;
+        }
+        self.declared_outputs.contains(text) && may_be_setting(secret, text)
+    }
+
+    /// Whether the plaintext may have reached the stack through the output of another stack.
+    fn may_be_imported(&self, secret: &Secret, text: &str) -> bool {
+        self.from_other_tools.contains(text) || self.references_in_outputs.contains(&secret.token)
+    }
+
+    /// Whether a deploy of the same app needs the value in plain text.
+    fn is_needed_by_app(&self, secret: &Secret, text: &str) -> bool {
+        if self.deploy_inputs.contains(text) {
+            return true;
+        }
+        // An attribute that cdkd keeps in Secrets Manager never changes, so its reference can always take its place.
+        if is_kept(secret) {
+            return false;
+        }
+        self.computed.contains(text) && !self.may_be_imported(secret, text)
     }
 
     /// Adds the texts of one version of a stored document. Only records and revisions give evidence.
@@ -171,26 +199,30 @@ impl Evidence {
         };
 
         let document = parse_body();
-        // The first versions of cdkd wrote no checksum.
-        let is_written_by_cdkd = |record: &Record| {
-            record.is_intact() || record.deploy().is_some() && document["checksum"].is_null()
-        };
-        let states = record.iter().flat_map(Record::resources).map(|(_, state)| state);
-        if record.as_ref().is_some_and(is_written_by_cdkd) {
-            self.explained.add_all(&document);
-            self.public_ids.add_all(&document["stackName"]);
-            for state in states {
-                add_chosen_by_aws(&mut self.public_ids, state);
-                add_chosen_by_handler(&mut self.chosen_by_handlers, state);
-            }
-            return;
+        match &record {
+            Some(record) if is_written_by_cdkd(record, &document) => self.add_own_record(record, &document),
+            _ => self.add_foreign_record(record.as_ref(), &document),
         }
+    }
 
-        // Another tool has written this record, so its texts may be leaks.
+    /// Adds a record that cdkd has written. `document` is its JSON. None of its texts was copied out of a secret.
+    fn add_own_record(&mut self, record: &Record, document: &Value) {
+        self.explained.add_all(document);
+        self.public_ids.add_all(&document["stackName"]);
+        for (_, state) in record.resources() {
+            add_chosen_by_aws(&mut self.public_ids, state);
+            add_chosen_by_handler(&mut self.chosen_by_handlers, state);
+        }
+    }
+
+    /// Adds a record that another tool has written, so that its texts may be leaks. `record` is `None` if only the JSON could be read.
+    fn add_foreign_record(&mut self, record: Option<&Record>, document: &Value) {
         self.has_foreign_records = true;
-        self.from_other_tools.add_all(&document);
+        self.from_other_tools.add_all(document);
         self.explained.add_all(&document["stackName"]);
-        for state in states {
+
+        let Some(record) = record else { return };
+        for (_, state) in record.resources() {
             add_chosen_by_aws(&mut self.explained, state);
             add_fixed_properties(&mut self.explained, state);
         }
@@ -215,11 +247,11 @@ impl Evidence {
         for (key, record) in &records {
             let Some(deploy) = record.deploy() else { continue };
             has_revision |= deploy.revision.is_some();
-            template_keys.insert(
-                deploy
-                    .revision
-                    .map_or_else(|| key.kept_template(prefix), |digest| key.revision(prefix, &digest)),
-            );
+            let template_key = match deploy.revision {
+                Some(digest) => key.revision(prefix, &digest),
+                None => key.kept_template(prefix),
+            };
+            template_keys.insert(template_key);
         }
 
         let deployed = documents.iter().filter(|(object_key, _)| template_keys.contains(object_key));
@@ -257,14 +289,22 @@ impl Evidence {
             }
             for (name, value) in state.attributes() {
                 // `templates_json` is compact JSON. An attribute is written as `["Id","Name"]` in `Fn::GetAtt`, or as `Id.Name`.
-                if templates_json.contains(&format!("{},\"{name}", json!(id)))
-                    || templates_json.contains(&format!("{id}.{name}"))
-                {
+                let as_list = format!("{},\"{name}", json!(id));
+                let with_dot = format!("{id}.{name}");
+                if templates_json.contains(&as_list) || templates_json.contains(&with_dot) {
                     self.add_input(&value);
                 }
             }
         }
     }
+}
+
+fn is_written_by_cdkd(record: &Record, document: &Value) -> bool {
+    if record.is_intact() {
+        return true;
+    }
+    // The first versions of cdkd wrote no checksum.
+    record.deploy().is_some() && document["checksum"].is_null()
 }
 
 /// Returns the values of the outputs that the author of the app has declared, and has not named like a credential. CloudFormation would

@@ -81,16 +81,11 @@ impl Kind {
         if let Some(rest) = key.strip_prefix("runs/") {
             return Self::classify_in_run(rest);
         }
-        for (folder, kind) in [
-            ("cdkd-templates", Self::Template as fn(RecordKey) -> Self),
-            ("cdkd-journal", Self::Journal),
-            ("cdkd-drift", Self::Observed),
-        ] {
-            if let Some(rest) = key.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/')) {
-                let rest = strip_folder(rest, prefix)?;
-                let is_revision = rest.split('/').nth(2) == Some("revisions");
-                return record_key(rest).map(if is_revision { Self::Revision } else { kind });
-            }
+        match key.split_once('/') {
+            Some(("cdkd-templates", rest)) => return Self::classify_in_folder(rest, prefix, Self::Template),
+            Some(("cdkd-journal", rest)) => return Self::classify_in_folder(rest, prefix, Self::Journal),
+            Some(("cdkd-drift", rest)) => return Self::classify_in_folder(rest, prefix, Self::Observed),
+            _ => {}
         }
 
         // Indexes and state records are directly below the prefix.
@@ -98,10 +93,18 @@ impl Kind {
         if let Some(index) = rest.strip_prefix("_index/") {
             return index.split('/').next()?.parse().ok().map(Self::Index);
         }
-        if let Some(stack) = rest.strip_suffix("/state.json").filter(|stack| !stack.contains('/')) {
-            return stack.parse().ok().map(Self::OldRecord);
-        }
-        rest.ends_with("/state.json").then(|| record_key(rest).map(Self::Record))?
+        let folder = rest.strip_suffix("/state.json")?;
+        let has_region = folder.contains('/');
+        if has_region { record_key(rest).map(Self::Record) } else { folder.parse().ok().map(Self::OldRecord) }
+    }
+
+    /// Classifies a key in one of cdkd's top-level folders. `path` follows that folder, as `{prefix}/{stack}/{region}/…`. Everything
+    /// there but a revision is of the `usual_kind`.
+    fn classify_in_folder(path: &str, prefix: &str, usual_kind: fn(RecordKey) -> Self) -> Option<Self> {
+        let rest = strip_folder(path, prefix)?;
+        let stack = record_key(rest)?;
+        let is_revision = rest.split('/').nth(2) == Some("revisions");
+        Some(if is_revision { Self::Revision(stack) } else { usual_kind(stack) })
     }
 
     /// Classifies a key in the runs bucket. `rest` follows `runs/`, and begins with the name of the run.
@@ -129,16 +132,23 @@ impl Kind {
 pub fn objects_of_earlier_deploys<'k>(
     objects: impl Iterator<Item = (&'k str, Timestamp)> + Clone,
 ) -> BTreeSet<String> {
-    let is_in_folder = |key: &str, folder: &str| {
-        key.starts_with("cdkd-templates/") && key.rsplit('/').nth(1) == Some(folder)
-    };
-    let time_of_newest_revision =
-        objects.clone().filter(|(key, _)| is_in_folder(key, "revisions")).map(|(_, time)| time).max();
-    let earlier = objects.filter(|(key, time)| {
-        is_in_folder(key, "history")
-            || is_in_folder(key, "revisions") && Some(*time) < time_of_newest_revision
-    });
-    earlier.map(|(key, _)| key.to_owned()).collect()
+    let revisions = objects.clone().filter(|(key, _)| is_in_template_folder(key, "revisions"));
+    let time_of_newest_revision = revisions.map(|(_, time)| time).max();
+
+    let mut keys = BTreeSet::new();
+    for (key, time) in objects {
+        let is_older_revision =
+            is_in_template_folder(key, "revisions") && Some(time) < time_of_newest_revision;
+        if is_older_revision || is_in_template_folder(key, "history") {
+            keys.insert(key.to_owned());
+        }
+    }
+    keys
+}
+
+/// Whether a key has the form `cdkd-templates/…/{folder}/{file}`.
+fn is_in_template_folder(key: &str, folder: &str) -> bool {
+    key.starts_with("cdkd-templates/") && key.rsplit('/').nth(1) == Some(folder)
 }
 
 fn strip_folder<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
@@ -278,78 +288,116 @@ impl Inventory {
         let mut units = Vec::new();
         let mut unchanged_stacks = 0;
         for (owner, mut objects) in objects_by_owner.filter(|(owner, _)| selection.has(owner)) {
-            let clean_stack = match &owner {
-                Owner::Stack(key) => clean.get(&key.region).and_then(|clean| clean.stacks.get(&key.stack)),
-                Owner::Run { .. } => None,
-            };
-
-            let mut secrets = Vec::new();
-            // Mark the objects that an earlier scrub has found clean as `known`.
-            if let Some(clean_stack) = clean_stack {
-                clean_stack.mark_known(&mut objects);
-                secrets.clone_from(&clean_stack.secrets);
-            }
-            if clean_stack.is_some() || matches!(owner, Owner::Run { .. }) {
-                // Objects without a version are documents of runs. They never change, so their time tells whether they were
-                // examined.
-                let runs_examined_until =
-                    clean.values().map(|clean| clean.runs_until).max().unwrap_or_default();
-                for object in objects.iter_mut().filter(|object| object.version.is_none()) {
-                    object.known = object.modified < runs_examined_until;
-                }
-            }
-
+            let secrets = mark_known_objects(&owner, &mut objects, clean);
             let rotated = secrets.iter().any(&is_rotated);
-            if !rotated && objects.iter().all(|object| object.known) {
-                unchanged_stacks += usize::from(matches!(owner, Owner::Stack(_)));
-                continue;
+
+            let has_changed = rotated || objects.iter().any(|object| !object.known);
+            if has_changed {
+                unmark_current_deploy(&mut objects);
+                units.push(Unit { owner, objects, secrets, rotated });
+            } else if matches!(owner, Owner::Stack(_)) {
+                unchanged_stacks += 1;
             }
-            // A record can only be examined together with its template, so the current documents are read again even if they are
-            // known. Only those that describe earlier deploys stay `known`.
-            let keys_of_earlier_deploys = objects_of_earlier_deploys(
-                objects
-                    .iter()
-                    .filter(|object| object.current)
-                    .map(|object| (object.key.as_str(), object.modified)),
-            );
-            for object in objects.iter_mut().filter(|object| object.current && object.version.is_some()) {
-                object.known &= keys_of_earlier_deploys.contains(&object.key);
-            }
-            units.push(Unit { owner, objects, secrets, rotated });
         }
         (units, unchanged_stacks)
+    }
+}
+
+/// Sets `known` on the objects that an earlier scrub has found clean. Returns the secrets for which it has searched them.
+fn mark_known_objects(
+    owner: &Owner,
+    objects: &mut [StoredObject],
+    clean: &BTreeMap<Region, CleanStacks>,
+) -> Vec<SecretVersions> {
+    let Owner::Stack(key) = owner else {
+        mark_known_documents_of_runs(objects, clean);
+        return Vec::new();
+    };
+    let Some(clean_stack) = clean.get(&key.region).and_then(|in_region| in_region.stacks.get(&key.stack))
+    else {
+        return Vec::new();
+    };
+
+    clean_stack.mark_known(objects);
+    mark_known_documents_of_runs(objects, clean);
+    clean_stack.secrets.clone()
+}
+
+/// The documents of runs are the objects without a version. They never change, so their time tells whether they were examined.
+fn mark_known_documents_of_runs(objects: &mut [StoredObject], clean: &BTreeMap<Region, CleanStacks>) {
+    let examined_until = clean.values().map(|in_region| in_region.runs_until).max().unwrap_or_default();
+    for object in objects.iter_mut().filter(|object| object.version.is_none()) {
+        object.known = object.modified < examined_until;
+    }
+}
+
+/// Clears `known` on the documents of the current deploy, so that they are read again. A record can only be examined together with
+/// its template.
+fn unmark_current_deploy(objects: &mut [StoredObject]) {
+    let current = objects.iter().filter(|object| object.current);
+    let keys_of_earlier_deploys =
+        objects_of_earlier_deploys(current.map(|object| (object.key.as_str(), object.modified)));
+
+    for object in objects.iter_mut().filter(|object| object.current && object.version.is_some()) {
+        if !keys_of_earlier_deploys.contains(&object.key) {
+            object.known = false;
+        }
     }
 }
 
 /// Divides units into batches, each for one invocation. The units keep their order, and a unit is never split.
 pub fn batches(units: Vec<Unit>) -> Vec<Vec<Unit>> {
     let mut batches: Vec<Vec<Unit>> = Vec::new();
-
-    // The totals of the last batch.
-    let mut unsearched_in_batch = 0;
-    let mut bytes_in_batch = 0;
-    let mut listed_in_batch = 0;
-
+    let mut load_of_last_batch = Load::default();
     for unit in units {
-        let unsearched_in_unit = unit.unsearched().count();
-        let bytes_in_unit: u64 = unit.unsearched().map(|object| object.size).sum();
-        let listed_in_unit = unit.objects.len();
-
-        let fits = unsearched_in_batch + unsearched_in_unit <= MAX_UNSEARCHED_PER_BATCH
-            && bytes_in_batch + bytes_in_unit <= MAX_BYTES_PER_BATCH
-            && listed_in_batch + listed_in_unit <= MAX_LISTED_PER_BATCH;
-        if fits && let Some(batch) = batches.last_mut() {
+        let load_of_unit = Load::of(&unit);
+        let combined = load_of_last_batch.plus(load_of_unit);
+        if combined.fits_in_batch()
+            && let Some(batch) = batches.last_mut()
+        {
             batch.push(unit);
+            load_of_last_batch = combined;
         } else {
             batches.push(vec![unit]);
-            (unsearched_in_batch, bytes_in_batch, listed_in_batch) = (0, 0, 0);
+            load_of_last_batch = load_of_unit;
         }
-
-        unsearched_in_batch += unsearched_in_unit;
-        bytes_in_batch += bytes_in_unit;
-        listed_in_batch += listed_in_unit;
     }
     batches
+}
+
+/// How much work a unit or a batch is.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    /// How many versions have to be searched.
+    unsearched: usize,
+    /// The size of these versions.
+    bytes: u64,
+    /// How many versions there are in all.
+    listed: usize,
+}
+
+impl Load {
+    fn of(unit: &Unit) -> Self {
+        Self {
+            unsearched: unit.unsearched().count(),
+            bytes: unit.unsearched().map(|object| object.size).sum(),
+            listed: unit.objects.len(),
+        }
+    }
+
+    const fn plus(self, other: Self) -> Self {
+        Self {
+            unsearched: self.unsearched + other.unsearched,
+            bytes: self.bytes + other.bytes,
+            listed: self.listed + other.listed,
+        }
+    }
+
+    const fn fits_in_batch(self) -> bool {
+        self.unsearched <= MAX_UNSEARCHED_PER_BATCH
+            && self.bytes <= MAX_BYTES_PER_BATCH
+            && self.listed <= MAX_LISTED_PER_BATCH
+    }
 }
 
 impl Selection {

@@ -80,15 +80,12 @@ pub fn has_custom_resources(body: &[u8]) -> bool {
 pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<String>)> {
     let mut found = Vec::new();
     for stored_state in resource_states(record) {
-        let secret_attributes =
-            stored_state["resourceType"].as_str().map(schema::minted_secrets).unwrap_or_default();
+        let Some(type_name) = stored_state["resourceType"].as_str() else { continue };
+        let secret_attributes = schema::minted_secrets(type_name);
         // Only few types have such secrets, and parsing a resource state copies it.
-        if secret_attributes.is_empty()
-            && !stored_state["resourceType"].as_str().is_some_and(schema::is_custom)
-        {
+        if secret_attributes.is_empty() && !schema::is_custom(type_name) {
             continue;
         }
-
         let Some(state) = ResourceState::from_value(stored_state) else { continue };
 
         // Attributes of a custom resource that are named like credentials.
@@ -104,12 +101,12 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
             found.push((credential_in(state.type_name(), identifier), Zeroizing::new(plain.to_owned())));
         }
 
-        // Attributes that AWS generates as secrets, unless they are already masked or replaced by a reference.
+        // Attributes that AWS generates as secrets.
         for attribute in secret_attributes {
             for field in ["attributes", "observedProperties"] {
                 let returned = schema::attribute(state.type_name(), &stored_state[field], attribute);
                 let Some(plain) = returned.and_then(Value::as_str) else { continue };
-                if plain.is_empty() || plain.contains(MASK) || !find_all(plain).is_empty() {
+                if !is_plaintext(plain) {
                     continue;
                 }
                 let secret = generated_attribute(state.type_name(), identifier, attribute);
@@ -118,6 +115,11 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         }
     }
     found
+}
+
+/// Whether the stored value of a secret attribute is the secret itself, and was not masked or replaced by a reference.
+fn is_plaintext(stored: &str) -> bool {
+    !stored.is_empty() && !stored.contains(MASK) && find_all(stored).is_empty()
 }
 
 /// Describes a secret that is an attribute of a resource. No dynamic reference leads to it, so a mask takes its place.
@@ -154,14 +156,21 @@ pub fn references(record: &Map<String, Value>) -> BTreeSet<Secret> {
 
 /// Returns the stacks from which a stack reads, and so may have got secrets. `region` is that of the stack.
 pub fn producers(record: &Map<String, Value>, region: &Region) -> BTreeSet<RecordKey> {
-    let lists = ["imports", "outputReads"].iter().filter_map(|name| record.get(*name)?.as_array());
-    let producer_of = |read: &Value| {
-        let region = read["sourceRegion"].as_str().unwrap_or(region.as_str());
-        RecordKey::parse(read["sourceStack"].as_str()?, region).ok()
-    };
-    lists.flatten().filter_map(producer_of).collect()
+    let mut producers = BTreeSet::new();
+    for field in ["imports", "outputReads"] {
+        let Some(Value::Array(reads)) = record.get(field) else { continue };
+        for read in reads {
+            let Some(source_stack) = read["sourceStack"].as_str() else { continue };
+            let source_region = read["sourceRegion"].as_str().unwrap_or(region.as_str());
+            if let Ok(key) = RecordKey::parse(source_stack, source_region) {
+                producers.insert(key);
+            }
+        }
+    }
+    producers
 }
 
+/// Returns the entries of `resources`, and then those of `pendingDeletes`.
 fn resource_states(record: &Map<String, Value>) -> impl Iterator<Item = &Value> {
     let resources = record.get("resources").and_then(Value::as_object).into_iter().flat_map(Map::values);
     resources.chain(record.get("pendingDeletes").and_then(Value::as_array).into_iter().flatten())
@@ -182,8 +191,7 @@ pub fn clean(
         RecordCleaner { cleaner: Cleaner::new(redactor, unreadable_secrets, evidence), in_template };
     let mut cleaned = Map::new();
 
-    // Some physical ids end with a credential. `conceal_all` removes it wherever such an id occurs, and calls back for each.
-    // The callback for the notes reports nothing, because they only repeat the outputs.
+    // The notes only repeat the outputs, so the credentials in their physical ids are removed without a finding.
     let mut output_notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
     for note in output_notes.values_mut() {
         conceal_all(note, &mut |_, _| {});
@@ -191,11 +199,7 @@ pub fn clean(
 
     for (name, value) in record {
         let mut value = value.clone();
-        record_cleaner.within(name, |record_cleaner| {
-            conceal_all(&mut value, &mut |type_name, id| {
-                record_cleaner.cleaner.report_removed(&credential_in(type_name, id));
-            });
-        });
+        record_cleaner.remove_credentials_from_ids(name, &mut value);
         if !STRUCTURAL_FIELDS.contains(&name.as_str()) && name != "outputTexts" {
             value = record_cleaner.clean_field(name, &value, &mut output_notes);
         }
@@ -205,10 +209,7 @@ pub fn clean(
     if output_notes.is_empty() {
         cleaned.shift_remove("outputTexts");
     } else if record.get("outputTexts").and_then(Value::as_object) != Some(&output_notes) {
-        // `lastModified` is taken out and added again, so that it stays the last field, as in every record.
-        let last_modified = cleaned.shift_remove("lastModified");
-        cleaned.insert("outputTexts".into(), Value::Object(output_notes));
-        cleaned.extend(last_modified.map(|time| ("lastModified".to_owned(), time)));
+        set_output_notes(&mut cleaned, output_notes);
     }
 
     // Report the plaintexts that remain in any field.
@@ -220,6 +221,15 @@ pub fn clean(
     (record_cleaner.cleaner.findings, changed.then_some(cleaned))
 }
 
+fn set_output_notes(record: &mut Map<String, Value>, notes: SecretNotes) {
+    // `lastModified` is taken out and added again, so that it stays the last field, as in every record.
+    let last_modified = record.shift_remove("lastModified");
+    record.insert("outputTexts".into(), Value::Object(notes));
+    if let Some(time) = last_modified {
+        record.insert("lastModified".to_owned(), time);
+    }
+}
+
 /// Knows the fields of a record, and gives each to the [`Cleaner`] with what the template says about it.
 struct RecordCleaner<'w> {
     cleaner: Cleaner<'w>,
@@ -227,6 +237,15 @@ struct RecordCleaner<'w> {
 }
 
 impl RecordCleaner<'_> {
+    /// Some physical ids end with a credential. Removes and reports it wherever such an id occurs in a top-level field.
+    fn remove_credentials_from_ids(&mut self, name: &str, value: &mut Value) {
+        self.within(name, |this| {
+            conceal_all(value, &mut |type_name, id| {
+                this.cleaner.report_removed(&credential_in(type_name, id));
+            });
+        });
+    }
+
     /// Cleans one of the top-level fields. `notes` are those about the secrets in the outputs.
     fn clean_field(&mut self, name: &str, value: &Value, notes: &mut SecretNotes) -> Value {
         self.within(name, |this| match (name, value) {
@@ -349,9 +368,10 @@ impl RecordCleaner<'_> {
         if cleaned == node {
             return value.clone();
         }
-        match crate::secrets::placeholders::note(&cleaned) {
-            Some(new_note) => drop(notes.insert(key.to_owned(), new_note)),
-            None => drop(notes.shift_remove(key)),
+        if let Some(new_note) = crate::secrets::placeholders::note(&cleaned) {
+            notes.insert(key.to_owned(), new_note);
+        } else {
+            notes.shift_remove(key);
         }
         cleaned.preview()
     }
@@ -361,52 +381,25 @@ impl RecordCleaner<'_> {
         let Some(fields) = value.as_object() else { return value.clone() };
         let mut state = fields.clone();
         let type_name = fields.get("resourceType").and_then(Value::as_str).unwrap_or_default();
-        let schema = schema::lookup(type_name).unwrap_or_else(|| {
-            Cow::Owned(TypeSchema { type_name: type_name.into(), ..TypeSchema::default() })
-        });
 
         if let Some(id) = fields.get("physicalId").and_then(Value::as_str) {
             self.within("physicalId", |this| this.cleaner.report_name(id, Obstacle::Identifier));
         }
 
-        // The properties come first: they say which secret AWS repeats.
-        let notes = value["metadata"]["cdkd"].get("texts");
-        let recorded_properties = lift(fields.get("properties").unwrap_or(&Value::Null), notes);
-        let in_template = in_template.map(|in_template| Node::Map(in_template.clone()));
-        let properties = self.within("properties", |this| {
-            this.cleaner.clean_node(
-                recorded_properties.clone(),
-                in_template.as_ref(),
-                Field::Property(&schema),
-            )
-        });
-
-        // If a property was cleaned, the notes about the secrets in the properties have to be renewed too.
-        if properties != recorded_properties
-            && let Ok((with_placeholders, placeholders)) = SecretPlaceholders::substitute(&properties)
-        {
-            state.insert("properties".into(), placeholders.stored(&with_placeholders));
-            let notes = placeholders.notes(&with_placeholders);
-            if value["metadata"]["cdkd"].get("texts").and_then(Value::as_object) != Some(&notes)
-                && let Some(mut state_with_new_notes) =
-                    ResourceState::from_value(&Value::Object(state.clone()))
-            {
-                state_with_new_notes.set_notes(notes);
-                if let Some(metadata) = state_with_new_notes.to_value().get("metadata") {
-                    state.insert("metadata".to_owned(), metadata.clone());
-                }
-            }
+        // The properties come first: they say which secret AWS repeats in the other fields.
+        let recorded_notes = value["metadata"]["cdkd"].get("texts");
+        let recorded_properties = lift(&value["properties"], recorded_notes);
+        let properties = self.clean_properties(type_name, recorded_properties.clone(), in_template);
+        if properties != recorded_properties {
+            store_properties(&mut state, &properties, recorded_notes);
         }
+        self.clean_attempted_properties(&mut state);
 
-        // These are the properties of an update that has failed.
-        let attempted =
-            state.get_mut("metadata").and_then(|metadata| metadata.pointer_mut("/cdkd/attempted/properties"));
-        if let Some(properties) = attempted {
-            *properties = self.within("attempted", |this| this.clean_value(properties, None, Field::Other));
-        }
-
-        // All other fields of the resource state follow.
+        // Some attributes are only masked. A reference in the attributes of a custom resource would be passed on as literal text. And
+        // where cdkd has written the entry, it has already masked what is not visible anyway.
         let is_written_by_cdkd = value["metadata"]["cdkd"].is_object();
+        let only_masks_attributes = schema::is_custom(type_name) || is_written_by_cdkd;
+
         for (name, field_value) in fields {
             let is_handled =
                 name == "physicalId" || name == "properties" || DESCRIPTIVE_FIELDS.contains(&name.as_str());
@@ -414,9 +407,7 @@ impl RecordCleaner<'_> {
                 continue;
             }
             let cleaned = self.within(name, |this| match (name.as_str(), field_value) {
-                // These attributes are only masked. A reference in the attributes of a custom resource would be passed on as
-                // literal text. And where cdkd has written the entry, it has already masked what is not visible anyway.
-                ("attributes", _) if schema::is_custom(type_name) || is_written_by_cdkd => {
+                ("attributes", _) if only_masks_attributes => {
                     this.clean_value(field_value, None, Field::FromAws)
                 }
                 ("attributes" | "observedProperties", _) => {
@@ -425,21 +416,33 @@ impl RecordCleaner<'_> {
                 ("metadata", Value::Object(metadata)) => this.clean_metadata(metadata),
                 _ => this.clean_value(field_value, None, Field::Other),
             });
-            if cleaned == *field_value {
-                continue;
+            if cleaned != *field_value {
+                store_field(&mut state, name, cleaned);
             }
-
-            // `state` may have new notes in `metadata.cdkd` from above. They must not be overwritten with the old ones.
-            let mut cleaned = cleaned;
-            if name == "metadata"
-                && let Some(cdkd) = state.get(name).and_then(|metadata| metadata.get("cdkd"))
-                && let Some(metadata) = cleaned.as_object_mut()
-            {
-                metadata.insert("cdkd".to_owned(), cdkd.clone());
-            }
-            state.insert(name.clone(), cleaned);
         }
         Value::Object(state)
+    }
+
+    fn clean_properties(
+        &mut self,
+        type_name: &str,
+        properties: Node,
+        in_template: Option<&IndexMap<String, Node>>,
+    ) -> Node {
+        let schema = schema::lookup(type_name).unwrap_or_else(|| {
+            Cow::Owned(TypeSchema { type_name: type_name.into(), ..TypeSchema::default() })
+        });
+        let in_template = in_template.map(|in_template| Node::Map(in_template.clone()));
+        self.within("properties", |this| {
+            this.cleaner.clean_node(properties, in_template.as_ref(), Field::Property(&schema))
+        })
+    }
+
+    /// Cleans the properties of an update that has failed, if the resource state has any.
+    fn clean_attempted_properties(&mut self, state: &mut Map<String, Value>) {
+        let Some(metadata) = state.get_mut("metadata") else { return };
+        let Some(properties) = metadata.pointer_mut("/cdkd/attempted/properties") else { return };
+        *properties = self.within("attempted", |this| this.clean_value(properties, None, Field::Other));
     }
 
     /// Cleans the metadata of a resource state. `cdkd` has identifiers, tokens and the notes about the properties, and stays as it is.
@@ -468,6 +471,34 @@ impl RecordCleaner<'_> {
         }
         Value::Object(cleaned)
     }
+}
+
+/// Writes cleaned properties into a resource state, and renews the notes about their secrets if these differ from `recorded_notes`.
+fn store_properties(state: &mut Map<String, Value>, properties: &Node, recorded_notes: Option<&Value>) {
+    let Ok((with_placeholders, placeholders)) = SecretPlaceholders::substitute(properties) else { return };
+    state.insert("properties".into(), placeholders.stored(&with_placeholders));
+
+    let notes = placeholders.notes(&with_placeholders);
+    if recorded_notes.and_then(Value::as_object) == Some(&notes) {
+        return;
+    }
+    // `ResourceState` knows how notes are stored. Only its `metadata` is taken, so that the other fields stay as they are written.
+    let Some(mut with_new_notes) = ResourceState::from_value(&Value::Object(state.clone())) else { return };
+    with_new_notes.set_notes(notes);
+    if let Some(metadata) = with_new_notes.to_value().get("metadata") {
+        state.insert("metadata".to_owned(), metadata.clone());
+    }
+}
+
+/// Writes a cleaned field into a resource state. `metadata.cdkd` stays as `state` has it, because its notes may have been renewed.
+fn store_field(state: &mut Map<String, Value>, name: &str, mut cleaned: Value) {
+    if name == "metadata"
+        && let Some(cdkd) = state.get(name).and_then(|metadata| metadata.get("cdkd"))
+        && let Some(metadata) = cleaned.as_object_mut()
+    {
+        metadata.insert("cdkd".to_owned(), cdkd.clone());
+    }
+    state.insert(name.to_owned(), cleaned);
 }
 
 #[cfg(test)]

@@ -60,6 +60,27 @@ pub struct FoundSecret {
 }
 
 impl FoundSecret {
+    fn is_same_secret(&self, other: &Self) -> bool {
+        self.reference == other.reference && self.region == other.region
+    }
+
+    /// Adds a location. If it is listed already, `combine_versions` combines the two numbers of versions.
+    fn add_location(&mut self, location: SecretLocation, combine_versions: fn(usize, usize) -> usize) {
+        let same_place = self
+            .locations
+            .iter_mut()
+            .find(|listed| listed.object == location.object && listed.path == location.path);
+        let Some(listed) = same_place else {
+            self.locations.push(location);
+            return;
+        };
+
+        listed.versions = combine_versions(listed.versions, location.versions);
+        if listed.remedy.is_none() {
+            listed.remedy = location.remedy;
+        }
+    }
+
     /// Merges `since` and `rotated` from another finding of the same secret.
     fn merge_since_and_rotated(&mut self, other: &Self) {
         self.since = self.since.min(other.since);
@@ -150,13 +171,7 @@ impl Examined {
         self.depends_on_app |= findings.depends_on_app;
         self.settings.extend(findings.by_chance.keys().cloned());
 
-        let outcome = match (dry_run, findings.left) {
-            _ if findings.is_empty() => Outcome::Clean,
-            (true, _) => Outcome::Found,
-            (false, true) => Outcome::Left,
-            (false, false) => Outcome::Cleaned,
-        };
-        self.outcome = self.outcome.max(outcome);
+        self.outcome = self.outcome.max(findings.outcome(dry_run));
     }
 
     /// Adds the result of an interrupted attempt, which has already removed some plaintexts. Both attempts may have seen the same
@@ -173,26 +188,14 @@ impl Examined {
     /// Merges secrets into this result. If both have the same location, `combine_versions` combines their numbers of versions.
     fn merge(&mut self, secrets: Vec<FoundSecret>, combine_versions: fn(usize, usize) -> usize) {
         for secret in secrets {
-            let is_same = |known_secret: &&mut FoundSecret| {
-                known_secret.reference == secret.reference && known_secret.region == secret.region
-            };
-            let Some(known_secret) = self.secrets.iter_mut().find(is_same) else {
+            let Some(listed) = self.secrets.iter_mut().find(|listed| listed.is_same_secret(&secret)) else {
                 self.secrets.push(secret);
                 continue;
             };
 
-            known_secret.merge_since_and_rotated(&secret);
+            listed.merge_since_and_rotated(&secret);
             for location in secret.locations {
-                match known_secret.locations.iter_mut().find(|known_location| {
-                    known_location.object == location.object && known_location.path == location.path
-                }) {
-                    Some(known_location) => {
-                        known_location.versions =
-                            combine_versions(known_location.versions, location.versions);
-                        known_location.remedy = known_location.remedy.take().or(location.remedy);
-                    }
-                    None => known_secret.locations.push(location),
-                }
+                listed.add_location(location, combine_versions);
             }
         }
     }
@@ -227,6 +230,18 @@ pub struct Findings {
 impl Findings {
     pub fn is_empty(&self) -> bool {
         self.secrets.is_empty()
+    }
+
+    fn outcome(&self, dry_run: bool) -> Outcome {
+        if self.is_empty() {
+            Outcome::Clean
+        } else if dry_run {
+            Outcome::Found
+        } else if self.left {
+            Outcome::Left
+        } else {
+            Outcome::Cleaned
+        }
     }
 
     /// Adds the findings in one version of an object. `region` is that of the stack. `is_newest` gets the index of a
@@ -264,21 +279,10 @@ impl Findings {
                 entry.rotated = Some(entry.rotated.unwrap_or(true) && !is_current_value);
             }
 
-            let is_same_location =
-                |other: &&mut SecretLocation| other.object == object.key && other.path == *location;
             let remedy = stays.map(|obstacle: Obstacle| obstacle.remedy().to_owned());
-            match entry.locations.iter_mut().find(is_same_location) {
-                Some(listed) => {
-                    listed.versions += 1;
-                    listed.remedy = listed.remedy.take().or(remedy);
-                }
-                None => entry.locations.push(SecretLocation {
-                    object: object.key.clone(),
-                    path: location.clone(),
-                    versions: 1,
-                    remedy,
-                }),
-            }
+            let in_this_version =
+                SecretLocation { object: object.key.clone(), path: location.clone(), versions: 1, remedy };
+            entry.add_location(in_this_version, |versions, more| versions + more);
         }
     }
 
@@ -290,18 +294,20 @@ impl Findings {
     pub fn warning(&self, owner: &Owner) -> Option<String> {
         // The documents of a run only repeat those of its stacks.
         let Owner::Stack(key) = owner else { return None };
+        if !self.has_matches_by_chance() {
+            return None;
+        }
+
         let matches: Vec<String> = self
             .by_chance
             .iter()
             .map(|(reference, location)| format!("`{reference}` at `{location}`"))
             .collect();
-        self.has_matches_by_chance().then(|| {
-            format!(
-                "{key} has values that match a secret but look like ordinary settings, so they were not removed: {}; {}",
-                matches.join(", "),
-                Obstacle::Chance.remedy()
-            )
-        })
+        Some(format!(
+            "{key} has values that match a secret but look like ordinary settings, so they were not removed: {}; {}",
+            matches.join(", "),
+            Obstacle::Chance.remedy()
+        ))
     }
 
     /// Returns the secrets, each with its places.
@@ -448,44 +454,49 @@ impl Report {
 
         let not_examined = self.not_examined();
         if !not_examined.is_empty() {
-            let reasons: Vec<String> =
-                not_examined.iter().map(|examined| name_with_reason(examined)).collect();
-            let message = format!(
-                "{} could not be examined: {}",
-                several(not_examined.len(), "stack"),
-                abridged(&reasons, 5, "; ")
-            );
-            let order = self.retry_order();
-            let mut error = Error::new(Code::ScrubIncomplete, message);
-            if order.len() > 1 {
-                error = error.hint(format!(
-                    "resolve the cause, and scrub the stacks in this order: {}",
-                    abridged(&order, MAX_LISTED_IN_RESPONSE, ", ")
-                ));
-            }
-            let stacks: Vec<String> = not_examined
-                .iter()
-                .take(MAX_LISTED_IN_RESPONSE)
-                .map(|examined| owner_name(&examined.owner))
-                .collect();
-            return Err(error
-                .detail("notExamined", stacks)
-                .detail("order", order)
-                .detail("answer", response));
+            return Err(self.incomplete_error(&not_examined).detail("answer", response));
         }
-
         if fails_if_found && !secrets.is_empty() {
-            let references: Vec<String> =
-                secrets.iter().map(|secret| format!("`{}`", secret.reference)).collect();
-            let message = format!("{}: {}", Self::summary(secrets.len()), abridged(&references, 5, ", "));
-            let delivery_hint = self
-                .command_to_deliver()
-                .map(|command| format!(", and give the resources the new values with {command}"));
-            return Err(Error::new(Code::PlaintextSecretsFound, message)
-                .hint(format!("rotate these secrets{}; the report `{text_key}` in the bucket `cdkd-runs-*` says where they were found", delivery_hint.unwrap_or_default()))
-                .detail("answer", response));
+            return Err(self.secrets_found_error(&secrets, text_key).detail("answer", response));
         }
         Ok(response)
+    }
+
+    fn incomplete_error(&self, not_examined: &[&Examined]) -> Error {
+        let reasons: Vec<String> = not_examined.iter().map(|examined| name_with_reason(examined)).collect();
+        let message = format!(
+            "{} could not be examined: {}",
+            several(not_examined.len(), "stack"),
+            abridged(&reasons, 5, "; ")
+        );
+        let mut error = Error::new(Code::ScrubIncomplete, message);
+
+        let order = self.retry_order();
+        if order.len() > 1 {
+            error = error.hint(format!(
+                "resolve the cause, and scrub the stacks in this order: {}",
+                abridged(&order, MAX_LISTED_IN_RESPONSE, ", ")
+            ));
+        }
+
+        let listed = not_examined.iter().take(MAX_LISTED_IN_RESPONSE);
+        let stacks: Vec<String> = listed.map(|examined| owner_name(&examined.owner)).collect();
+        error.detail("notExamined", stacks).detail("order", order)
+    }
+
+    fn secrets_found_error(&self, secrets: &[FoundSecret], text_key: &str) -> Error {
+        let references: Vec<String> =
+            secrets.iter().map(|secret| format!("`{}`", secret.reference)).collect();
+        let message = format!("{}: {}", Self::summary(secrets.len()), abridged(&references, 5, ", "));
+
+        let delivery = match self.command_to_deliver() {
+            Some(command) => format!(", and give the resources the new values with {command}"),
+            None => String::new(),
+        };
+        let hint = format!(
+            "rotate these secrets{delivery}; the report `{text_key}` in the bucket `cdkd-runs-*` says where they were found"
+        );
+        Error::new(Code::PlaintextSecretsFound, message).hint(hint)
     }
 
     /// Returns the command that sends the new values of rotated secrets to the affected stacks. Returns `None` if no stack is
@@ -497,7 +508,7 @@ impl Report {
                 stacks.push(key);
             }
         }
-        (!stacks.is_empty()).then(|| NextCommand::revert_drift(stacks))
+        if stacks.is_empty() { None } else { Some(NextCommand::revert_drift(stacks)) }
     }
 
     /// Says how many secrets were found.

@@ -66,8 +66,10 @@ pub fn wanted(
     let template = Template::parse(template, key.stack.as_str())?;
 
     // Use the pseudo parameters and parameters of the last deploy, as far as the record has them.
-    let stack_id =
-        record.deploy().map_or_else(|| placeholder_stack_id(account, key), |deploy| deploy.stack_id);
+    let stack_id = match record.deploy() {
+        Some(deploy) => deploy.stack_id,
+        None => placeholder_stack_id(account, key),
+    };
     let stack_name = key.stack.flattened();
     let pseudo = PseudoParameters { stack_name, stack_id, ..selection::pseudo(key, account, &[]) };
 
@@ -78,13 +80,10 @@ pub fn wanted(
     };
 
     // Without its parameters, nothing in the template can be evaluated.
-    let evaluated = template::bind(&template, &sources).and_then(|parameters_of_deploy| {
-        let template = template.expand(&parameters_of_deploy, &pseudo)?;
-        let conditions = template::conditions(&template, &parameters_of_deploy, &pseudo)?;
-        Ok((parameters_of_deploy, template, conditions))
-    });
-    let Ok((parameters_of_deploy, template, conditions)) = evaluated else {
-        return Ok(Wanted { warnings: vec![warning_not_evaluated(key)], ..Wanted::default() });
+    let Ok(parameters_of_deploy) = template::bind(&template, &sources) else { return Ok(not_evaluated(key)) };
+    let Ok(template) = template.expand(&parameters_of_deploy, &pseudo) else { return Ok(not_evaluated(key)) };
+    let Ok(conditions) = template::conditions(&template, &parameters_of_deploy, &pseudo) else {
+        return Ok(not_evaluated(key));
     };
 
     let scope = Scope {
@@ -98,26 +97,37 @@ pub fn wanted(
     };
 
     let location = TemplateLocation::stack(key.stack.as_str());
-    let mut wanted = Wanted::default();
-    for (id, resource) in &template.resources {
-        let properties = resource.properties.as_object().into_iter().flatten();
-        // One property that cannot be evaluated does not hide the others.
-        let evaluated_properties = properties.filter_map(|(name, value)| {
-            Some((name.clone(), template::evaluate(value, &scope, &location).ok()?))
-        });
-        wanted.resources.insert(id.to_string(), evaluated_properties.collect());
-    }
-
-    (wanted.outputs, wanted.warnings) =
-        evaluate_outputs(&template, |value| template::evaluate(value, &scope, &location));
-    Ok(wanted)
+    let evaluate = |value: &Value| template::evaluate(value, &scope, &location);
+    let resources = evaluate_resources(&template, evaluate);
+    let (outputs, warnings) = evaluate_outputs(&template, evaluate);
+    Ok(Wanted { resources, outputs, warnings })
 }
 
-fn warning_not_evaluated(key: &RecordKey) -> String {
-    format!(
+/// Returns the result for a template that cannot be evaluated: no values, and a warning.
+fn not_evaluated(key: &RecordKey) -> Wanted {
+    let warning = format!(
         "the template of {key} cannot be evaluated, so its state was searched only for the values of known secrets; \
          nothing has to be done"
-    )
+    );
+    Wanted { warnings: vec![warning], ..Wanted::default() }
+}
+
+/// Returns the properties of each resource by its logical id. A property that cannot be evaluated is left out, and the others stay.
+fn evaluate_resources(
+    template: &Template,
+    evaluate: impl Fn(&Value) -> Result<Node>,
+) -> BTreeMap<String, IndexMap<String, Node>> {
+    let mut resources = BTreeMap::new();
+    for (id, resource) in &template.resources {
+        let mut properties = IndexMap::new();
+        for (name, expression) in resource.properties.as_object().into_iter().flatten() {
+            if let Ok(value) = evaluate(expression) {
+                properties.insert(name.clone(), value);
+            }
+        }
+        resources.insert(id.to_string(), properties);
+    }
+    resources
 }
 
 /// Returns the template's value for each key in the `outputs` of the record, and warnings.
@@ -133,29 +143,22 @@ fn evaluate_outputs(
     let mut ambiguous_keys = BTreeSet::new();
     let mut outputs_by_export_name: Vec<(String, &Output)> = Vec::new();
     for (name, output) in &template.outputs {
-        let export_name = match &output.export_name {
-            None => None,
-            // A literal name is used as it is spelled.
-            Some(Value::String(literal)) => Some(literal.clone()),
-            Some(expression) => match evaluate(expression).ok().as_ref().and_then(Node::as_plain) {
-                Some(plain) if !plain.contains("${") => Some(plain.to_owned()),
-                _ => {
-                    let warning = format!(
-                        "the export name of output `{name}` of stack `{}` cannot be evaluated, so its outputs were \
-                         searched only for the values of known secrets; nothing has to be done",
-                        template.stack
-                    );
-                    return (BTreeMap::new(), vec![warning]);
-                }
-            },
-        };
+        let mut export_name = None;
+        if let Some(expression) = &output.export_name {
+            export_name = evaluate_export_name(expression, &evaluate);
+            if export_name.is_none() {
+                return (BTreeMap::new(), vec![warning_unknown_export(template, name)]);
+            }
+        }
 
         if let Ok(value) = evaluate(&output.value) {
             values.insert(name.clone(), value);
         }
 
         // An output is also published under its export name.
-        if let Some(export_name) = export_name.filter(|export_name| export_name != name) {
+        if let Some(export_name) = export_name
+            && export_name != *name
+        {
             if template.outputs.contains_key(&export_name) {
                 ambiguous_keys.insert(export_name);
             } else {
@@ -166,14 +169,36 @@ fn evaluate_outputs(
 
     // Of two outputs with one export name, the later one is exported.
     for (export_name, output) in outputs_by_export_name {
-        match evaluate(&output.value) {
-            Ok(value) => drop(values.insert(export_name, value)),
-            Err(_) => drop(values.remove(&export_name)),
+        if let Ok(value) = evaluate(&output.value) {
+            values.insert(export_name, value);
+        } else {
+            values.remove(&export_name);
         }
     }
 
     values.retain(|key, _| !ambiguous_keys.contains(key));
     (values, Vec::new())
+}
+
+/// Returns the name of an export, or `None` if it is not known for certain.
+fn evaluate_export_name(expression: &Value, evaluate: impl Fn(&Value) -> Result<Node>) -> Option<String> {
+    // A literal name is used as it is spelled.
+    if let Value::String(literal) = expression {
+        return Some(literal.clone());
+    }
+
+    let evaluated = evaluate(expression).ok()?;
+    let name = evaluated.as_plain()?;
+    let has_placeholder = name.contains("${");
+    if has_placeholder { None } else { Some(name.to_owned()) }
+}
+
+fn warning_unknown_export(template: &Template, name: &str) -> String {
+    format!(
+        "the export name of output `{name}` of stack `{}` cannot be evaluated, so its outputs were \
+         searched only for the values of known secrets; nothing has to be done",
+        template.stack
+    )
 }
 
 /// Gives an unknown value for each reference to another stack. The scrub searches these values for known secrets instead.
