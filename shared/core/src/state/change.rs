@@ -3,10 +3,10 @@
 //! A run does not rewrite the record after every call to AWS. It appends each edit to the stack's journal, a write-ahead log in S3.
 //! If the function dies, the next invocation replays these edits onto the stored record.
 
-use crate::address::ResourceAddress;
 use serde::{Deserialize, Serialize};
 
 use super::{PendingDelete, Record, ResourceState};
+use crate::address::ResourceAddress;
 
 /// A change of a record. All changes, replayed in order, bring any older version of the record to the same
 /// state.
@@ -72,15 +72,15 @@ impl Change {
                 record.remove_resource(address);
             }
             Change::FailedUpdate { address, state, call, unanswered } => {
-                if let Some(mut recorded) =
-                    record.resource(address).filter(|recorded| recorded.is_same_resource(state))
-                {
-                    recorded.note_failed_update(state, call);
-                    if *unanswered {
-                        recorded.note_unanswered_update();
-                    }
-                    record.put_resource(address, recorded);
+                let Some(mut recorded) = record.resource(address) else { return };
+                if !recorded.is_same_resource(state) {
+                    return;
                 }
+                recorded.note_failed_update(state, call);
+                if *unanswered {
+                    recorded.note_unanswered_update();
+                }
+                record.put_resource(address, recorded);
             }
             Change::UnansweredCreate { address } => record.note_unanswered_create(address),
             Change::Later(pending) => record.add_pending_delete(pending),

@@ -101,8 +101,10 @@ pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Re
     document["version"] =
         json!(if record.says_exports() { CURRENT_VERSION } else { LAST_VERSION_WITHOUT_EXPORT_NAMES });
     remove_fields(&mut document, &STALE_STACK_FIELDS);
-    for state in document["resources"].as_object_mut().into_iter().flat_map(|states| states.values_mut()) {
-        remove_fields(state, &STALE_RESOURCE_FIELDS);
+    if let Some(states) = document["resources"].as_object_mut() {
+        for state in states.values_mut() {
+            remove_fields(state, &STALE_RESOURCE_FIELDS);
+        }
     }
 
     let mut converted = Record::parse(document.to_string().as_bytes(), key)?;
@@ -154,18 +156,22 @@ fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
         errors.extend(blocking_fields(&format!("`{logical_id}` of {key}"), state, &BLOCKING_RESOURCE_FIELDS));
     }
 
-    // Consumers would look for a secret without an ARN in the region of this stack, even if it is in another region.
-    let is_named_secret_of_other_region = |(reference, origin): (&String, &Value)| {
-        !reference.contains(":arn:")
-            && origin["region"].as_str().is_some_and(|region| region != key.region.as_str())
-    };
     for (output, references) in fields(&document["outputReferenceProvenance"]) {
-        if fields(references).any(is_named_secret_of_other_region) {
+        if fields(references)
+            .any(|(reference, origin)| is_named_secret_of_other_region(reference, origin, key))
+        {
             let location = format!("the output `{output}` of {key}");
             errors.push(obstacle(&location, "outputReferenceProvenance", SECRET_OF_OTHER_REGION));
         }
     }
     errors
+}
+
+/// Whether a dynamic reference names a secret of another region without its ARN. Consumers would look for that secret in the
+/// region of this stack.
+fn is_named_secret_of_other_region(reference: &str, origin: &Value, key: &RecordKey) -> bool {
+    let Some(secret_region) = origin["region"].as_str() else { return false };
+    !reference.contains(":arn:") && secret_region != key.region.as_str()
 }
 
 /// Returns the `AWS::StackId` that the tool has given to templates. Apps make names of resources from it.

@@ -165,21 +165,6 @@ impl Lock {
     pub fn refusal(&self, key: &RecordKey) -> Error {
         let since = self.since();
         let owner = self.execution().unwrap_or_else(|| self.owner());
-        let hint = match self.execution() {
-            // Only a deploy or a destroy can be cancelled.
-            Some(_) if !matches!(self.operation(), Some("deploy" | "destroy")) => {
-                "wait for that execution; the lock is released as soon as it ends".to_owned()
-            }
-            Some(execution) => format!(
-                "wait for that execution, or stop it with {}; the lock is released as soon as the execution ends",
-                NextCommand::cancel(execution)
-            ),
-            None => format!(
-                "another tool that shares cdkd's state has the lock; wait for that tool. If you are sure \
-                 that it is no longer running, run {}",
-                NextCommand::unlock(key)
-            ),
-        };
         let renewal_note = if self.execution().is_some() {
             "; the lock is renewed while that execution runs, and is now valid"
         } else {
@@ -194,13 +179,29 @@ impl Lock {
                 format_time(self.expires_at()),
             ),
         )
-        .hint(hint)
+        .hint(self.refusal_hint(key))
         .detail("stack", key.stack.as_str())
         .detail("region", key.region.as_str())
         .detail("holder", owner)
         .detail("operation", self.operation().unwrap_or_default())
         .detail("since", since)
         .detail("until", self.expires_at())
+    }
+
+    fn refusal_hint(&self, key: &RecordKey) -> String {
+        let can_be_cancelled = matches!(self.operation(), Some("deploy" | "destroy"));
+        match self.execution() {
+            Some(execution) if can_be_cancelled => format!(
+                "wait for that execution, or stop it with {}; the lock is released as soon as the execution ends",
+                NextCommand::cancel(execution)
+            ),
+            Some(_) => "wait for that execution; the lock is released as soon as it ends".to_owned(),
+            None => format!(
+                "another tool that shares cdkd's state has the lock; wait for that tool. If you are sure \
+                 that it is no longer running, run {}",
+                NextCommand::unlock(key)
+            ),
+        }
     }
 }
 

@@ -114,12 +114,12 @@ impl ResourceState {
     #[must_use]
     pub fn arrived(mut self, from: &ResourceLocation, to: &ResourceLocation) -> Self {
         // After several renames without a deploy, the deployed template still has the first name.
-        let first_location =
-            self.arrival().map(|arrival| arrival.from).filter(|first_location| first_location != to);
-        self.set_arrival(Some(Arrival {
-            from: first_location.unwrap_or_else(|| from.clone()),
-            published: false,
-        }));
+        let deployed_location = match self.arrival() {
+            Some(earlier_move) if earlier_move.from != *to => earlier_move.from,
+            _ => from.clone(),
+        };
+        self.set_arrival(Some(Arrival { from: deployed_location, published: false }));
+
         self.restore_policy();
         self.cancel_departure();
         if from.stack != to.stack {
@@ -130,11 +130,13 @@ impl ResourceState {
 
     /// Restores the deletion policy that [`Self::departed`] has replaced with `Retain`.
     fn restore_policy(&mut self) {
-        if let Some(Departure { deletion_policy: policy, .. }) = self.cdkd_metadata().departure.cloned() {
-            // `null` says that the resource state had none.
-            self.deletion_policy =
-                if policy.get().is_some() || policy.is_unreadable() { policy } else { Field::Absent };
-        }
+        let Some(Departure { deletion_policy: policy, .. }) = self.cdkd_metadata().departure.cloned() else {
+            return;
+        };
+
+        // The departure has `null` if the resource had no policy. A policy that only another tool knows is restored too.
+        let had_policy = policy.get().is_some() || policy.is_unreadable();
+        self.deletion_policy = if had_policy { policy } else { Field::Absent };
     }
 
     /// Removes the note that the resource is moving to another stack.
@@ -146,8 +148,13 @@ impl ResourceState {
 impl Record {
     /// Returns the resources that have left for other stacks, each with its destination.
     pub fn departures(&self) -> Vec<(PendingDelete, ResourceLocation)> {
-        let with_destination = |pending: PendingDelete| pending.state.destination().map(|to| (pending, to));
-        self.pending_deletes().into_iter().filter_map(with_destination).collect()
+        let mut departures = Vec::new();
+        for pending in self.pending_deletes() {
+            if let Some(destination) = pending.state.destination() {
+                departures.push((pending, destination));
+            }
+        }
+        departures
     }
 
     /// Returns the resources that were moved here by a deploy that has not succeeded yet.
@@ -159,9 +166,10 @@ impl Record {
 
     /// Returns the stacks at the other end of this stack's unfinished moves.
     pub fn move_partners(&self) -> Vec<StackName> {
-        let source_stacks =
-            self.arrived_resources().filter_map(|id| Some(self.view(id)?.arrival()?.from.stack));
-        self.departures().into_iter().map(|(_, to)| to.stack).chain(source_stacks).collect()
+        let destination_stacks = self.departures().into_iter().map(|(_, destination)| destination.stack);
+        let arrivals = self.resource_states().filter_map(|(_, state)| state.arrival());
+        let source_stacks = arrivals.map(|arrival| arrival.from.stack);
+        destination_stacks.chain(source_stacks).collect()
     }
 
     pub fn has_unfinished_moves(&self) -> bool {

@@ -46,7 +46,8 @@ impl Record {
     /// Returns where the values of the exports come from. An entry applies only to the value with its digest, because other tools
     /// change values without updating this field.
     pub fn origins(&self) -> &Provenances {
-        self.origins.get().map_or(const { &Provenances::new() }, |origins| origins)
+        static NO_ORIGINS: Provenances = Provenances::new();
+        self.origins.get().map_or(&NO_ORIGINS, |origins| origins)
     }
 
     /// Marks the exported values that come from a resource which has failed to stabilize.
@@ -59,7 +60,7 @@ impl Record {
     }
 
     pub(crate) fn set_origins(&mut self, origins: Provenances) {
-        replace(&mut self.origins, origins);
+        set_if_changed(&mut self.origins, origins);
     }
 
     /// Returns the provenance of the imported values that resources of the stack may be using.
@@ -68,7 +69,7 @@ impl Record {
     }
 
     pub(crate) fn set_holds(&mut self, holds: Provenances) {
-        replace(&mut self.holds, holds);
+        set_if_changed(&mut self.holds, holds);
     }
 
     /// Returns the fingerprints of the resources that an export has ever referred to. The record of a top-level stack has them for
@@ -88,8 +89,9 @@ impl Record {
 }
 
 /// Sets a field, unless it has these values already. That preserves whatever later versions of cdkd have added to it.
-fn replace(field: &mut Field<Verbatim<Provenances>>, values: Provenances) {
-    if field.get().is_none_or(|current| **current != values) {
+fn set_if_changed(field: &mut Field<Verbatim<Provenances>>, values: Provenances) {
+    let is_unchanged = field.get().is_some_and(|current| **current == values);
+    if !is_unchanged {
         field.set((!values.is_empty()).then(|| values.into()));
     }
 }

@@ -246,7 +246,9 @@ impl Record {
     }
 
     pub fn set_staged(&mut self, is_staged: bool) {
-        if let Some(deploy) = self.deploy().filter(|deploy| deploy.is_staged != is_staged) {
+        if let Some(deploy) = self.deploy()
+            && deploy.is_staged != is_staged
+        {
             self.set_deploy(&Deploy { is_staged, ..deploy });
         }
     }
@@ -309,86 +311,25 @@ impl Record {
 
     fn parse_up_to(newest_version: u64, body: &[u8], key: &RecordKey) -> Result<Self> {
         if let Ok(record) = serde_json::from_slice::<Self>(body)
-            && (1..=newest_version).contains(&record.version)
-            && record.resources.get().is_some()
-            && !record.deploy.is_unreadable()
+            && record.is_usable(newest_version)
         {
             return Ok(record);
         }
 
         // The rest finds out what is wrong. The version comes first, because a newer record may have another form.
-        let damaged_error = |problem: String| {
-            Error::new(Code::InvalidState, format!("the state file of {key} is damaged: it {problem}"))
-                .hint(format!(
-                    "{} restores the last version that cdkd wrote, if the state bucket still has it",
-                    NextCommand::restore_state(key)
-                ))
-                .detail("stack", key.stack.as_str())
-                .detail("region", key.region.as_str())
-        };
+        let document = parse_object(body, key)?;
+        check_version(&document, newest_version, key)?;
+        check_field_types(&document, key)?;
+        check_resources(&document, key)?;
 
-        let document: Value = serde_json::from_slice(body).map_err(|error| {
-            damaged_error(format!("is not JSON (line {}, column {})", error.line(), error.column()))
-        })?;
-        let Value::Object(document) = document else {
-            return Err(damaged_error("is not a JSON object".into()));
-        };
+        // The first attempt also fails if a field occurs twice. `document` has only its last value, and so may be readable.
+        convert(&Value::Object(document)).ok_or_else(|| damaged_error(key, "has a field of the wrong type"))
+    }
 
-        let version = document.get("version").ok_or_else(|| damaged_error("has no `version`".into()))?;
-        let version =
-            version.as_u64().ok_or_else(|| damaged_error("has a `version` that is not a number".into()))?;
-        if version > newest_version {
-            let hint = if version > NEWEST_KNOWN_VERSION {
-                format!(
-                    "a newer tool has deployed this stack; upgrade cdkd with {}, and try again",
-                    NextCommand::upgrade()
-                )
-            } else {
-                format!(
-                    "the npm package `cdkd` (a different tool from `cdkdctl`) has deployed this stack; \
-                     to manage it with `cdkdctl` instead, adopt it with {}",
-                    NextCommand::adopt([key])
-                )
-            };
-            let message = format!(
-                "the state file of {key} has version {version}, and this installation reads only up to \
-                 {newest_version}; nothing was changed"
-            );
-            return Err(Error::new(Code::UnsupportedStateVersion, message)
-                .hint(hint)
-                .detail("stack", key.stack.as_str())
-                .detail("region", key.region.as_str())
-                .detail("version", version));
-        }
-        if version == 0 {
-            return Err(damaged_error("has version 0, which never existed".into()));
-        }
-
-        for field in ["resources", "outputs", "withdrawing", "deploy"] {
-            if document.get(field).is_some_and(|value| !value.is_object() && !value.is_null()) {
-                return Err(damaged_error(format!("has a `{field}` that is no object")));
-            }
-        }
-        for field in ["imports", "outputReads", "cfnImports", "exportNames", "claims", "pendingDeletes"] {
-            if document.get(field).is_some_and(|value| !value.is_array() && !value.is_null()) {
-                return Err(damaged_error(format!("has a `{field}` that is not a list")));
-            }
-        }
-
-        // Every tool writes this field, even for an empty stack. Without it, a deploy would create a twin of each resource.
-        let Some(Value::Object(resources)) = document.get("resources") else {
-            return Err(damaged_error("has no `resources`".into()));
-        };
-        for (logical_id, state) in resources {
-            if !state["physicalId"].is_string() || !state["resourceType"].is_string() {
-                return Err(damaged_error(format!(
-                    "has a resource `{logical_id}` without physical id or type"
-                )));
-            }
-        }
-
-        // A field that occurs twice has its last value in `document`.
-        convert(&Value::Object(document)).ok_or_else(|| damaged_error("has a field of the wrong type".into()))
+    fn is_usable(&self, newest_version: u64) -> bool {
+        let has_supported_version = (1..=newest_version).contains(&self.version);
+        let has_resources_field = self.resources.get().is_some();
+        has_supported_version && has_resources_field && !self.deploy.is_unreadable()
     }
 
     /// Extracts only the resource states from a record that a newer tool has written, if they still have the known form. The result
@@ -566,7 +507,10 @@ impl Record {
     /// Whether no tool has deployed the stack yet. This is the opposite of [`Self::was_deployed`], except that both are true for an
     /// empty record without `deploy`, such as one from `Record::new`.
     pub fn is_new(&self) -> bool {
-        self.deploy.get().map_or_else(|| self.is_empty(), |deploy| !deploy.deployed)
+        match self.deploy.get() {
+            Some(deploy) => !deploy.deployed,
+            None => self.is_empty(),
+        }
     }
 
     /// Sets the time of the last write.
@@ -591,26 +535,117 @@ impl Record {
     /// Whether both records have the same content, apart from the order of keys and the last write (requirement E6).
     pub fn says_the_same(&self, other: &Record) -> bool {
         // Most records are equal or differ in a resource. Both cases are detected without serializing the whole record.
-        let other_has_resource = |(id, state): (&ResourceAddress, &ResourceState)| {
-            other.view(id).is_some_and(|other_state| {
-                other_state == state || strictly_equal(&other_state.to_value(), &state.to_value())
-            })
-        };
-
         if self == other {
             return true;
         }
-        self.len() == other.len()
-            && self.resource_states().all(other_has_resource)
-            && strictly_equal(&self.content(), &other.content())
+        if self.len() != other.len()
+            || !self.resource_states().all(|(id, state)| other.has_equal_resource(id, state))
+        {
+            return false;
+        }
+        strictly_equal(&self.content(), &other.content())
+    }
+
+    fn has_equal_resource(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        let Some(own_state) = self.view(address) else { return false };
+        own_state == state || strictly_equal(&own_state.to_value(), &state.to_value())
     }
 
     /// Returns the document without the time of the last write.
     pub fn content(&self) -> Value {
         let mut document = json!(self);
-        document.as_object_mut().map(|fields| fields.shift_remove("lastModified"));
+        if let Some(fields) = document.as_object_mut() {
+            fields.shift_remove("lastModified");
+        }
         document
     }
+}
+
+fn parse_object(body: &[u8], key: &RecordKey) -> Result<Map<String, Value>> {
+    match serde_json::from_slice::<Value>(body) {
+        Ok(Value::Object(document)) => Ok(document),
+        Ok(_) => Err(damaged_error(key, "is not a JSON object")),
+        Err(error) => Err(damaged_error(
+            key,
+            &format!("is not JSON (line {}, column {})", error.line(), error.column()),
+        )),
+    }
+}
+
+fn check_version(document: &Map<String, Value>, newest_version: u64, key: &RecordKey) -> Result<()> {
+    let Some(version) = document.get("version") else {
+        return Err(damaged_error(key, "has no `version`"));
+    };
+    match version.as_u64() {
+        None => Err(damaged_error(key, "has a `version` that is not a number")),
+        Some(0) => Err(damaged_error(key, "has version 0, which never existed")),
+        Some(version) if version > newest_version => Err(too_new_error(key, version, newest_version)),
+        Some(_) => Ok(()),
+    }
+}
+
+fn check_field_types(document: &Map<String, Value>, key: &RecordKey) -> Result<()> {
+    for field in ["resources", "outputs", "withdrawing", "deploy"] {
+        if !matches!(document.get(field), None | Some(Value::Null | Value::Object(_))) {
+            return Err(damaged_error(key, &format!("has a `{field}` that is no object")));
+        }
+    }
+    for field in ["imports", "outputReads", "cfnImports", "exportNames", "claims", "pendingDeletes"] {
+        if !matches!(document.get(field), None | Some(Value::Null | Value::Array(_))) {
+            return Err(damaged_error(key, &format!("has a `{field}` that is not a list")));
+        }
+    }
+    Ok(())
+}
+
+fn check_resources(document: &Map<String, Value>, key: &RecordKey) -> Result<()> {
+    // Every tool writes this field, even for an empty stack. Without it, a deploy would create a twin of each resource.
+    let Some(Value::Object(resources)) = document.get("resources") else {
+        return Err(damaged_error(key, "has no `resources`"));
+    };
+    for (logical_id, state) in resources {
+        if !state["physicalId"].is_string() || !state["resourceType"].is_string() {
+            return Err(damaged_error(
+                key,
+                &format!("has a resource `{logical_id}` without physical id or type"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn damaged_error(key: &RecordKey, problem: &str) -> Error {
+    Error::new(Code::InvalidState, format!("the state file of {key} is damaged: it {problem}"))
+        .hint(format!(
+            "{} restores the last version that cdkd wrote, if the state bucket still has it",
+            NextCommand::restore_state(key)
+        ))
+        .detail("stack", key.stack.as_str())
+        .detail("region", key.region.as_str())
+}
+
+fn too_new_error(key: &RecordKey, version: u64, newest_version: u64) -> Error {
+    let hint = if version > NEWEST_KNOWN_VERSION {
+        format!(
+            "a newer tool has deployed this stack; upgrade cdkd with {}, and try again",
+            NextCommand::upgrade()
+        )
+    } else {
+        format!(
+            "the npm package `cdkd` (a different tool from `cdkdctl`) has deployed this stack; \
+             to manage it with `cdkdctl` instead, adopt it with {}",
+            NextCommand::adopt([key])
+        )
+    };
+    let message = format!(
+        "the state file of {key} has version {version}, and this installation reads only up to \
+         {newest_version}; nothing was changed"
+    );
+    Error::new(Code::UnsupportedStateVersion, message)
+        .hint(hint)
+        .detail("stack", key.stack.as_str())
+        .detail("region", key.region.as_str())
+        .detail("version", version)
 }
 
 impl StoredDelete {
@@ -641,14 +676,16 @@ impl PendingDelete {
     }
 
     /// Whether `state`, the current resource at `address`, uses the physical resource of this pending delete, so that no delete is needed.
-    ///
-    /// There are two exceptions. A handler may give several custom resources the same physical id, and expects a delete for each.
-    /// And an attachment, such as a bucket policy, still has to be handed over to `state`.
     pub fn is_held_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
-        let type_name = state.type_name();
-        crate::state::is_same(&self.state, state)
-            && !crate::resource_types::facts(type_name).identity.is_attachment
-            && (!schema::is_custom(type_name) || self.address() == address)
+        if !crate::state::is_same(&self.state, state) {
+            return false;
+        }
+        // An attachment, such as a bucket policy, still has to be handed over to `state`.
+        if crate::resource_types::facts(state.type_name()).identity.is_attachment {
+            return false;
+        }
+        // A handler may give several custom resources the same physical id, and expects a delete for each.
+        !schema::is_custom(state.type_name()) || self.address() == address
     }
 }
 

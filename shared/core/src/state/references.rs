@@ -216,7 +216,8 @@ impl Record {
     /// # Errors
     /// Returns `InvalidState` for an element of another form, because nobody can tell what it would protect.
     pub fn reads<E: Entry>(&self) -> Result<Vec<E>> {
-        if E::list(self).get().into_iter().flatten().any(Field::is_unreadable) {
+        let mut elements = E::list(self).get().into_iter().flatten();
+        if elements.any(Field::is_unreadable) {
             let stack = self.stack_name.as_str().unwrap_or("a stack");
             let message = format!(
                 "the state file of {stack} is damaged: an element of `{}` lacks required fields",
@@ -238,9 +239,14 @@ impl Record {
     /// Writes a list of reads. Only [`crate::references::imports`] may call this, because it decides which
     /// entries stay.
     pub(crate) fn set_raw_reads<E: Entry>(&mut self, list: Vec<Value>) {
-        let parse_entry =
-            |raw: Value| convert(&raw).map_or_else(|| Field::Other(Box::new(raw)), Field::Known);
-        E::list_mut(self).set((!list.is_empty()).then(|| list.into_iter().map(parse_entry).collect()));
+        let mut entries: Vec<Field<Verbatim<E>>> = Vec::new();
+        for raw in list {
+            entries.push(match convert(&raw) {
+                Some(entry) => Field::Known(entry),
+                None => Field::Other(Box::new(raw)),
+            });
+        }
+        E::list_mut(self).set((!entries.is_empty()).then_some(entries));
     }
 
     /// Returns the digests of the values that the stack has read from outputs.
@@ -261,9 +267,10 @@ impl Record {
     /// Whether the record lists which of its outputs are exports. In versions above 9, which only the npm tool `cdkd` writes, a
     /// missing list means that the exports are unknown.
     pub fn says_exports(&self) -> bool {
-        let has_list = || self.export_names.get().is_some();
+        if self.version() > FIRST_VERSION_WITH_EXPORTS {
+            return self.export_names.get().is_some();
+        }
         self.version() == FIRST_VERSION_WITH_EXPORTS
-            || self.version() > FIRST_VERSION_WITH_EXPORTS && has_list()
     }
 
     /// Returns the keys of `outputs` that are exports.
@@ -368,12 +375,16 @@ impl Record {
 
         // `lift` takes notes by JSON pointer, and the empty pointer stands for the whole value.
         let notes = self.output_texts.get().and_then(|texts| texts.get(name)).map(|note| json!({ "": note }));
-        let text = value.as_str().unwrap_or_default();
-
         if !placeholders::lift(value, notes.as_ref()).secrets().is_empty() {
             return true;
         }
-        notes.is_none() && (text.contains(MASK) || !dynamic_reference::find_all(text).is_empty())
+        // Notes say exactly which parts are secrets. Only without them is the text itself searched.
+        if notes.is_some() {
+            return false;
+        }
+
+        let text = value.as_str().unwrap_or_default();
+        text.contains(MASK) || !dynamic_reference::find_all(text).is_empty()
     }
 
     /// Returns what other stacks can import from this one, with the stored values. These are the outputs in

@@ -39,7 +39,8 @@ impl ResourceState {
 
     /// Sets the attributes. If they refer to an attribute store, records it as the store of this resource.
     pub(crate) fn set_own_attributes(&mut self, attributes: Map<String, Value>) {
-        if let Some(store) = attributes.values().flat_map(json::strings).find_map(attribute_store::named_in) {
+        let store = attributes.values().flat_map(json::strings).find_map(attribute_store::named_in);
+        if let Some(store) = store {
             self.change_cdkd_metadata(|metadata| metadata.attribute_store.set(Some(store.to_owned())));
         }
         self.set_attributes(attributes);
@@ -64,12 +65,14 @@ impl ResourceState {
     /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response. Both are given by
     /// the client tokens of their calls.
     pub fn use_response(&mut self, earlier: &str, present: &str) {
+        let Some(notes) = &self.cdkd_metadata().texts else { return };
+
         // The notes name a response by a JSON string. Replacing it together with its quotes matches only whole strings.
-        let [earlier, present] = [earlier, present].map(|call| Value::from(call).to_string());
-        let notes =
-            self.cdkd_metadata().texts.as_ref().map(|notes| notes.to_string().replace(&earlier, &present));
-        if let Some(Ok(notes)) = notes.map(|notes| notes.parse()) {
-            self.set_notes(notes);
+        let quoted_earlier = Value::from(earlier).to_string();
+        let quoted_present = Value::from(present).to_string();
+        let new_notes = notes.to_string().replace(&quoted_earlier, &quoted_present);
+        if let Ok(new_notes) = new_notes.parse() {
+            self.set_notes(new_notes);
         }
     }
 
@@ -79,10 +82,9 @@ impl ResourceState {
         let present = present.attributes();
         let mut properties = self.properties().clone();
 
-        for (name, old_reference) in earlier.attributes() {
-            if let Some(old_reference) = old_reference
-                .as_str()
-                .filter(|old_reference| attribute_store::named_in(old_reference).is_some())
+        for (name, old_value) in earlier.attributes() {
+            if let Some(old_reference) = old_value.as_str()
+                && attribute_store::named_in(old_reference).is_some()
                 && let Some(Value::String(new_reference)) = present.get(&name)
             {
                 json::edit_strings(&mut properties, &mut |text| {
@@ -160,12 +162,8 @@ impl ResourceState {
     ///
     /// Returns `None` if none of the respelled properties was plain text.
     pub(crate) fn with_plain_texts_from(&self, earlier: &Self, nonce: &str) -> Option<Self> {
-        let was_plain = |pointer: &String| {
-            let text = earlier.properties().pointer(pointer).and_then(json::scalar);
-            text.is_some_and(|text| !text.contains(MASK) && !text.contains(HEAD))
-        };
         let (plain_pointers, hidden_pointers): (Vec<String>, Vec<String>) =
-            self.respelled_by(nonce).into_iter().partition(was_plain);
+            self.respelled_by(nonce).into_iter().partition(|pointer| earlier.has_plain_text_at(pointer));
         if plain_pointers.is_empty() || !self.is_same_resource(earlier) {
             return None;
         }
@@ -177,6 +175,12 @@ impl ResourceState {
             metadata.respelled.set_items(hidden_pointers);
         });
         Some(state)
+    }
+
+    /// Whether the property at a JSON pointer is a scalar without `***` or the start (`HEAD`) of a dynamic reference.
+    fn has_plain_text_at(&self, pointer: &str) -> bool {
+        let Some(text) = self.properties().pointer(pointer).and_then(json::scalar) else { return false };
+        !text.contains(MASK) && !text.contains(HEAD)
     }
 
     /// Returns the JSON pointers that the run with this nonce has [respelled](Self::respell).

@@ -76,7 +76,7 @@ pub enum ProvisionedBy {
 
 /// Reads a policy. A policy that only another tool knows is treated as `Retain`, so that nothing is deleted by mistake.
 fn policy_or_retain(field: &Field<DeletionPolicy>) -> Option<DeletionPolicy> {
-    field.get().copied().or(field.is_unreadable().then_some(DeletionPolicy::Retain))
+    if field.is_unreadable() { Some(DeletionPolicy::Retain) } else { field.get().copied() }
 }
 
 impl ResourceState {
@@ -106,13 +106,21 @@ impl ResourceState {
 
     /// Returns the ARN of the resource, if its attributes or its physical id contain it.
     pub fn arn(&self) -> Option<&str> {
-        let attribute_named_after_type =
-            format!("{}Arn", self.type_name().rsplit("::").next().unwrap_or_default());
-        let in_attributes = ["Arn", "ARN", &attribute_named_after_type]
-            .map(|name| self.stored_attributes()?.get(name)?.as_str());
-        let in_id = self.id().split('|').next();
+        // The attribute may be named after the type, such as `TopicArn` for `AWS::SNS::Topic`.
+        let short_type_name = self.type_name().rsplit("::").next().unwrap_or_default();
+        let attribute_named_after_type = format!("{short_type_name}Arn");
+        for name in ["Arn", "ARN", attribute_named_after_type.as_str()] {
+            if let Some(attributes) = self.stored_attributes()
+                && let Some(Value::String(text)) = attributes.get(name)
+                && text.starts_with("arn:")
+            {
+                return Some(text.as_str());
+            }
+        }
 
-        in_attributes.into_iter().flatten().chain(in_id).find(|candidate| candidate.starts_with("arn:"))
+        // Cloud Control joins the parts of a composite id with `|`.
+        let first_part_of_id = self.id().split('|').next()?;
+        first_part_of_id.starts_with("arn:").then_some(first_part_of_id)
     }
 
     /// Returns the physical id.
@@ -324,24 +332,33 @@ impl ResourceState {
     /// Returns properties and attributes as one object. Attributes take precedence, unless they are masked.
     pub fn model(&self) -> Value {
         let mut model = self.properties().clone();
-        if let (Some(model_fields), Some(Value::Object(attributes))) =
-            (model.as_object_mut(), &self.attributes)
+        if let Some(fields) = model.as_object_mut()
+            && let Some(Value::Object(attributes)) = &self.attributes
         {
             for (name, value) in attributes {
-                // Earlier versions of cdkd have masked even identifiers, by which AWS would find nothing.
-                let value = match value.as_str().filter(|text| text.contains(MASK)) {
-                    None => value.clone(),
-                    // The property of the same name is better than a masked attribute.
-                    Some(_) if model_fields.contains_key(name) => continue,
-                    // The attribute is the physical id with a part masked.
-                    Some(text) if text != MASK && Pattern::new(text).matches(self.id()) => self.id().into(),
-                    Some(text) if text.starts_with("arn:") => value.clone(),
-                    Some(_) => continue,
+                let Some(masked_text) = value.as_str().filter(|text| text.contains(MASK)) else {
+                    fields.insert(name.clone(), value.clone());
+                    continue;
                 };
-                model_fields.insert(name.clone(), value);
+                // The property of the same name is better than a masked attribute.
+                if !fields.contains_key(name)
+                    && let Some(substitute) = self.substitute_for_masked_attribute(masked_text)
+                {
+                    fields.insert(name.clone(), substitute);
+                }
             }
         }
         model
+    }
+
+    /// Returns the value that [`Self::model`] uses for a masked attribute, or `None` to leave it out. Earlier versions of cdkd have
+    /// masked even identifiers, by which AWS would find nothing.
+    fn substitute_for_masked_attribute(&self, text: &str) -> Option<Value> {
+        let is_partly_masked_id = text != MASK && Pattern::new(text).matches(self.id());
+        if is_partly_masked_id {
+            return Some(self.id().into());
+        }
+        text.starts_with("arn:").then(|| Value::from(text))
     }
 
     /// Whether the resource was recorded before its create ended (requirement P30). For a nested stack, this means that not all of its
@@ -387,12 +404,13 @@ impl ResourceState {
         }
 
         // Leave out the properties that must not be sent twice, such as the snapshot from which a database is restored.
-        attempted_values.extend(changed.into_iter().filter(|name| !does_harm_again(&schema, name)).map(
-            |name| {
+        for name in changed {
+            if !does_harm_again(&schema, &name) {
                 let value = desired.get(&name).cloned().unwrap_or_default();
-                (name, value)
-            },
-        ));
+                attempted_values.insert(name, value);
+            }
+        }
+
         if !attempted_values.is_empty() {
             let call = Field::Known(call.to_owned());
             let properties = Field::Known(Object(attempted_values));
@@ -478,8 +496,11 @@ impl ResourceState {
     /// Returns the name of a resource whose template gives none.
     pub fn generated_name(&self) -> Option<String> {
         let property = schema::lookup(self.type_name())?.name.as_ref()?.property.clone();
-        let is_given = !self.properties()[&property].is_null();
-        if is_given { None } else { self.stored_attributes()?.get(&property).and_then(json::scalar) }
+        let is_named_by_template = !self.properties()[&property].is_null();
+        if is_named_by_template {
+            return None;
+        }
+        json::scalar(self.stored_attributes()?.get(&property)?)
     }
 
     /// Returns the name to remember if somebody has deleted the resource by hand: `{type: name}` for a generated name, or the name
@@ -491,7 +512,8 @@ impl ResourceState {
 
         let property = schema::lookup(self.type_name())?.name.as_ref()?.property.clone();
         let id = self.id();
-        (self.properties()[&property] == id.as_str()).then(|| json!({ GIVEN_NAME: id }))
+        let is_id_the_given_name = self.properties()[&property] == id.as_str();
+        is_id_the_given_name.then(|| json!({ GIVEN_NAME: id }))
     }
 
     /// Returns 0 for the first physical resource of a logical id, and one more after each replacement.
@@ -527,10 +549,14 @@ impl ResourceState {
         if self.lists_parts() {
             return self.cdkd_metadata().parts.items().cloned().collect();
         }
-        let derived_parts = schema::expand(self.type_name(), self.properties()).into_iter().flatten();
-        derived_parts
-            .filter_map(|part| Some(Part::new(&part.key, &part.type_name.into(), &part.identifier?.into())))
-            .collect()
+
+        let mut parts = Vec::new();
+        for part in schema::expand(self.type_name(), self.properties()).unwrap_or_default() {
+            if let Some(identifier) = part.identifier {
+                parts.push(Part::new(&part.key, &part.type_name.into(), &identifier.into()));
+            }
+        }
+        parts
     }
 
     /// Lists the parts that exist. An empty list says that there are none.
@@ -582,14 +608,17 @@ impl ResourceState {
     /// Whether two resource states of one logical id are versions of the same resource. An expanded resource stays
     /// the same when its name changes.
     pub fn is_same_resource(&self, other: &ResourceState) -> bool {
-        (self.type_name(), self.generation()) == (other.type_name(), other.generation())
-            && (schema::is_expanded(self.type_name()) || self.has_same_id(other))
+        if self.type_name() != other.type_name() || self.generation() != other.generation() {
+            return false;
+        }
+        schema::is_expanded(self.type_name()) || self.has_same_id(other)
     }
 
     /// Whether a later state of the same logical id has another physical resource. This includes a replacement that CloudFormation
     /// has made within the resource's own stack.
     pub fn is_replaced_by(&self, later: &ResourceState) -> bool {
-        !self.is_same_resource(later) || later.stack().is_some() && self.id() != later.id()
+        let is_replaced_by_cloudformation = later.stack().is_some() && self.id() != later.id();
+        !self.is_same_resource(later) || is_replaced_by_cloudformation
     }
 
     /// Whether both have the same type and physical id.
@@ -608,12 +637,15 @@ impl ResourceState {
 ///
 /// Unlike [`ResourceState::is_same_resource`], this ignores the generation, and is never true for an expanded type.
 pub fn is_same(one: &ResourceState, other: &ResourceState) -> bool {
-    // Some identifiers lack the parent, such as the group of a schedule. The parent has to be the same too.
-    let parent_missing_from_id =
-        |state: &ResourceState| facts(state.type_name()).hidden_scope(state.properties());
-    !schema::is_expanded(one.type_name())
-        && one.has_same_id(other)
-        && parent_missing_from_id(one) == parent_missing_from_id(other)
+    if schema::is_expanded(one.type_name()) || !one.has_same_id(other) {
+        return false;
+    }
+    parent_missing_from_id(one) == parent_missing_from_id(other)
+}
+
+/// Returns the parent of a resource if its identifier lacks it, such as the group of a schedule.
+fn parent_missing_from_id(state: &ResourceState) -> Option<String> {
+    facts(state.type_name()).hidden_scope(state.properties())
 }
 
 #[cfg(test)]

@@ -141,33 +141,45 @@ impl StackRecords {
         let mut writes = Vec::new();
         for path in &innermost_first {
             let Some(record) = self.nested.get(path) else { continue };
-            let needs_write = match self.stored(path) {
-                Some(stored) => rewrite_all || !stored.says_the_same(record),
-                None => reachable.contains(path),
-            };
-            if needs_write {
+            if self.needs_write(path, record, &reachable, rewrite_all) {
                 writes.push(Write { path: path.clone(), record: Some(record.clone()) });
             }
         }
-
-        let needs_write = match self.stored(&StackPath::ROOT) {
-            Some(stored) => rewrite_all || !stored.says_the_same(&root_record),
-            // A record that is not stored yet is written only if it has any content.
-            None => !root_record.says_the_same(&Record::new(&self.root)),
-        };
-        if needs_write {
+        if self.needs_write(&StackPath::ROOT, &root_record, &reachable, rewrite_all) {
             writes.push(Write { path: StackPath::ROOT, record: Some(root_record) });
         }
-
-        // Only an empty record is deleted. The journal of an earlier version may retain a nested stack with its record.
-        let paths_to_delete = innermost_first.into_iter().filter(|path| {
-            !reachable.contains(path)
-                && self.record.resource(path).is_none()
-                && self.stored.contains_key(path)
-                && self.nested.get(path).is_some_and(Record::is_empty)
-        });
-        writes.extend(paths_to_delete.map(|path| Write { path, record: None }));
+        for path in innermost_first {
+            if !reachable.contains(&path) && self.may_delete_unreachable(&path) {
+                writes.push(Write { path, record: None });
+            }
+        }
         writes
+    }
+
+    /// Whether `record`, the current record of the stack at `path`, has to be written to S3.
+    fn needs_write(
+        &self,
+        path: &StackPath,
+        record: &Record,
+        reachable: &BTreeSet<StackPath>,
+        rewrite_all: bool,
+    ) -> bool {
+        match self.stored(path) {
+            Some(stored) => rewrite_all || !stored.says_the_same(record),
+            // The first record of the root is written only if it has any content.
+            None if path.is_root() => !record.says_the_same(&Record::new(&self.root)),
+            None => reachable.contains(path),
+        }
+    }
+
+    /// Whether an unreachable nested stack has a record in S3 that can be deleted.
+    fn may_delete_unreachable(&self, path: &StackPath) -> bool {
+        let is_resource_of_parent = self.record.resource(path).is_some();
+        if is_resource_of_parent || !self.stored.contains_key(path) {
+            return false;
+        }
+        // Only an empty record is deleted. The journal of an earlier version may retain a nested stack with its record.
+        self.nested.get(path).is_some_and(Record::is_empty)
     }
 
     /// Like [`Self::writes`], for a stack that is destroyed. The record of the root is empty by then, and is deleted last.
@@ -175,8 +187,9 @@ impl StackRecords {
         let has_nested = self.stored.keys().any(|path| !path.is_root());
         let rewrite_all = false;
         let mut writes = if has_nested { self.writes(rewrite_all) } else { Vec::new() };
-        // One of the writes before may create the record of the root.
-        if self.stored.contains_key(&StackPath::ROOT) || writes.iter().any(|write| write.path.is_root()) {
+
+        let is_root_written = writes.iter().any(|write| write.path.is_root());
+        if self.stored.contains_key(&StackPath::ROOT) || is_root_written {
             writes.push(Write { path: StackPath::ROOT, record: None });
         }
         writes

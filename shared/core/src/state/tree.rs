@@ -50,10 +50,8 @@ pub fn merge(mut root: Record, nested: &BTreeMap<StackPath, Record>) -> Record {
         }
 
         for (own_address, state) in child.pending_resources() {
-            root.add_pending_delete(&PendingDelete::new(
-                &path.join(own_address),
-                seen_from_root(state, &path),
-            ));
+            let address = path.join(own_address);
+            root.add_pending_delete(&PendingDelete::new(&address, seen_from_root(state, &path)));
         }
     }
 
@@ -187,7 +185,7 @@ pub(crate) fn new_record(root: &RecordKey, path: &StackPath, stack_id: &str) -> 
     record
 }
 
-/// Returns a resource state of the stack at a path with the dependencies that it has in the merged record.
+/// Returns a resource state as the merged record has it: with the `path` of its stack before each dependency.
 fn seen_from_root(state: &ResourceState, path: &StackPath) -> ResourceState {
     let dependencies: Vec<ResourceAddress> = state.depends_on().map(|needed| path.join(needed)).collect();
 

@@ -39,24 +39,19 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
     if approval == Some(Approval::Never) {
         return Vec::new();
     }
-    let unnamed_stages =
-        plans.iter().filter(|plan| plan.changes).filter_map(|plan| plan.unnamed_stage.as_deref());
+
+    let changed_plans = plans.iter().filter(|plan| plan.changes);
+    let unnamed_stages = changed_plans.filter_map(|plan| plan.unnamed_stage.as_deref());
     let readers = plans.iter().flat_map(|plan| &plan.readers);
     let readers_losing_values: Vec<String> =
         readers.filter(|reader| reader.effect == ReaderEffect::Loses).map(outsiders::name_of).collect();
+
     let concerns = [
         reason(plans, approval.unwrap_or(Approval::Broadening)),
-        reason_naming(
-            "it may delete the data in",
-            resources_where(plans, |resource| {
-                resource.loses_data && !resource.leaves_data_in_aws() && !resource.gives_up_store
-            }),
-        ),
+        reason_naming("it may delete the data in", resources_where(plans, may_delete_data)),
         reason_naming(
             "it may put an empty stateful resource in the place of",
-            resources_where(plans, |resource| {
-                resource.loses_data && resource.leaves_data_in_aws() && !resource.gives_up_store
-            }),
+            resources_where(plans, may_abandon_data),
         ),
         reason_naming(
             "these resources may switch from another stack's resource with data to a new, empty one:",
@@ -83,6 +78,8 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
         reason_naming("it changes stages that you did not name:", unnamed_stages.collect()),
         reason_naming("it redeploys these consuming stacks:", stacks_where(plans, |plan| plan.follows)),
     ];
+
+    // The set drops a change of owner that `reason` has named already.
     let concerns: IndexSet<String> = concerns.into_iter().flatten().collect();
     Vec::from_iter(concerns)
 }
@@ -103,8 +100,24 @@ pub(crate) fn first_question(
          They are now in",
         stacks_where(plans, |plan| !plan.offered_moves.is_empty()),
     ));
-    questions.extend(predicts_refusal.then(|| PREDICTED_REFUSAL.to_owned()));
+    if predicts_refusal {
+        questions.push(PREDICTED_REFUSAL.to_owned());
+    }
     questions.into_iter().next()
+}
+
+fn may_delete_data(resource: &ResourceView) -> bool {
+    loses_own_data(resource) && !resource.leaves_data_in_aws()
+}
+
+/// Whether the data stays in AWS, while the app may get an empty resource in its place.
+fn may_abandon_data(resource: &ResourceView) -> bool {
+    loses_own_data(resource) && resource.leaves_data_in_aws()
+}
+
+/// With `gives_up_store`, the lost data is in a resource of another stack, which is a concern of its own.
+fn loses_own_data(resource: &ResourceView) -> bool {
+    resource.loses_data && !resource.gives_up_store
 }
 
 fn stacks_where(plans: &[StackView], is_selected: fn(&StackView) -> bool) -> IndexSet<&str> {

@@ -14,23 +14,22 @@ use crate::name::Region;
 use crate::state::Record;
 
 const HASH_LENGTH: usize = 64;
-
-fn hashes_in(value: Option<&Value>) -> impl Iterator<Item = &str> {
-    let texts = value.into_iter().flat_map(texts_in);
-    let parts = texts.flat_map(|text| text.split(|letter: char| !letter.is_ascii_hexdigit()));
-    parts.filter(|part| part.len() == HASH_LENGTH)
-}
+/// The properties that locate the code of a Lambda function or layer.
+const CODE_PROPERTIES: [&str; 3] = ["Code.S3Key", "Code.ImageUri", "Content.S3Key"];
 
 /// Whether a property with the location of code changes only in the hash of its asset.
 pub(crate) fn is_new_code(difference: &Difference) -> bool {
-    let without_hash = |value: Option<&Value>| {
-        let hash = hashes_in(value).next()?;
-        Some(text_of(value).replace(hash, ""))
-    };
+    if !CODE_PROPERTIES.contains(&difference.path.as_str()) {
+        return false;
+    }
     let before = without_hash(difference.before.as_ref());
-    ["Code.S3Key", "Code.ImageUri", "Content.S3Key"].contains(&difference.path.as_str())
-        && before.is_some()
-        && before == without_hash(difference.after.as_ref())
+    before.is_some() && before == without_hash(difference.after.as_ref())
+}
+
+/// Returns the text of a value without its asset hash, or `None` if it has no hash.
+fn without_hash(value: Option<&Value>) -> Option<String> {
+    let hash = hashes_in(value).next()?;
+    Some(text_of(value).replace(hash, ""))
 }
 
 /// Counts the assets that resources begin to use. An earlier deploy has published the other ones.
@@ -40,8 +39,9 @@ pub(crate) fn new_assets(plan: &StackView) -> usize {
         return plan.assets;
     }
 
+    let unpublished = new_hashes(plan).len().saturating_sub(plan.reused_assets.unwrap_or(0));
     // Not every hash is an asset, so the count is capped at the number of assets that the stack has.
-    new_hashes(plan).len().saturating_sub(plan.reused_assets.unwrap_or(0)).min(plan.assets)
+    unpublished.min(plan.assets)
 }
 
 /// Sets `reused_assets` in each view: the number of its new assets that a deployed resource in the same region already uses.
@@ -60,9 +60,10 @@ pub(crate) fn count_reused_assets<'r>(
     }
 
     for view in views {
-        let reused =
-            new_hashes(view).into_iter().filter(|hash| in_use.contains(&(view.region.as_str(), *hash)));
-        view.reused_assets = Some(reused.count()).filter(|count| *count > 0);
+        let region = view.region.as_str();
+        let reused_count =
+            new_hashes(view).into_iter().filter(|hash| in_use.contains(&(region, *hash))).count();
+        view.reused_assets = (reused_count > 0).then_some(reused_count);
     }
 }
 
@@ -77,6 +78,12 @@ fn new_hashes(plan: &StackView) -> BTreeSet<&str> {
         after.extend(hashes_in(property.after.as_ref()));
     }
     &after - &before
+}
+
+fn hashes_in(value: Option<&Value>) -> impl Iterator<Item = &str> {
+    let texts = value.into_iter().flat_map(texts_in);
+    let parts = texts.flat_map(|text| text.split(|letter: char| !letter.is_ascii_hexdigit()));
+    parts.filter(|part| part.len() == HASH_LENGTH)
 }
 
 #[cfg(test)]

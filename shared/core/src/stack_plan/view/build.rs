@@ -111,6 +111,17 @@ impl Published {
     }
 }
 
+impl Exported {
+    fn changes(&self) -> bool {
+        self.published.changes() || self.names_removed_resource()
+    }
+
+    /// Whether the value names a resource that is replaced or deleted. The export is then withdrawn.
+    fn names_removed_resource(&self) -> bool {
+        self.names.is_some()
+    }
+}
+
 /// Creates the view of a plan.
 pub fn view(plan: &Plan, context: &ViewContext) -> StackView {
     let steps = plan
@@ -119,9 +130,8 @@ pub fn view(plan: &Plan, context: &ViewContext) -> StackView {
 
     let outputs: Vec<OutputView> =
         context.outputs.iter().filter(|output| output.changes()).map(Published::view).collect();
-    let exports =
-        context.exports.iter().filter(|export| export.published.changes() || export.names.is_some());
-    let exports: Vec<ExportView> = exports.map(|exported| export_view(exported, context)).collect();
+    let changed_exports = context.exports.iter().filter(|export| export.changes());
+    let exports: Vec<ExportView> = changed_exports.map(|export| export_view(export, context)).collect();
 
     // A resource that is only checked may well stay as it is. If it may widen permissions, somebody has to approve that.
     let permissions = permission_changes::widened(plan, &context.denying, &context.at_worst);
@@ -160,11 +170,11 @@ pub fn view(plan: &Plan, context: &ViewContext) -> StackView {
     };
 
     secrets::mask_view(&mut view, plan);
-    names::add(&mut view, context);
+    names::add_construct_paths(&mut view, context);
     view
 }
 
-/// Whether a step only records a move that the view shows anyway.
+/// Whether a step only records a move that the view shows anyway. A `Note` changes the record, and makes no call to AWS.
 fn is_implied_by_move(step: &Step, plan: &Plan, context: &ViewContext) -> bool {
     if context.moves.is_empty() {
         return false;
@@ -189,8 +199,7 @@ fn export_view(exported: &Exported, context: &ViewContext) -> ExportView {
     let published = &exported.published;
     let change = match (&published.before, &published.after) {
         (None, _) => ExportChange::Add,
-        // `names` is set if the export is withdrawn because its value names a resource that is replaced or deleted.
-        (Some(_), Some(_)) if exported.names.is_none() => ExportChange::Change,
+        (Some(_), Some(_)) if !exported.names_removed_resource() => ExportChange::Change,
         (Some(_), _) => ExportChange::Withdraw,
     };
     ExportView {
@@ -205,18 +214,18 @@ fn export_view(exported: &Exported, context: &ViewContext) -> ExportView {
 fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
     let no_properties = Value::Object(Map::new());
     let before = step.before.as_ref().map_or(&no_properties, ResourceState::properties);
-    let (properties, statements) = match step.operation {
-        Operation::Create => (differences(&no_properties, &step.desired), Vec::new()),
-        Operation::Update | Operation::Replace => {
-            (changed_properties(step, before), permission_changes::changed_statements(before, &step.desired))
-        }
+    let properties = match step.operation {
+        Operation::Create => differences(&no_properties, &step.desired),
+        Operation::Update | Operation::Replace => changed_properties(step, before),
         // The construct path of a security group rule does not say which port closes.
-        Operation::Delete
-            if matches!(facts(&step.type_name).plan.grant, Some(Grant::Ingress | Grant::Egress)) =>
-        {
-            (differences(before, &no_properties), Vec::new())
+        Operation::Delete if is_security_group_rule(step) => differences(before, &no_properties),
+        _ => Vec::new(),
+    };
+    let statements = match step.operation {
+        Operation::Update | Operation::Replace => {
+            permission_changes::changed_statements(before, &step.desired)
         }
-        _ => (Vec::new(), Vec::new()),
+        _ => Vec::new(),
     };
 
     let is_replaced = step.operation == Operation::Replace;
@@ -241,10 +250,7 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
         loses_data: loses_data(step),
         gives_up_store: gives_up_store(step),
         returns: step.restores.clone().map(String::from),
-        is_created_empty: context.goes_back
-            && matches!(step.operation, Operation::Create | Operation::Replace)
-            && step.restores.is_none()
-            && holds_data(&step.type_name),
+        is_created_empty: context.goes_back && creates_empty_stateful_resource(step),
         repoints: step.repoints,
         statements,
         properties,
@@ -256,18 +262,34 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
     }
 }
 
+fn is_security_group_rule(step: &Step) -> bool {
+    matches!(facts(&step.type_name).plan.grant, Some(Grant::Ingress | Grant::Egress))
+}
+
+fn creates_empty_stateful_resource(step: &Step) -> bool {
+    let needs_resource = matches!(step.operation, Operation::Create | Operation::Replace);
+    let reuses_earlier_resource = step.restores.is_some();
+    needs_resource && !reuses_earlier_resource && holds_data(&step.type_name)
+}
+
 /// Returns the differences between the recorded properties `before` and the desired ones of a step.
 fn changed_properties(step: &Step, before: &Value) -> Vec<Difference> {
     let mut changes = differences_as(ValueType::for_resource(&step.type_name), before, &step.desired);
-    // If a secret now comes from another resource, its stored form is still the same. Only `why`
-    // names the property.
+
+    // If a secret now comes from another resource, the property is the same mask before and after. So the comparison misses it,
+    // but `step.why` lists it among the changed properties.
     for name in &step.why {
-        let masked_value = step.desired.get(name).filter(|value| value.to_string().contains(MASK));
-        if masked_value.is_some()
-            && !changes.iter().any(|difference| difference.path.starts_with(name.as_str()))
-        {
-            let value = masked_value.cloned();
-            changes.push(Difference { path: name.clone(), before: value.clone(), after: value });
+        let Some(value) = step.desired.get(name) else { continue };
+        if !value.to_string().contains(MASK) {
+            continue;
+        }
+        let is_listed = changes.iter().any(|difference| difference.path.starts_with(name.as_str()));
+        if !is_listed {
+            changes.push(Difference {
+                path: name.clone(),
+                before: Some(value.clone()),
+                after: Some(value.clone()),
+            });
         }
     }
     changes

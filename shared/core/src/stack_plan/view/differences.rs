@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use similar::{Algorithm, capture_diff_slices};
 
 use crate::schema::ValueType;
@@ -57,31 +57,12 @@ fn compare(
     if is_same(value_type, before, after) {
         return;
     }
-    let child_path = |segment: &str| {
-        if location.is_empty() { segment.to_owned() } else { format!("{location}.{segment}") }
-    };
     match (before, after) {
-        (Some(Value::Object(before)), Some(Value::Object(after))) => {
-            for (key, value) in after {
-                compare(value_type.member(key), before.get(key), Some(value), &child_path(key), changes);
-            }
-            for (key, value) in before.iter().filter(|(key, _)| !after.contains_key(*key)) {
-                compare(value_type.member(key), Some(value), None, &child_path(key), changes);
-            }
+        (Some(Value::Object(old)), Some(Value::Object(new))) => {
+            compare_objects(value_type, old, new, location, changes);
         }
         (Some(Value::Array(old)), Some(Value::Array(new))) => {
-            match ITEM_KEY_MEMBERS.iter().find(|key| is_key_of(key, old) && is_key_of(key, new)) {
-                Some(key) => compare_by_key(value_type.item(), old, new, key, location, changes),
-                // Moved arguments of a command are easier to read in the whole list.
-                None if is_shuffled_command(old, new) => {
-                    changes.push(Difference {
-                        path: location.to_owned(),
-                        before: before.cloned(),
-                        after: after.cloned(),
-                    });
-                }
-                None => compare_in_order(value_type.item(), old, new, location, changes),
-            }
+            compare_lists(value_type.item(), old, new, location, changes);
         }
         _ => changes.push(Difference {
             path: location.to_owned(),
@@ -91,13 +72,62 @@ fn compare(
     }
 }
 
-/// Whether two short lists of texts have their common items in another order.
+fn compare_objects(
+    value_type: ValueType<'_>,
+    old: &Map<String, Value>,
+    new: &Map<String, Value>,
+    location: &str,
+    changes: &mut Vec<Difference>,
+) {
+    for (key, value) in new {
+        compare(value_type.member(key), old.get(key), Some(value), &member_path(location, key), changes);
+    }
+    for (key, value) in old {
+        if !new.contains_key(key) {
+            compare(value_type.member(key), Some(value), None, &member_path(location, key), changes);
+        }
+    }
+}
+
+fn member_path(location: &str, key: &str) -> String {
+    if location.is_empty() { key.to_owned() } else { format!("{location}.{key}") }
+}
+
+fn compare_lists(
+    item_type: ValueType<'_>,
+    old: &[Value],
+    new: &[Value],
+    location: &str,
+    changes: &mut Vec<Difference>,
+) {
+    let item_key = ITEM_KEY_MEMBERS.iter().find(|key| is_key_of(key, old) && is_key_of(key, new));
+    if let Some(key) = item_key {
+        compare_by_key(item_type, old, new, key, location, changes);
+    } else if is_shuffled_command(old, new) {
+        // Moved arguments of a command are easier to read in the whole list.
+        changes.push(Difference {
+            path: location.to_owned(),
+            before: Some(Value::Array(old.to_vec())),
+            after: Some(Value::Array(new.to_vec())),
+        });
+    } else {
+        compare_in_order(item_type, old, new, location, changes);
+    }
+}
+
+/// Whether two lists look like commands, and have their common arguments in another order.
 fn is_shuffled_command(old: &[Value], new: &[Value]) -> bool {
+    if !looks_like_command(old) || !looks_like_command(new) {
+        return false;
+    }
+    let common_in_old_order = old.iter().filter(|item| new.contains(item));
+    let common_in_new_order = new.iter().filter(|item| old.contains(item));
+    common_in_old_order.ne(common_in_new_order)
+}
+
+fn looks_like_command(items: &[Value]) -> bool {
     const MAX_COMMAND_ITEMS: usize = 16;
-    let are_short_texts =
-        [old, new].iter().all(|items| items.len() <= MAX_COMMAND_ITEMS && items.iter().all(Value::is_string));
-    are_short_texts
-        && old.iter().filter(|item| new.contains(item)).ne(new.iter().filter(|item| old.contains(item)))
+    items.len() <= MAX_COMMAND_ITEMS && items.iter().all(Value::is_string)
 }
 
 /// Whether every item has a different text in the member `key`.
@@ -123,19 +153,17 @@ fn compare_by_key(
             None => compare(item_type, None, Some(item), &format!("{location}.{index}"), changes),
         }
     }
+
     // A removed item has its position in the path, because its name may have become a secret, and only values are masked.
     for (index, old_item) in old.iter().enumerate() {
         if new.iter().all(|item| item[key] != old_item[key]) {
             compare(item_type, Some(old_item), None, &format!("{location}.{index}"), changes);
         }
     }
+
     // The order may matter, as among the stages of a pipeline.
-    let common_keys = |items: &[Value], others: &[Value]| -> Value {
-        let keys = items.iter().map(|item| &item[key]);
-        keys.filter(|name| others.iter().any(|other| other[key] == **name)).cloned().collect()
-    };
-    let old_order = common_keys(old, new);
-    let new_order = common_keys(new, old);
+    let old_order = common_keys(old, new, key);
+    let new_order = common_keys(new, old, key);
     if old_order != new_order {
         changes.push(Difference {
             path: format!("{location}.(order)"),
@@ -145,6 +173,12 @@ fn compare_by_key(
     }
 }
 
+/// Returns a JSON list of the keys that both lists have, in the order of `items`.
+fn common_keys(items: &[Value], others: &[Value], key: &str) -> Value {
+    let names = items.iter().map(|item| &item[key]);
+    names.filter(|name| others.iter().any(|other| other[key] == **name)).cloned().collect()
+}
+
 fn compare_in_order(
     item_type: ValueType<'_>,
     old: &[Value],
@@ -152,8 +186,9 @@ fn compare_in_order(
     location: &str,
     changes: &mut Vec<Difference>,
 ) {
-    let [old_texts, new_texts] =
-        [old, new].map(|items| items.iter().map(Value::to_string).collect::<Vec<_>>());
+    let old_texts: Vec<String> = old.iter().map(Value::to_string).collect();
+    let new_texts: Vec<String> = new.iter().map(Value::to_string).collect();
+
     for operation in capture_diff_slices(Algorithm::Myers, &old_texts, &new_texts) {
         let (_, old_range, new_range) = operation.as_tag_tuple();
         // If as many items are added as removed, each is shown as an edit of the item at its position.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::names::each_text;
+use super::names::replace_texts;
 use super::stack_view::StackView;
 use crate::address::ResourceAddress;
 use crate::provider::custom_attributes::{edit_texts, replace_credential};
@@ -71,14 +71,15 @@ impl HandlerValues {
         longest_first.sort_by_key(|(plain, _)| std::cmp::Reverse(plain.len()));
 
         for (plain, reference) in longest_first {
-            each_text(view.values_mut(), &|text| Some(replace_credential(text, plain, reference)));
+            replace_texts(view.values_mut(), &|text| Some(replace_credential(text, plain, reference)));
         }
     }
 }
 
 /// If a value looks like a generated credential, returns it and those of its parts that `Fn::Split` may have passed on.
 fn generated_parts(value: &str) -> Vec<&str> {
-    if named_in(value).is_some() || value.starts_with("arn:") || !looks_generated(value) {
+    let refers_to_attribute_store = named_in(value).is_some();
+    if refers_to_attribute_store || value.starts_with("arn:") || !looks_generated(value) {
         return Vec::new();
     }
 

@@ -10,13 +10,11 @@ use std::ops::Range;
 use serde_json::Value;
 
 use super::HandlerValues;
-use super::names::{each_text, name_for_people};
-use super::stack_view::{NamedIdentifier, ResourceView, StackView};
+use super::names::{may_borrow_identifier, name_for_people, replace_texts};
+use super::stack_view::{NamedIdentifier, StackView};
 use super::values::texts_in;
 use crate::address::ResourceAddress;
 use crate::name::{Account, Region};
-use crate::resource_types::facts;
-use crate::schema;
 use crate::secrets::chance::is_common;
 use crate::stack_plan::Operation;
 use crate::stack_plan::values::recorded::reference;
@@ -42,10 +40,12 @@ const OWN_ATTRIBUTES: [&str; 12] = [
     "TopicName",
 ];
 
-/// The construct that each identifier stands for, such as `Data/Files` or `Data/Files.Arn`. An identifier that several resources
-/// have stands for none.
+/// The constructs for which identifiers stand.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Identifiers(BTreeMap<String, Option<String>>);
+pub(crate) struct Identifiers {
+    /// By identifier, a construct such as `Data/Files` or `Data/Files.Arn`. It is `None` if several resources have the identifier.
+    constructs: BTreeMap<String, Option<String>>,
+}
 
 /// Where a construct path is written in `${…}`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,25 +61,22 @@ impl Identifiers {
         let region = record.region();
         for (id, state) in record.resource_states() {
             let Some(path) = name_for_people(id, state, paths) else { continue };
-            // A policy or a custom resource may be identified by the resource to which it belongs.
-            if facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name()) {
+            if may_borrow_identifier(state) {
                 continue;
             }
             for (identifier, attribute_suffix) in identifiers_of(state) {
-                // A name that the template sets is readable already, and the same word may mean something else elsewhere.
-                let is_set_by_template = texts_in(state.properties()).contains(&identifier.as_str());
-                // Some settings have the account or the region as their id, and both are part of every ARN.
-                let is_account_or_region = identifier.parse::<Account>().is_ok()
-                    || region.as_ref().is_some_and(|region| region.as_str() == identifier);
-                if identifier.len() < MIN_IDENTIFIER_LENGTH || is_set_by_template || is_account_or_region {
-                    continue;
+                if is_worth_replacing(&identifier, state, region.as_ref()) {
+                    self.insert(identifier, &format!("{path}{attribute_suffix}"));
                 }
-
-                // If two constructs have the same identifier, the entry is emptied.
-                let construct = format!("{path}{attribute_suffix}");
-                let entry = self.0.entry(identifier).or_insert_with(|| Some(construct.clone()));
-                entry.take_if(|entry| *entry != construct);
             }
+        }
+    }
+
+    fn insert(&mut self, identifier: String, construct: &str) {
+        let entry = self.constructs.entry(identifier).or_insert_with(|| Some(construct.to_owned()));
+        let is_ambiguous = entry.as_deref() != Some(construct);
+        if is_ambiguous {
+            *entry = None;
         }
     }
 
@@ -89,7 +86,7 @@ impl Identifiers {
         for (value, reference) in &values.references {
             let is_account_or_region = value.parse::<Account>().is_ok() || value.parse::<Region>().is_ok();
             if value.len() >= MIN_IDENTIFIER_LENGTH && !is_account_or_region && !is_common(value) {
-                self.0.entry(value.clone()).or_insert_with(|| Some(reference.clone()));
+                self.constructs.entry(value.clone()).or_insert_with(|| Some(reference.clone()));
             }
         }
     }
@@ -112,7 +109,7 @@ impl Identifiers {
             }
         }
 
-        for identifier in self.dangling(view) {
+        for identifier in self.dangling_identifiers(view) {
             constructs.remove(&identifier);
         }
         view.identifiers =
@@ -121,19 +118,20 @@ impl Identifiers {
 
     /// Returns the identifiers in new values whose resources the plan deletes or replaces. They must not look like valid
     /// references.
-    fn dangling(&self, view: &StackView) -> Vec<String> {
-        let is_removed =
-            |resource: &&ResourceView| resource.is(Operation::Replace) || resource.is(Operation::Delete);
-        let removed_paths: Vec<&str> =
-            view.resources.iter().filter(is_removed).map(ResourceView::name).collect();
+    fn dangling_identifiers(&self, view: &StackView) -> Vec<String> {
+        let mut removed_paths = Vec::new();
+        for resource in &view.resources {
+            if resource.is(Operation::Replace) || resource.is(Operation::Delete) {
+                removed_paths.push(resource.name());
+            }
+        }
         let properties = view.resources.iter().flat_map(|resource| &resource.properties);
+        let new_values = properties.filter_map(|property| property.after.as_ref());
 
         let mut dangling = Vec::new();
-        for text in properties.filter_map(|property| property.after.as_ref()).flat_map(texts_in) {
+        for text in new_values.flat_map(texts_in) {
             for (range, construct) in self.find_in_text(text) {
-                let belongs_to =
-                    |path: &&str| construct == *path || construct.starts_with(&format!("{path}."));
-                if removed_paths.iter().any(belongs_to) {
+                if removed_paths.iter().any(|path| is_resource_or_its_attribute(construct, path)) {
                     dangling.extend(text.get(range).map(str::to_owned));
                 }
             }
@@ -144,20 +142,22 @@ impl Identifiers {
     /// Reads the list that [`Self::write_list`] has written into a view.
     pub(crate) fn from_view(view: &StackView) -> Self {
         let listed = view.identifiers.iter();
-        Self(listed.map(|named| (named.value.clone(), Some(named.construct.clone()))).collect())
+        let constructs =
+            listed.map(|identifier| (identifier.value.clone(), Some(identifier.construct.clone())));
+        Self { constructs: constructs.collect() }
     }
 
     /// Writes each identifier in a value as `${Data/Files.Arn}`, as `cdk diff` does.
     pub(crate) fn replace(&self, value: &mut Value) {
-        each_text(vec![value], &|text| Some(self.replaced(text, Braces::Always)));
+        replace_texts(vec![value], &|text| Some(self.replace_in_text(text, Braces::Always)));
     }
 
     /// Does the same in a value that becomes part of a sentence. There, a construct at the start of a text needs no braces.
     pub(crate) fn replace_in_sentence(&self, value: &mut Value) {
-        each_text(vec![value], &|text| Some(self.replaced(text, Braces::NotAtStart)));
+        replace_texts(vec![value], &|text| Some(self.replace_in_text(text, Braces::NotAtStart)));
     }
 
-    fn replaced(&self, text: &str, braces: Braces) -> String {
+    fn replace_in_text(&self, text: &str, braces: Braces) -> String {
         let mut replaced = text.to_owned();
 
         // Replace from the end, so that the earlier ranges stay valid.
@@ -174,55 +174,103 @@ impl Identifiers {
     /// Returns the ranges of the identifiers in a text, with their constructs. Only whole words match, and the longest match
     /// wins.
     fn find_in_text(&self, text: &str) -> Vec<(Range<usize>, &str)> {
-        if self.0.is_empty() {
+        if self.constructs.is_empty() {
             return Vec::new();
         }
-        if let Some(Some(construct)) = self.0.get(text) {
+        if let Some(construct) = self.construct_of(text) {
             return vec![(0..text.len(), construct)];
         }
 
-        // A dot may be part of a name: `orders.fifo` is another queue than `orders`.
-        let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter);
-        let mut word_starts = vec![0];
-        let mut word_ends = Vec::new();
-        for (position, separator) in text.match_indices(is_separator) {
-            word_ends.push(position);
-            word_starts.push(position + separator.len());
-        }
-        word_ends.push(text.len());
-
         // From each word that no match covers yet, try the longest run of words first.
-        let mut matches: Vec<(Range<usize>, &str)> = Vec::new();
-        for (word_index, start) in word_starts.into_iter().enumerate() {
-            if matches.last().is_some_and(|(last_match, _)| start < last_match.end) {
+        let words = word_ranges(text);
+        let mut matches = Vec::new();
+        let mut covered_until = 0;
+        for (index, first_word) in words.iter().enumerate() {
+            if first_word.start < covered_until {
                 continue;
             }
-            let mut longest_first = word_ends.iter().skip(word_index).take(MAX_IDENTIFIER_WORDS).rev();
-            matches.extend(longest_first.find_map(|&end| {
-                let construct = self.0.get(text.get(start..end)?)?.as_deref()?;
-                Some((start..end, construct))
-            }));
+            for last_word in words.iter().skip(index).take(MAX_IDENTIFIER_WORDS).rev() {
+                let range = first_word.start..last_word.end;
+                if let Some(candidate) = text.get(range.clone())
+                    && let Some(construct) = self.construct_of(candidate)
+                {
+                    covered_until = range.end;
+                    matches.push((range, construct));
+                    break;
+                }
+            }
         }
         matches
     }
+
+    fn construct_of(&self, identifier: &str) -> Option<&str> {
+        self.constructs.get(identifier)?.as_deref()
+    }
+}
+
+/// Returns the ranges of the words in a text. The word between two adjacent separators is empty.
+fn word_ranges(text: &str) -> Vec<Range<usize>> {
+    // A dot may be part of a name: `orders.fifo` is another queue than `orders`.
+    let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter);
+
+    let mut words = Vec::new();
+    let mut start = 0;
+    for (position, separator) in text.match_indices(is_separator) {
+        words.push(start..position);
+        start = position + separator.len();
+    }
+    words.push(start..text.len());
+    words
+}
+
+/// Whether `construct` is the resource at `path`, such as `Data/Files`, or one of its attributes, such as `Data/Files.Arn`.
+fn is_resource_or_its_attribute(construct: &str, path: &str) -> bool {
+    construct == path || construct.starts_with(&format!("{path}."))
+}
+
+/// Whether a plan becomes clearer if it shows the construct path instead of this identifier of a resource.
+fn is_worth_replacing(identifier: &str, state: &ResourceState, region: Option<&Region>) -> bool {
+    if identifier.len() < MIN_IDENTIFIER_LENGTH {
+        return false;
+    }
+    // A name that the template sets is readable already, and the same word may mean something else elsewhere.
+    if texts_in(state.properties()).contains(&identifier) {
+        return false;
+    }
+    // Some settings have the account or the region as their id, and both are part of every ARN.
+    let is_account = identifier.parse::<Account>().is_ok();
+    let is_region = region.is_some_and(|region| region.as_str() == identifier);
+    !is_account && !is_region
 }
 
 /// Returns the texts that identify a resource, each with the suffix for its construct path, such as `.Arn`.
 fn identifiers_of(state: &ResourceState) -> BTreeMap<String, String> {
     let mut identifiers = BTreeMap::new();
     for name in OWN_ATTRIBUTES {
-        let text = state.stored_attributes().and_then(|attributes| {
-            attributes
-                .get(name)
-                .or_else(|| attributes.pointer(&format!("/{}", name.replace('.', "/"))))?
-                .as_str()
-        });
-        identifiers.extend(text.map(|text| (text.to_owned(), format!(".{name}"))));
+        if let Some(text) = attribute_text(state, name) {
+            identifiers.insert(text.to_owned(), format!(".{name}"));
+        }
     }
+
     // If two texts are equal, the later suffix wins.
-    identifiers.extend(reference(state).as_plain().map(|id| (id.to_owned(), String::new())));
-    identifiers.extend(state.arn().map(|arn| (arn.to_owned(), ".Arn".to_owned())));
+    let ref_value = reference(state);
+    if let Some(id) = ref_value.as_plain() {
+        identifiers.insert(id.to_owned(), String::new());
+    }
+    if let Some(arn) = state.arn() {
+        identifiers.insert(arn.to_owned(), ".Arn".to_owned());
+    }
     identifiers
+}
+
+/// Reads an attribute such as `Endpoint.Address`, which a record has either under this name or in nested objects.
+fn attribute_text<'s>(state: &'s ResourceState, name: &str) -> Option<&'s str> {
+    let attributes = state.stored_attributes()?;
+    if let Some(value) = attributes.get(name) {
+        return value.as_str();
+    }
+    let pointer = format!("/{}", name.replace('.', "/"));
+    attributes.pointer(&pointer)?.as_str()
 }
 
 #[cfg(test)]
@@ -263,7 +311,7 @@ mod tests {
             ("arn:aws:s3:::data-files-x1y2/*", "${Data/Files.Arn}/*"),
             ("s3://data-files-x1y2/ä → arn:aws:s3:::production", "s3://${Data/Files}/ä → ${Data/Named.Arn}"),
         ] {
-            assert_eq!(identifiers().replaced(text, Braces::Always), expected);
+            assert_eq!(identifiers().replace_in_text(text, Braces::Always), expected);
         }
     }
 
@@ -277,7 +325,7 @@ mod tests {
             "arn:aws:s3:::production.au/*",
             "arn:aws:sqs:us-east-1:123456789012:jobs",
         ] {
-            assert_eq!(identifiers().replaced(text, Braces::Always), text);
+            assert_eq!(identifiers().replace_in_text(text, Braces::Always), text);
         }
     }
 

@@ -34,18 +34,22 @@ impl KnownResources {
         for (id, state) in record.resource_states() {
             let Some(path) = name_for_people(id, state, paths) else { continue };
 
-            // A policy or a custom resource may be identified by the resource to which it belongs.
-            if facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name()) {
+            if may_borrow_identifier(state) {
                 continue;
             }
 
-            // If another resource has the same name with another path, `take_if` empties the entry.
-            for name in state.arn().into_iter().chain([state.id().as_str()]) {
-                self.0
-                    .entry(name.to_owned())
-                    .or_insert_with(|| Some(path.to_owned()))
-                    .take_if(|known_path| known_path != path);
+            if let Some(arn) = state.arn() {
+                self.insert(arn, path);
             }
+            self.insert(state.id().as_str(), path);
+        }
+    }
+
+    fn insert(&mut self, name: &str, path: &str) {
+        let entry = self.0.entry(name.to_owned()).or_insert_with(|| Some(path.to_owned()));
+        let is_ambiguous = entry.as_deref() != Some(path);
+        if is_ambiguous {
+            *entry = None;
         }
     }
 
@@ -55,14 +59,19 @@ impl KnownResources {
 
     /// Returns the holders of a policy with the known construct paths in the place of their names, or none if no path is known.
     fn paths_of_holders(&self, holders: &[Value]) -> Vec<Value> {
-        let path_of = |holder: &Value| self.path(holder.as_str()?);
-        if holders.iter().all(|holder| path_of(holder).is_none()) {
-            return Vec::new();
+        let mut paths = Vec::new();
+        let mut has_known_path = false;
+        for holder in holders {
+            if let Some(name) = holder.as_str()
+                && let Some(path) = self.path(name)
+            {
+                paths.push(json!(path));
+                has_known_path = true;
+            } else {
+                paths.push(holder.clone());
+            }
         }
-        holders
-            .iter()
-            .map(|holder| path_of(holder).map_or_else(|| holder.clone(), |path| json!(path)))
-            .collect()
+        if has_known_path { paths } else { Vec::new() }
     }
 
     /// Replaces the id of a security group, or a known ARN at the start of a text, with the construct path. For example, the ARN
@@ -86,6 +95,12 @@ impl KnownResources {
     }
 }
 
+/// Whether the id of a resource may be that of another one. A policy or a custom resource may be identified by the resource to
+/// which it belongs.
+pub(super) fn may_borrow_identifier(state: &ResourceState) -> bool {
+    facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name())
+}
+
 /// Returns the construct path of a resource. A security group of a plain template gets its logical id, because `sg-…` tells nothing.
 pub(super) fn name_for_people<'n>(
     id: &'n str,
@@ -99,18 +114,34 @@ pub(super) fn name_for_people<'n>(
 }
 
 /// Adds the construct paths of a stack to its view.
-pub(super) fn add(view: &mut StackView, context: &ViewContext) {
-    let ViewContext { paths, known: known_resources, .. } = context;
+pub(super) fn add_construct_paths(view: &mut StackView, context: &ViewContext) {
+    name_resources(view, &context.paths);
+    name_permissions(view, &context.paths, &context.known);
+    describe_outputs(view, &context.paths);
+    // An unknown value says which resource it waits for.
+    replace_unknown(view, &|reason| reason_with_construct_path(reason, &context.paths));
+}
+
+fn name_resources(view: &mut StackView, paths: &BTreeMap<ResourceAddress, String>) {
     for resource in &mut view.resources {
         resource.path = paths.get(resource.id.as_str()).cloned();
-        for name in resource.uncertain_inputs.iter_mut().flat_map(|inputs| &mut inputs.names) {
-            let (id, attribute) = name.split_at(name.find('.').unwrap_or(name.len()));
+
+        let Some(inputs) = &mut resource.uncertain_inputs else { continue };
+        for name in &mut inputs.names {
+            // The name is `LogicalId` or `LogicalId.Attribute`.
+            let (id, attribute_suffix) = name.split_at(name.find('.').unwrap_or(name.len()));
             if let Some(path) = paths.get(id) {
-                *name = format!("{path}{attribute}");
+                *name = format!("{path}{attribute_suffix}");
             }
         }
     }
+}
 
+fn name_permissions(
+    view: &mut StackView,
+    paths: &BTreeMap<ResourceAddress, String>,
+    known_resources: &KnownResources,
+) {
     for permission in &mut view.permissions {
         permission.path = paths.get(permission.id.as_str()).cloned();
         permission.who_paths = known_resources.paths_of_holders(&permission.who);
@@ -119,13 +150,15 @@ pub(super) fn add(view: &mut StackView, context: &ViewContext) {
         // `what` is the whole statement or rule, and keeps the exact values. `gained` is the part of it that is new, and is shown
         // with construct paths.
         let mut gained = permission.new_part().clone();
-        each_text(vec![&mut gained], &|text| known_resources.with_construct_path(text));
+        replace_texts(vec![&mut gained], &|text| known_resources.with_construct_path(text));
         if gained != permission.what {
             permission.gained = Some(gained);
         }
     }
+}
 
-    // CDK generates outputs for references between stacks. `holds` describes such a value, as in "the ARN of Data/Orders".
+/// Describes the outputs that CDK generates for references between stacks, as in "the ARN of Data/Orders".
+fn describe_outputs(view: &mut StackView, paths: &BTreeMap<ResourceAddress, String>) {
     for output in view.published_mut() {
         output.holds = automatic_output::in_words(&output.name, paths);
     }
@@ -134,17 +167,16 @@ pub(super) fn add(view: &mut StackView, context: &ViewContext) {
     for reader in view.readers.iter_mut().filter(|reader| !reader.output.contains('.')) {
         reader.holds = automatic_output::in_words(&reader.output, paths);
     }
+}
 
-    // An unknown value says which resource it waits for.
-    replace_unknown(view, &|reason| {
-        let mut reason_with_path = reason.clone();
-        let (Reason::Pending { address, .. } | Reason::MayChange { address, .. }) = &mut reason_with_path
-        else {
-            return None;
-        };
-        *address = paths.get(address.as_str())?.as_str().into();
-        Some(reason_with_path.mark())
-    });
+/// Returns the text for an unknown value with the construct path of the resource that it waits for, if there is such a path.
+fn reason_with_construct_path(reason: &Reason, paths: &BTreeMap<ResourceAddress, String>) -> Option<String> {
+    let mut reason = reason.clone();
+    let (Reason::Pending { address, .. } | Reason::MayChange { address, .. }) = &mut reason else {
+        return None;
+    };
+    *address = paths.get(address.as_str())?.as_str().into();
+    Some(reason.mark())
 }
 
 /// Returns the values of resources that are marked as unknown in some properties, such as `Queue` or `Queue.Arn`.
@@ -159,33 +191,39 @@ pub(crate) fn name_imports(views: &mut [StackView]) {
     // deploy of {stack} as {name}". `later_value` builds the same text for each output, and that text is the key.
     let mut planned_outputs = BTreeMap::<String, String>::new();
     for view in views {
-        // An import may turn out to be a secret. Its earlier value then has to be masked.
-        let view_before =
-            planned_outputs.values().any(|value| secrets::has_secret(value)).then(|| view.clone());
-        replace_unknown(view, &|reason| planned_outputs.get(&reason.to_string()).cloned());
-        if let Some(view_before) = view_before {
-            secrets::mask_imported(view, &view_before);
-        }
+        fill_in_imports(view, &planned_outputs);
+        add_planned_outputs(view, &mut planned_outputs);
+    }
+}
 
-        let Ok(root) = RecordKey::parse(&view.stack, &view.region) else {
-            continue;
-        };
-        for output in view.published() {
-            let (path, name) = ResourceAddress::borrowed(&output.name).parts();
-            if let Some(Value::String(value)) = &output.after {
-                planned_outputs.insert(later_value(&path.record_key(&root), &name), value.clone());
-            }
+fn fill_in_imports(view: &mut StackView, planned_outputs: &BTreeMap<String, String>) {
+    // An import may turn out to be a secret. Its earlier value then has to be masked.
+    let may_import_secret = planned_outputs.values().any(|value| secrets::has_secret(value));
+    let view_before = may_import_secret.then(|| view.clone());
+
+    replace_unknown(view, &|reason| planned_outputs.get(&reason.to_string()).cloned());
+    if let Some(view_before) = view_before {
+        secrets::mask_imported(view, &view_before);
+    }
+}
+
+fn add_planned_outputs(view: &StackView, planned_outputs: &mut BTreeMap<String, String>) {
+    let Ok(root) = RecordKey::parse(&view.stack, &view.region) else { return };
+    for output in view.published() {
+        let (path, name) = ResourceAddress::borrowed(&output.name).parts();
+        if let Some(Value::String(value)) = &output.after {
+            planned_outputs.insert(later_value(&path.record_key(&root), &name), value.clone());
         }
     }
 }
 
 /// Replaces each unknown part in the values of a view for whose reason `replacement_for` returns a text.
 fn replace_unknown(view: &mut StackView, replacement_for: &dyn Fn(&Reason) -> Option<String>) {
-    each_text(view.values_mut(), &|text| Some(Preview::parse(text).replace(replacement_for)));
+    replace_texts(view.values_mut(), &|text| Some(Preview::parse(text).replace(replacement_for)));
 }
 
 /// Calls `replacement_for` for each text in the values, at any depth, and replaces the text if it returns a new one.
-pub(super) fn each_text(mut values: Vec<&mut Value>, replacement_for: &dyn Fn(&str) -> Option<String>) {
+pub(super) fn replace_texts(mut values: Vec<&mut Value>, replacement_for: &dyn Fn(&str) -> Option<String>) {
     while let Some(value) = values.pop() {
         match value {
             Value::String(text) => {
@@ -227,14 +265,14 @@ mod tests {
             "stack": "Data", "region": "eu-west-1",
             "exports": [{ "name": export, "after": "(known after `Files8E6940B8.Arn`)" }],
         }));
-        add(&mut data, &context("Files8E6940B8", "Dev/Data/Files"));
+        add_construct_paths(&mut data, &context("Files8E6940B8", "Dev/Data/Files"));
         let imported =
             format!("({})/*", later_value(&RecordKey::parse("Data", "eu-west-1").unwrap(), export));
         let what = json!({ "Action": "s3:*", "Resource": imported });
         let mut api: StackView = from_json(
             &json!({ "rights": [{ "id": "Policy", "change": "allow", "who": ["api-role-1"], "what": what }] }),
         );
-        add(&mut api, &context("Role1ABCC5F0", "Dev/Api/Role"));
+        add_construct_paths(&mut api, &context("Role1ABCC5F0", "Dev/Api/Role"));
         let mut views = [data, api];
         name_imports(&mut views);
         assert_eq!(views[0].exports[0].output.holds.as_deref(), Some("the ARN of Dev/Data/Files"));

@@ -3,10 +3,10 @@
 //! A *reader* reads an output with `Fn::GetStackOutput`, and a *dependent* has only an `addDependency`. Unlike a stack that
 //! imports an export, neither can block the deploy, so the plan has to warn about them.
 
-use crate::address::ResourceAddress;
 use indexmap::{IndexMap, IndexSet};
 
 use super::stack_view::{OutputView, Reader, ReaderEffect, StackView};
+use crate::address::ResourceAddress;
 use crate::text::listed;
 
 /// Returns a sentence for each reader and effect. Losses come first.
@@ -17,7 +17,9 @@ pub(crate) fn readers_in_words(plan: &StackView) -> Vec<String> {
         for reader in plan.readers.iter().filter(|reader| reader.effect == effect) {
             by_stack.entry(name_of(reader)).or_default().push(reader);
         }
-        sentences.extend(by_stack.iter().map(|(stack, reads)| sentence(plan, stack, reads, effect)));
+        for (stack, reads) in &by_stack {
+            sentences.push(warning_about_reader(plan, stack, reads, effect));
+        }
     }
     sentences
 }
@@ -41,31 +43,31 @@ pub(crate) fn name_of(reader: &Reader) -> String {
     format!("{} ({})", reader.stack, reader.region)
 }
 
-fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffect) -> String {
+/// Words the warning for the reader `stack`. `reads` has an entry for each output that it reads with this effect.
+fn warning_about_reader(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffect) -> String {
     let read_values: IndexSet<String> = reads.iter().map(|read| value_in_words(plan, read)).collect();
     let read_values = listed(&Vec::from_iter(read_values));
-    // `--update-consumers` helps only if the output still has a value.
-    let has_new_value = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_some());
-    let is_removed = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_none());
-    let loss_in_words = if reads.iter().all(is_removed) {
+    let loss_in_words = if reads.iter().all(|read| is_output_removed(plan, read)) {
         "through an output that is removed"
     } else {
         "whose resource may be deleted"
     };
 
-    match effect {
-        _ if reads.iter().all(|read| read.is_in_cloudformation) => {
-            format!(
-                "{stack} may read {read_values}, {loss_in_words}. Before you deploy, check that no CloudFormation stack \
+    if reads.iter().all(|read| read.is_in_cloudformation) {
+        return format!(
+            "{stack} may read {read_values}, {loss_in_words}. Before you deploy, check that no CloudFormation stack \
              still needs that value"
-            )
-        }
+        );
+    }
+
+    match effect {
         ReaderEffect::Outdated => {
             format!(
                 "{stack} keeps the old value of {read_values}. Add `--update-consumers` to give it the new value"
             )
         }
-        ReaderEffect::Loses if reads.iter().all(has_new_value) => format!(
+        // `--update-consumers` helps only if the output still has a value.
+        ReaderEffect::Loses if reads.iter().all(|read| has_new_value(plan, read)) => format!(
             "{stack} reads {read_values}, whose old resource may be deleted: add `--update-consumers` to give \
              it the new value first"
         ),
@@ -85,10 +87,27 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
     }
 }
 
+fn is_output_removed(plan: &StackView, read: &Reader) -> bool {
+    output_of(plan, read).is_some_and(|output| output.after.is_none())
+}
+
+fn has_new_value(plan: &StackView, read: &Reader) -> bool {
+    output_of(plan, read).is_some_and(|output| output.after.is_some())
+}
+
+/// Describes the value that is read, as in "the name of Data/Orders", or else names its output.
 fn value_in_words(plan: &StackView, read: &Reader) -> String {
-    let description = read.holds.clone().or_else(|| output_of(plan, read)?.holds.clone());
+    if let Some(description) = &read.holds {
+        return description.clone();
+    }
+    if let Some(output) = output_of(plan, read)
+        && let Some(description) = &output.holds
+    {
+        return description.clone();
+    }
+
     let (stack, output) = intermediate_output(read).unwrap_or((&plan.stack, &read.output));
-    description.unwrap_or_else(|| format!("the output {output} of {stack}"))
+    format!("the output {output} of {stack}")
 }
 
 /// If the reader has got the value through a third stack, returns that stack and its output, which are written as `Stack.Output`.

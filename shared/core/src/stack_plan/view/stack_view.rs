@@ -280,7 +280,9 @@ impl StackView {
     /// Returns the app that loses the stack, and the one that gets it, if any does.
     pub fn change_of_owner(&self) -> Option<(&str, Option<&str>)> {
         let setting = self.setting("App")?;
-        Some((setting.before.as_ref()?.as_str()?, setting.after.as_ref().and_then(Value::as_str)))
+        let old_app = setting.before.as_ref()?.as_str()?;
+        let new_app = setting.after.as_ref().and_then(Value::as_str);
+        Some((old_app, new_app))
     }
 
     /// Whether the plan ends the expiry of the stack.

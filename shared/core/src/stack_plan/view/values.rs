@@ -11,7 +11,7 @@ const CONTEXT_CHARS: usize = 18;
 /// The most words that are compared between the first and the last difference. The time can grow with the square of this number.
 const MAX_DIFFED_WORDS: usize = 20_000;
 
-/// Writes a value as people read it. The reason of an unknown value has no quotes.
+/// Writes a value as JSON. An unknown value, which is a reason in parentheses such as `(known after …)`, gets no quotes.
 pub(crate) fn written(value: &Value) -> String {
     match value {
         Value::String(text) if text.starts_with('(') && text.ends_with(')') => text.clone(),
@@ -31,8 +31,8 @@ pub(crate) fn texts_in(value: &Value) -> Vec<&str> {
 
 /// Returns both texts with an ellipsis in the place of each long part that they have in common.
 pub(crate) fn shortened(before: &str, after: &str) -> [String; 2] {
-    let old = words(before);
-    let new = words(after);
+    let old = split_into_words(before);
+    let new = split_into_words(after);
 
     // Cut off the words that both texts begin and end with, so that only the middle needs a diff.
     let common_prefix_length = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
@@ -44,8 +44,8 @@ pub(crate) fn shortened(before: &str, after: &str) -> [String; 2] {
     let (old, tail) = old.split_at(old.len() - common_suffix_length);
     let (new, _) = new.split_at(new.len() - common_suffix_length);
 
-    let head = elided(&head.concat(), 0, CONTEXT_CHARS);
-    let tail = elided(&tail.concat(), CONTEXT_CHARS, 0);
+    let head = elide_middle(&head.concat(), 0, CONTEXT_CHARS);
+    let tail = elide_middle(&tail.concat(), CONTEXT_CHARS, 0);
     shortened_middle(old, new).map(|middle| format!("{head}{middle}{tail}"))
 }
 
@@ -63,7 +63,7 @@ fn shortened_middle(old: &[&str], new: &[&str]) -> [String; 2] {
         let new_part = new.get(new_range).unwrap_or_default().concat();
 
         if tag == DiffTag::Equal {
-            let common = elided(&old_part, CONTEXT_CHARS, CONTEXT_CHARS);
+            let common = elide_middle(&old_part, CONTEXT_CHARS, CONTEXT_CHARS);
             before.push_str(&common);
             after.push_str(&common);
         } else {
@@ -75,7 +75,7 @@ fn shortened_middle(old: &[&str], new: &[&str]) -> [String; 2] {
 }
 
 /// Splits a text into runs of letters and digits, and the single characters between them.
-fn words(text: &str) -> Vec<&str> {
+fn split_into_words(text: &str) -> Vec<&str> {
     let is_separator = |letter: char| !letter.is_alphanumeric();
 
     let mut words = Vec::new();
@@ -89,15 +89,17 @@ fn words(text: &str) -> Vec<&str> {
 
 /// Keeps the first `kept_at_start` and the last `kept_at_end` characters of a text, with `…` between them. A text that would hardly
 /// get shorter stays whole.
-fn elided(text: &str, kept_at_start: usize, kept_at_end: usize) -> String {
+fn elide_middle(text: &str, kept_at_start: usize, kept_at_end: usize) -> String {
     let length = text.chars().count();
     if length <= kept_at_start + kept_at_end + CONTEXT_CHARS / 2 {
         return text.to_owned();
     }
-    text.chars().take(kept_at_start).chain(['…']).chain(text.chars().skip(length - kept_at_end)).collect()
+    let start: String = text.chars().take(kept_at_start).collect();
+    let end: String = text.chars().skip(length - kept_at_end).collect();
+    format!("{start}…{end}")
 }
 
-/// Returns the text that a value is. Any other value gives an empty text.
+/// Returns the content of a JSON string, or an empty text for any other value.
 pub(crate) fn text_of(value: Option<&Value>) -> &str {
     value.and_then(Value::as_str).unwrap_or_default()
 }
@@ -128,8 +130,8 @@ mod tests {
             let shown = shortened(&texts[0], &texts[1]);
             prop_assert_eq!(shown[0] == shown[1], before == after);
             for (own, other) in [(0, 1), (1, 0)] {
-                let others = words(&texts[other]);
-                prop_assert!(words(&texts[own]).iter().all(|word| others.contains(word) || shown[own].contains(word)));
+                let others = split_into_words(&texts[other]);
+                prop_assert!(split_into_words(&texts[own]).iter().all(|word| others.contains(word) || shown[own].contains(word)));
             }
         }
     }

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
-use super::fetched::now_fetched;
+use super::fetched::plain_values_now_fetched;
 use super::pieces::{Pieces, has_secret};
 use crate::schema;
 use crate::value::{MASK, strictly_equal};
@@ -35,16 +35,16 @@ impl fmt::Debug for Plaintexts {
 impl Plaintexts {
     /// Adds a text, unless it is too short, a boolean, or has a secret itself.
     fn add(&mut self, text: &str) {
-        if text.chars().count() < MIN_PLAINTEXT_LENGTH
-            || ["true", "false"].contains(&text)
-            || has_secret(text)
-        {
+        let is_too_short = text.chars().count() < MIN_PLAINTEXT_LENGTH;
+        if is_too_short || is_boolean(text) || has_secret(text) {
             return;
         }
         self.0.insert(text.to_owned());
         // In a text that is JSON, quotes and line breaks are escaped.
         let quoted = Value::from(text).to_string();
-        self.0.extend(quoted.get(1..quoted.len() - 1).map(str::to_owned));
+        if let Some(escaped) = quoted.get(1..quoted.len() - 1) {
+            self.0.insert(escaped.to_owned());
+        }
     }
 
     pub(super) fn extend(&mut self, others: &Self) {
@@ -75,7 +75,7 @@ impl Plaintexts {
             plaintext.chars().count() >= MIN_SUBSTRING_LENGTH && text.contains(plaintext.as_str())
         };
         let mut contained_plaintexts: Vec<&String> = self.0.iter().filter(occurs_in_text).collect();
-        // A plaintext may contain another one, and the rest of it must not be left.
+        // The longest is masked first. If it contains a shorter one, its other characters would otherwise stay visible.
         contained_plaintexts.sort_by_key(|plaintext| std::cmp::Reverse(plaintext.len()));
         for plaintext in contained_plaintexts {
             *text = Pieces::split(text).with_literals(|literal| literal.replace(plaintext.as_str(), MASK));
@@ -110,12 +110,10 @@ impl EarlierSecrets {
 
     /// Adds the removed properties that are secrets by their names, such as a password that AWS is to generate from now on.
     pub(crate) fn add_removed(&mut self, before: &Value, after: &Value) {
-        for (name, value) in
-            before.as_object().into_iter().flatten().filter(|(name, _)| after.get(name).is_none())
-        {
-            let mut masked = value.clone();
-            schema::mask_secrets(name, &mut masked);
-            if value.is_string() && masked != *value {
+        let Some(properties) = before.as_object() else { return };
+        for (name, value) in properties {
+            let is_removed = after.get(name).is_none();
+            if is_removed && is_secret_by_name(name, value) {
                 for text in possible_secrets(value) {
                     self.add(text);
                 }
@@ -125,7 +123,7 @@ impl EarlierSecrets {
 
     /// Adds the values of the variables that a service is to fetch from a store of secrets from now on.
     pub(crate) fn add_fetched(&mut self, before: &Value, after: &Value) {
-        for text in now_fetched(before, after).into_iter().flat_map(possible_secrets) {
+        for text in plain_values_now_fetched(before, after).into_iter().flat_map(possible_secrets) {
             self.add(text);
         }
     }
@@ -192,27 +190,35 @@ impl Comparison<'_> {
     fn compare_lists(&mut self, before: &[Value], after: &[Value]) {
         let mut unpaired_old: Vec<&Value> = before.iter().collect();
         let mut unpaired_new: Vec<&Value> = after.iter().collect();
+        self.compare_and_remove_pairs(&mut unpaired_old, &mut unpaired_new, strictly_equal);
+        self.compare_and_remove_pairs(&mut unpaired_old, &mut unpaired_new, have_same_name);
 
-        // The first pass pairs equal items, and the second pass pairs items with the same name.
-        for is_pair in [strictly_equal, have_same_name] {
-            unpaired_old.retain(|item| {
-                let Some(position) = unpaired_new.iter().position(|other| is_pair(item, other)) else {
-                    return true;
-                };
-                self.compare_values(item, unpaired_new.remove(position));
-                false
-            });
-        }
-
-        // Only unpaired items are left. If the list has shrunk and has no new secret, the old ones count as removed.
-        if !unpaired_new.iter().any(|item| contains_secret(item)) && unpaired_old.len() > unpaired_new.len() {
+        let has_shrunk = unpaired_old.len() > unpaired_new.len();
+        let new_with_secrets: Vec<&Value> =
+            unpaired_new.into_iter().filter(|item| contains_secret(item)).collect();
+        if has_shrunk && new_with_secrets.is_empty() {
             self.removed.extend(unpaired_old.iter().map(|item| (*item).clone()));
         }
-        unpaired_new.retain(|item| contains_secret(item));
-        self.has_new_secret |= unpaired_new.len() > unpaired_old.len();
+        self.has_new_secret |= new_with_secrets.len() > unpaired_old.len();
+
         for item in unpaired_old {
-            for candidate in &unpaired_new {
+            for candidate in &new_with_secrets {
                 self.compare_values(item, candidate);
+            }
+        }
+    }
+
+    /// Compares each old item with the first new item that `is_pair` accepts, and removes both from their lists.
+    fn compare_and_remove_pairs(
+        &mut self,
+        old_items: &mut Vec<&Value>,
+        new_items: &mut Vec<&Value>,
+        is_pair: fn(&Value, &Value) -> bool,
+    ) {
+        for old_item in std::mem::take(old_items) {
+            match new_items.iter().position(|new_item| is_pair(old_item, new_item)) {
+                Some(position) => self.compare_values(old_item, new_items.remove(position)),
+                None => old_items.push(old_item),
             }
         }
     }
@@ -240,16 +246,13 @@ impl Comparison<'_> {
             }
             return;
         }
+
         // The text around the secret has changed too, so any word that is gone may be the secret.
-        let kept_words: BTreeSet<&str> =
-            new_pieces.literals.iter().flat_map(|literal| words(literal)).collect();
-        for word in old_pieces
-            .literals
-            .iter()
-            .flat_map(|literal| words(literal))
-            .filter(|word| !kept_words.contains(word))
-        {
-            self.found.everywhere.add(word);
+        let kept_words: BTreeSet<&str> = plain_words(&new_pieces).into_iter().collect();
+        for word in plain_words(&old_pieces) {
+            if !kept_words.contains(word) {
+                self.found.everywhere.add(word);
+            }
         }
     }
 
@@ -279,20 +282,39 @@ impl Comparison<'_> {
 /// Returns the texts in a removed value that may be secrets. Booleans, ARNs and dynamic references are not.
 fn possible_secrets(value: &Value) -> Vec<String> {
     let mut texts = scalars(value);
-    texts.retain(|text| {
-        !["true", "false"].contains(&text.as_str())
-            && !text.starts_with("arn:")
-            && !Pieces::split(text).is_only_secrets()
-    });
+    texts.retain(|text| may_be_secret(text));
     texts
+}
+
+fn may_be_secret(text: &str) -> bool {
+    if is_boolean(text) || text.starts_with("arn:") {
+        return false;
+    }
+    !Pieces::split(text).is_only_secrets()
+}
+
+fn is_boolean(text: &str) -> bool {
+    matches!(text, "true" | "false")
+}
+
+/// Whether a property is a text that [`schema::mask_secrets`] hides because of the property's name.
+fn is_secret_by_name(name: &str, value: &Value) -> bool {
+    let mut masked = value.clone();
+    schema::mask_secrets(name, &mut masked);
+    value.is_string() && masked != *value
 }
 
 fn have_same_name(one: &Value, other: &Value) -> bool {
     NAMING_FIELDS.iter().any(|field| one[*field].is_string() && one[*field] == other[*field])
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|letter: char| letter.is_whitespace() || SEPARATORS.contains(letter))
+/// Returns the words of a text that are outside of its secrets.
+fn plain_words<'t>(pieces: &Pieces<'t>) -> Vec<&'t str> {
+    let mut words = Vec::new();
+    for &literal in &pieces.literals {
+        words.extend(literal.split(|letter: char| letter.is_whitespace() || SEPARATORS.contains(letter)));
+    }
+    words
 }
 
 /// Reads a text that is an object or a list in JSON.

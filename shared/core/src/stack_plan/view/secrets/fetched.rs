@@ -17,7 +17,7 @@ struct Variable<'v> {
 }
 
 /// Returns the plain values in `before` of the variables that are fetched in `after`.
-pub(super) fn now_fetched<'v>(before: &'v Value, after: &Value) -> Vec<&'v Value> {
+pub(super) fn plain_values_now_fetched<'v>(before: &'v Value, after: &Value) -> Vec<&'v Value> {
     let mut fetched = variables(after, "");
     fetched.retain(|variable| variable.is_fetched);
     if fetched.is_empty() {
@@ -32,16 +32,30 @@ pub(super) fn now_fetched<'v>(before: &'v Value, after: &Value) -> Vec<&'v Value
 /// empty for the root and for a list item.
 fn variables<'v>(value: &'v Value, property: &str) -> Vec<Variable<'v>> {
     let mut found = Vec::new();
-    for (name, field) in value.as_object().into_iter().flatten() {
-        found.extend(variables(field, name));
-    }
-    for item in value.as_array().into_iter().flatten() {
-        if let Some(name) = item["Name"].as_str() {
-            let is_fetched = LISTS_OF_SECRETS.contains(&property)
-                || FETCHED_TYPES.iter().any(|kind| item["Type"] == *kind);
-            found.push(Variable { name, value: &item["Value"], is_fetched });
+    match value {
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                found.extend(variables(field, name));
+            }
         }
-        found.extend(variables(item, ""));
+        Value::Array(items) => {
+            for item in items {
+                if let Some(name) = item["Name"].as_str() {
+                    found.push(Variable {
+                        name,
+                        value: &item["Value"],
+                        is_fetched: is_fetched(item, property),
+                    });
+                }
+                found.extend(variables(item, ""));
+            }
+        }
+        _ => {}
     }
     found
+}
+
+/// Whether the service fetches the value of a variable, which is an item of the list `list_name`.
+fn is_fetched(variable: &Value, list_name: &str) -> bool {
+    LISTS_OF_SECRETS.contains(&list_name) || FETCHED_TYPES.iter().any(|kind| variable["Type"] == *kind)
 }

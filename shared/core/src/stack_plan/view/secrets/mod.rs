@@ -19,7 +19,7 @@ pub use self::earlier::Plaintexts;
 use self::earlier::{EarlierSecrets, contains_secret};
 pub(super) use self::pieces::has_secret;
 use super::differences::Difference;
-use super::stack_view::StackView;
+use super::stack_view::{OutputView, StackView};
 use crate::stack_plan::permission_changes::PermissionChange;
 use crate::stack_plan::{Operation, Phase, Plan, Step};
 use crate::state::ResourceState;
@@ -27,7 +27,7 @@ use crate::state::ResourceState;
 /// The settings of a stack that have values of the app.
 const SETTINGS_WITH_VALUES: [&str; 2] = ["Parameters.", "Tags."];
 /// The fields of a resource state that have no values of the app.
-const STRUCTURE: [&str; 5] =
+const STRUCTURAL_FIELDS: [&str; 5] =
     ["resourceType", "dependencies", "deletionPolicy", "updateReplacePolicy", "provisionedBy"];
 
 /// Masks in the views of a run each earlier value that is a secret now in any of them. Call it after
@@ -57,13 +57,18 @@ pub(crate) fn mask_restored_secrets(view: &mut StackView, plan: &Plan) {
 
 /// Returns the values of the outputs that leave one stack, and that are secrets under the same name in another.
 fn secrets_in_moved_outputs(views: &[StackView]) -> Plaintexts {
-    let outputs = || views.iter().flat_map(StackView::published);
+    let outputs: Vec<&OutputView> = views.iter().flat_map(StackView::published).collect();
+
     let mut found = EarlierSecrets::default();
-    for new in outputs().filter(|output| output.before.is_none()) {
-        let Some(after) = new.after.as_ref().filter(|value| contains_secret(value)) else { continue };
-        let gone = outputs().filter(|output| output.name == new.name && output.after.is_none());
-        for before in gone.filter_map(|output| output.before.as_ref()) {
-            found.compare(before, after);
+    for added in &outputs {
+        let (None, Some(after)) = (&added.before, &added.after) else { continue };
+        if !contains_secret(after) {
+            continue;
+        }
+        for removed in outputs.iter().filter(|output| output.name == added.name) {
+            if let (Some(before), None) = (&removed.before, &removed.after) {
+                found.compare(before, after);
+            }
         }
     }
     found.everywhere
@@ -82,46 +87,53 @@ pub(crate) fn mask_values<'v>(steps: &[Step], values: impl Iterator<Item = &'v m
 /// Masks the earlier secrets in the steps of all stacks of a run. Returns the plaintexts that the caller has to mask elsewhere
 /// too.
 pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
-    let mut plaintexts = Plaintexts::default();
     let with_secrets = steps.iter().filter(|step| contains_secret(&step.desired));
-    let successors: Vec<Step> = with_secrets.map(|step| Step::clone(step)).collect();
+    let steps_with_secrets: Vec<Step> = with_secrets.map(|step| Step::clone(step)).collect();
+
+    let mut plaintexts = Plaintexts::default();
     for step in &mut *steps {
         let mut secrets = earlier_secrets_in_step(step);
         plaintexts.extend(&secrets.everywhere);
-        // A removed resource may have a successor with a secret: a new resource under another id, or its replacement from an
-        // earlier run.
-        if let Some(state) = &step.before
-            && matches!(step.operation, Operation::Delete | Operation::Retain)
-        {
-            let may_be_successor = |new: &&Step| {
-                new.type_name == step.type_name
-                    && (new.operation == Operation::Create || new.address == step.address)
-            };
-            for successor in successors.iter().filter(may_be_successor) {
-                secrets.compare(state.properties(), &successor.desired);
-            }
-        }
+        compare_with_successors(step, &steps_with_secrets, &mut secrets);
         if !secrets.is_empty() {
             edit_state_before(step, &|value| secrets.mask(value));
         }
     }
-    if plaintexts.is_empty() {
-        return plaintexts;
-    }
 
-    for step in steps {
-        edit_state_before(step, &|value| plaintexts.mask(value));
-        plaintexts.mask(&mut step.desired);
-        if let Some(identifier) = &mut step.identifier {
-            let mut text = identifier.to_string();
-            plaintexts.mask_text(&mut text);
-            *identifier = text.into();
+    if !plaintexts.is_empty() {
+        for step in steps {
+            mask_plaintexts_in_step(step, &plaintexts);
         }
     }
     plaintexts
 }
 
-/// Masks a new view as far as its own plan tells. The view keeps what [`mask_secrets`] has to mask in the other ones.
+/// If a step removes a resource, adds the values that have become secrets in a possible successor among the `candidates`. A
+/// successor is a new resource under another id, or the replacement from an earlier run.
+fn compare_with_successors(step: &Step, candidates: &[Step], secrets: &mut EarlierSecrets) {
+    let Some(state) = &step.before else { return };
+    if !matches!(step.operation, Operation::Delete | Operation::Retain) {
+        return;
+    }
+    for candidate in candidates.iter().filter(|candidate| candidate.type_name == step.type_name) {
+        if candidate.operation == Operation::Create || candidate.address == step.address {
+            secrets.compare(state.properties(), &candidate.desired);
+        }
+    }
+}
+
+fn mask_plaintexts_in_step(step: &mut Step, plaintexts: &Plaintexts) {
+    edit_state_before(step, &|value| plaintexts.mask(value));
+    plaintexts.mask(&mut step.desired);
+    if let Some(identifier) = &mut step.identifier {
+        let mut text = identifier.to_string();
+        plaintexts.mask_text(&mut text);
+        *identifier = text.into();
+    }
+}
+
+/// Masks the values that the plan of a new view turns into secrets. They are kept in `view.plaintexts`, so that [`mask_secrets`]
+/// can mask them in the other views too.
 pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
         let secrets = earlier_secrets_in_step(step);
@@ -141,13 +153,13 @@ pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
 pub(super) fn mask_imported(view: &mut StackView, before_naming: &StackView) {
     for (resource, resource_before_naming) in view.resources.iter_mut().zip(&before_naming.resources) {
         let mut secrets = EarlierSecrets::default();
-        let named = resource
-            .properties
-            .iter()
-            .zip(&resource_before_naming.properties)
-            .filter(|(now, then)| now != then);
-        for (difference, _) in named {
-            if let Difference { before: Some(before), after: Some(after), .. } = difference {
+        for (difference, difference_before_naming) in
+            resource.properties.iter().zip(&resource_before_naming.properties)
+        {
+            let has_filled_in_import = difference != difference_before_naming;
+            if has_filled_in_import
+                && let Difference { before: Some(before), after: Some(after), .. } = difference
+            {
                 secrets.compare(before, after);
             }
         }
@@ -178,7 +190,7 @@ fn edit_state_before(step: &mut Step, change: &dyn Fn(&mut Value)) {
     let Some(state) = &step.before else { return };
     let mut document = state.to_value();
     let fields = document.as_object_mut().into_iter().flatten();
-    for (_, value) in fields.filter(|(name, _)| !STRUCTURE.contains(&name.as_str())) {
+    for (_, value) in fields.filter(|(name, _)| !STRUCTURAL_FIELDS.contains(&name.as_str())) {
         change(value);
     }
     step.before = ResourceState::from_value(&document);
@@ -200,14 +212,15 @@ fn mask_resource(view: &mut StackView, id: &str, secrets: &EarlierSecrets) {
             secrets.mask(before);
         }
     }
-    // These changes show what the resource had before.
-    let with_earlier_values =
-        [PermissionChange::NoLongerDeny, PermissionChange::Detach, PermissionChange::Unbind];
-    for permission in view
-        .permissions
-        .iter_mut()
-        .filter(|permission| permission.id == id && with_earlier_values.contains(&permission.change))
-    {
+
+    for permission in &mut view.permissions {
+        let shows_earlier_values = matches!(
+            permission.change,
+            PermissionChange::NoLongerDeny | PermissionChange::Detach | PermissionChange::Unbind
+        );
+        if permission.id != id || !shows_earlier_values {
+            continue;
+        }
         secrets.mask(&mut permission.what);
         if let Some(gained) = &mut permission.gained {
             secrets.mask(gained);
@@ -217,17 +230,25 @@ fn mask_resource(view: &mut StackView, id: &str, secrets: &EarlierSecrets) {
 
 fn mask_settings(view: &mut StackView) {
     for prefix in SETTINGS_WITH_VALUES {
-        let has_prefix = |setting: &Difference| setting.path.starts_with(prefix);
         let mut sides = BeforeAndAfter::default();
-        for setting in view.settings.iter().filter(|setting| has_prefix(setting)) {
+        for setting in view.settings.iter().filter(|setting| setting.path.starts_with(prefix)) {
             // Each item of a list has a difference of its own. They are compared together, because they may have been reordered.
-            let list = setting.path.rsplit_once('.').filter(|(_, index)| index.parse::<usize>().is_ok());
-            let name = list.map_or(setting.path.as_str(), |(list, _)| list);
-            sides.add(name, setting.before.as_ref(), setting.after.as_ref());
+            sides.add(without_list_index(&setting.path), setting.before.as_ref(), setting.after.as_ref());
         }
         let secrets = sides.compare();
-        mask_differences(view.settings.iter_mut().filter(|setting| has_prefix(setting)), &secrets);
+        mask_differences(
+            view.settings.iter_mut().filter(|setting| setting.path.starts_with(prefix)),
+            &secrets,
+        );
         view.plaintexts.extend(&secrets.everywhere);
+    }
+}
+
+/// Turns `Parameters.Subnets.0` into `Parameters.Subnets`.
+fn without_list_index(path: &str) -> &str {
+    match path.rsplit_once('.') {
+        Some((list, index)) if index.parse::<usize>().is_ok() => list,
+        _ => path,
     }
 }
 
@@ -257,7 +278,8 @@ fn mask_everywhere(view: &mut StackView, plaintexts: &Plaintexts) {
     }
 }
 
-/// Named values before and after a plan, which are compared together because a name may have changed.
+/// Named values before and after a plan, which are compared together because a name may have changed. Each side has a JSON list of
+/// values for each name.
 #[derive(Default)]
 struct BeforeAndAfter {
     before: Map<String, Value>,

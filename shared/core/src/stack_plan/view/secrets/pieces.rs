@@ -24,14 +24,9 @@ impl<'t> Pieces<'t> {
     pub fn split(text: &'t str) -> Self {
         let mut pieces = Self { literals: Vec::new(), secrets: Vec::new() };
         let mut rest = text;
-        while let Some(start) = [OPENING, MASK].into_iter().filter_map(|mark| rest.find(mark)).min() {
+        while let Some(start) = start_of_first_secret(rest) {
             let (literal, from_secret) = rest.split_at(start);
-            let length = if from_secret.starts_with(MASK) {
-                MASK.len()
-            } else {
-                from_secret.find(CLOSING).map_or(from_secret.len(), |end| end + CLOSING.len())
-            };
-            let (secret, after) = from_secret.split_at(length);
+            let (secret, after) = from_secret.split_at(length_of_leading_secret(from_secret));
             pieces.literals.push(literal);
             pieces.secrets.push(secret);
             rest = after;
@@ -71,4 +66,16 @@ impl<'t> Pieces<'t> {
         let secrets = self.secrets.iter().copied().chain([""]);
         self.literals.iter().zip(secrets).map(|(literal, secret)| replaced(literal) + secret).collect()
     }
+}
+
+fn start_of_first_secret(text: &str) -> Option<usize> {
+    [OPENING, MASK].into_iter().filter_map(|mark| text.find(mark)).min()
+}
+
+/// Returns the length of the mask or reference with which a text starts. A reference that is not closed takes the whole text.
+fn length_of_leading_secret(text: &str) -> usize {
+    if text.starts_with(MASK) {
+        return MASK.len();
+    }
+    text.find(CLOSING).map_or(text.len(), |end| end + CLOSING.len())
 }
