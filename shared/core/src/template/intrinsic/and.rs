@@ -23,11 +23,10 @@ pub(super) fn condition_list<'v>(
     argument: &'v Value,
     at: &Path<'_>,
 ) -> Result<&'v [Value]> {
-    argument
-        .as_array()
-        .map(Vec::as_slice)
-        .filter(|items| (2..=10).contains(&items.len()))
-        .ok_or_else(|| function.malformed(argument, at))
+    match argument {
+        Value::Array(items) if (2..=10).contains(&items.len()) => Ok(items.as_slice()),
+        _ => Err(function.malformed(argument, at)),
+    }
 }
 
 /// Visits the conditions of `Fn::And` and `Fn::Or`.

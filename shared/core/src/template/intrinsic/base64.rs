@@ -26,26 +26,26 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
     if let Some(reason) = text.unknown() {
         return Ok(Node::Unknown(reason.clone()));
     }
-    // An attribute of a custom resource that cdkd keeps as a secret can be encoded when it is read.
-    if text.as_plain().is_none()
-        && let Some(secret) = attribute_store::in_base64(&text)
-    {
+    if let Some(plain) = text.as_plain() {
+        return Ok(Node::text(STANDARD.encode(plain)));
+    }
+
+    // The text has a secret. If that is an attribute of a custom resource, cdkd can encode it later, when it reads the secret.
+    if let Some(secret) = attribute_store::in_base64(&text) {
         let mut encoded = Text::default();
         encoded.push(Piece::Secret(secret));
         return Ok(Node::Text(encoded));
     }
-    match text.as_plain() {
-        Some(plain) => Ok(Node::text(STANDARD.encode(plain))),
-        // In Base64, a dynamic reference could not be found again to be resolved, so the plaintext would have
-        // to be encoded and stored.
-        None => Err(Error::new(
-            Code::UnsupportedIntrinsic,
-            "`Fn::Base64` of a string that contains a secret is not supported by this version of cdkd",
-        )
-        .hint("pass the secret's ARN instead, and let the script or program read the secret when it runs")
-        .detail("fragment", FUNCTION.name)
-        .location(&at.location())),
-    }
+
+    // In Base64, a dynamic reference could not be found again to be resolved, so the plaintext would have
+    // to be encoded and stored.
+    Err(Error::new(
+        Code::UnsupportedIntrinsic,
+        "`Fn::Base64` of a string that contains a secret is not supported by this version of cdkd",
+    )
+    .hint("pass the secret's ARN instead, and let the script or program read the secret when it runs")
+    .detail("fragment", FUNCTION.name)
+    .location(&at.location()))
 }
 
 fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) {

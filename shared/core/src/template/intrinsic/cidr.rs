@@ -25,46 +25,49 @@ pub(super) static FUNCTION: Function = Function {
 };
 
 fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
-    let mut arguments: [String; 3] = Default::default();
-    for (index, (text, expression)) in
-        arguments.iter_mut().zip(FUNCTION.arguments::<3>(argument, at)?).enumerate()
-    {
+    let expressions = FUNCTION.arguments::<3>(argument, at)?;
+    let mut texts: [String; 3] = Default::default();
+    for (index, expression) in expressions.iter().enumerate() {
         let at = at.index(index);
         let node = eval(expression, scope, &at)?;
         if let Some(reason) = node.unknown() {
             return Ok(Node::Unknown(reason.clone()));
         }
-        *text =
-            node.scalar_text().as_ref().and_then(Text::as_plain).map(str::to_owned).ok_or_else(|| {
-                FUNCTION.error(&format!("takes strings and numbers, not {}", kind(&node)), &at)
-            })?;
+        texts[index] = plain_text(&node, &at)?;
     }
-    let [block_text, count_text, bits_text] = &arguments;
+    let [block_text, count_text, bits_text] = &texts;
 
-    // Parses the argument with the name `argument_name` as a number within a range.
-    let parse_in_range = |text: &str, argument_name: &str, least: u32, most: u32| {
-        let number = text.trim().parse::<u32>().ok().filter(|number| (least..=most).contains(number));
-        number.ok_or_else(|| {
-            FUNCTION.error(&format!("takes {least} to {most} as its `{argument_name}`, not `{text}`"), at)
-        })
+    let Some(block) = Block::parse(block_text) else {
+        let problem = format!("takes a CIDR block such as `10.0.0.0/16`, not `{block_text}`");
+        return Err(FUNCTION.error(&problem, at));
     };
-    let parsed = Block::parse(block_text);
-    let block = parsed.ok_or_else(|| {
-        FUNCTION.error(&format!("takes a CIDR block such as `10.0.0.0/16`, not `{block_text}`"), at)
-    })?;
-    let count = parse_in_range(count_text, "count", 1, 256)?;
-    let host_bits = parse_in_range(bits_text, "cidrBits", 1, block.address_bits)?;
-    let blocks = block.divide(count, host_bits).ok_or_else(|| {
-        FUNCTION.error(
-            &format!(
-                "cannot fit {count} blocks of /{} into a /{}",
-                block.address_bits - host_bits,
-                block.prefix_length
-            ),
-            at,
-        )
-    })?;
+    let count = parse_from_one_to(256, count_text, "count", at)?;
+    let host_bits = parse_from_one_to(block.address_bits, bits_text, "cidrBits", at)?;
+
+    let Some(blocks) = block.divide(count, host_bits) else {
+        let new_prefix_length = block.address_bits - host_bits;
+        let problem =
+            format!("cannot fit {count} blocks of /{new_prefix_length} into a /{}", block.prefix_length);
+        return Err(FUNCTION.error(&problem, at));
+    };
     Ok(Node::List(blocks.into_iter().map(Node::text).collect()))
+}
+
+/// Returns the text of an evaluated argument, which has to be a scalar without secrets.
+fn plain_text(node: &Node, at: &Path<'_>) -> Result<String> {
+    let text = node.scalar_text();
+    match text.as_ref().and_then(Text::as_plain) {
+        Some(plain) => Ok(plain.to_owned()),
+        None => Err(FUNCTION.error(&format!("takes strings and numbers, not {}", kind(node)), at)),
+    }
+}
+
+/// Parses an argument as a number from 1 to `most`.
+fn parse_from_one_to(most: u32, text: &str, argument_name: &str, at: &Path<'_>) -> Result<u32> {
+    match text.trim().parse::<u32>() {
+        Ok(number) if (1..=most).contains(&number) => Ok(number),
+        _ => Err(FUNCTION.error(&format!("takes 1 to {most} as its `{argument_name}`, not `{text}`"), at)),
+    }
 }
 
 /// A CIDR block.
@@ -96,20 +99,21 @@ impl Block {
     fn divide(&self, count: u32, host_bits: u32) -> Option<Vec<String>> {
         // The bits between the prefix of this block and the host bits number the new blocks.
         let numbering_bits = (self.address_bits - self.prefix_length).checked_sub(host_bits)?;
-        // A larger shift could overflow. It is not needed, because 8 bits are enough for the 256 blocks that
-        // are allowed.
+        // 8 bits are enough for the 256 blocks that are allowed. With more bits, the shift could overflow.
         if numbering_bits < 8 && count > 1 << numbering_bits {
             return None;
         }
-        let block_at_index = |index: u32| {
-            let first = self.first + (u128::from(index) << host_bits);
-            let address = match self.address_bits {
-                32 => Ipv4Addr::from(u32::try_from(first).unwrap_or(u32::MAX)).to_string(),
-                _ => Ipv6Addr::from(first).to_string(),
-            };
-            format!("{address}/{}", self.address_bits - host_bits)
+        Some((0..count).map(|index| self.subnet(index, host_bits)).collect())
+    }
+
+    /// Returns the block at `index`, in CIDR notation, if this block is divided into blocks with `host_bits`.
+    fn subnet(&self, index: u32, host_bits: u32) -> String {
+        let first = self.first + (u128::from(index) << host_bits);
+        let address = match self.address_bits {
+            32 => Ipv4Addr::from(u32::try_from(first).unwrap_or(u32::MAX)).to_string(),
+            _ => Ipv6Addr::from(first).to_string(),
         };
-        Some((0..count).map(block_at_index).collect())
+        format!("{address}/{}", self.address_bits - host_bits)
     }
 }
 

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::{Evaluate, Function};
 use crate::error::{Code, Error, Result};
+use crate::template::Scope;
 use crate::template::analysis::analyzer::Analyzer;
 use crate::template::evaluate::{eval, expect_text};
 use crate::template::sections::conditions::ConditionEvaluator;
@@ -24,24 +25,24 @@ pub(super) static FUNCTION: Function = Function {
 
 fn evaluate(argument: &Value, evaluator: &mut ConditionEvaluator<'_>, at: &Path<'_>) -> Result<bool> {
     let [left, right] = FUNCTION.arguments(argument, at)?;
-    let evaluate_side = |expression: &Value, index: usize| {
-        let at = at.index(index);
-        let text = expect_text(&eval(expression, &evaluator.scope, &at)?, &at)?;
-        match text.unknown() {
-            None | Some(Reason::Unwritten { .. }) => Ok(text.stored()),
-            Some(reason) => {
-                let message = format!("a condition must be known before the deploy; this value is {reason}");
-                Err(Error::new(Code::UnresolvedReference, message)
-                    .hint("compare a literal or a parameter instead")
-                    .location(&at.location()))
-            }
-        }
-    };
-    let left = evaluate_side(left, 0)?;
-    let right = evaluate_side(right, 1)?;
-
-    // A side is `None` if it waits for an SSM parameter. Otherwise it is the text, with the dynamic reference in the place of a secret.
+    let left = comparable_text(left, &evaluator.scope, &at.index(0))?;
+    let right = comparable_text(right, &evaluator.scope, &at.index(1))?;
     Ok(left.is_some() && left == right)
+}
+
+/// Evaluates one side to its text, with the dynamic reference in the place of a secret. Returns `None` if the side waits for an SSM
+/// parameter that an earlier stack has yet to write.
+fn comparable_text(expression: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Option<String>> {
+    let text = expect_text(&eval(expression, scope, at)?, at)?;
+    match text.unknown() {
+        None | Some(Reason::Unwritten { .. }) => Ok(text.stored()),
+        Some(reason) => {
+            let message = format!("a condition must be known before the deploy; this value is {reason}");
+            Err(Error::new(Code::UnresolvedReference, message)
+                .hint("compare a literal or a parameter instead")
+                .location(&at.location()))
+        }
+    }
 }
 
 fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) {

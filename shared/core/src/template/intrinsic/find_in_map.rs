@@ -5,7 +5,7 @@
 //!
 //! Source: AWS CloudFormation User Guide, "`Fn::FindInMap`", "`Fn::FindInMap` enhancements" (requirement T8).
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::{Evaluate, Function};
 use crate::error::Result;
@@ -29,34 +29,37 @@ pub(super) static FUNCTION: Function = Function {
 /// Returns the name of the mapping with the two keys, and the default value if there is one.
 fn arguments<'v>(argument: &'v Value, at: &Path<'_>) -> Result<(&'v [Value], Option<&'v Value>)> {
     match argument.as_array().map(Vec::as_slice) {
-        Some([keys @ .., Value::Object(last)])
-            if keys.len() == 3 && last.len() == 1 && last.contains_key(DEFAULT) =>
-        {
+        Some(keys @ [_, _, _]) => Ok((keys, None)),
+        Some([keys @ .., Value::Object(last)]) if keys.len() == 3 && has_only_default(last) => {
             Ok((keys, last.get(DEFAULT)))
         }
-        Some(keys) if keys.len() == 3 => Ok((keys, None)),
         _ => Err(FUNCTION.malformed(argument, at)),
     }
+}
+
+fn has_only_default(fields: &Map<String, Value>) -> bool {
+    fields.len() == 1 && fields.contains_key(DEFAULT)
 }
 
 fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
     let (expressions, default) = arguments(argument, at)?;
     let mut keys: [String; 3] = Default::default();
-    for (index, (key, expression)) in keys.iter_mut().zip(expressions).enumerate() {
+    for (index, expression) in expressions.iter().enumerate() {
         let at = at.index(index);
         let node = eval(expression, scope, &at)?;
         if let Some(reason) = node.unknown() {
             return Ok(Node::Unknown(reason.clone()));
         }
-        *key = node
-            .scalar_text()
-            .as_ref()
-            .and_then(Text::as_plain)
-            .map(str::to_owned)
-            .ok_or_else(|| FUNCTION.error("needs strings as its keys", &at))?;
+        let text = node.scalar_text();
+        let Some(key) = text.as_ref().and_then(Text::as_plain) else {
+            return Err(FUNCTION.error("needs strings as its keys", &at));
+        };
+        key.clone_into(&mut keys[index]);
     }
-    let [map, top, second] = &keys;
-    match (mappings::find(scope.template, map, top, second, at), default) {
+
+    let [mapping, top_level_key, second_level_key] = &keys;
+    let found = mappings::find(scope.template, mapping, top_level_key, second_level_key, at);
+    match (found, default) {
         // The value is a constant. Evaluation only converts it to a node.
         (Ok(value), _) => eval(value, scope, at),
         (Err(_), Some(default)) => eval(default, scope, &at.index(3)),

@@ -25,22 +25,26 @@ pub(super) static FUNCTION: Function = Function {
 
 /// Returns the logical id and the attribute, neither of which may be empty.
 fn target<'v>(argument: &'v Value, at: &Path<'_>) -> Result<(&'v str, Attribute<'v>)> {
-    let target = match argument {
-        Value::String(text) => split(text).map(|(logical_id, name)| (logical_id, Attribute::Name(name))),
-        Value::Array(items) => match items.as_slice() {
-            [Value::String(logical_id), Value::String(name)] if !name.is_empty() => {
-                Some((logical_id.as_str(), Attribute::Name(name)))
+    match argument {
+        Value::String(text) => {
+            let (logical_id, name) = split(text).ok_or_else(|| FUNCTION.malformed(argument, at))?;
+            Ok((logical_id, Attribute::Name(name)))
+        }
+        _ => match FUNCTION.arguments::<2>(argument, at)? {
+            [Value::String(logical_id), Value::String(name)]
+                if !logical_id.is_empty() && !name.is_empty() =>
+            {
+                Ok((logical_id.as_str(), Attribute::Name(name)))
             }
-            [Value::String(logical_id), expression @ Value::Object(_)] => {
-                Some((logical_id.as_str(), Attribute::Expression(expression)))
+            [Value::String(logical_id), expression @ Value::Object(_)] if !logical_id.is_empty() => {
+                Ok((logical_id.as_str(), Attribute::Expression(expression)))
             }
-            _ => None,
+            _ => Err(FUNCTION.malformed(argument, at)),
         },
-        _ => None,
-    };
-    target.filter(|(logical_id, _)| !logical_id.is_empty()).ok_or_else(|| FUNCTION.malformed(argument, at))
+    }
 }
 
+/// How a call gives the attribute: by its name, or by an expression that computes the name.
 enum Attribute<'v> {
     Name(&'v str),
     Expression(&'v Value),
@@ -53,16 +57,16 @@ pub(super) fn split(text: &str) -> Option<(&str, &str)> {
 
 fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
     let (logical_id, name) = target(argument, at)?;
-    let expression = match name {
+    let computed_name = match name {
         Attribute::Name(name) => return attribute(logical_id, name, scope, at),
         Attribute::Expression(expression) => eval(expression, scope, &at.index(1))?,
     };
-    if let Some(reason) = expression.unknown() {
+    if let Some(reason) = computed_name.unknown() {
         return Ok(Node::Unknown(reason.clone()));
     }
-    match expression.as_plain().filter(|name| !name.is_empty()) {
+    match computed_name.as_plain() {
+        Some("") | None => Err(FUNCTION.malformed(argument, at)),
         Some(name) => attribute(logical_id, name, scope, at),
-        None => Err(FUNCTION.malformed(argument, at)),
     }
 }
 

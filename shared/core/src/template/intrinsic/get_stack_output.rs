@@ -54,25 +54,52 @@ pub(in crate::template) fn output(
     }
 
     // All arguments are evaluated before the first `?` below, so that all their errors are reported together.
-    let stack = evaluate_argument("StackName", argument, scope, at, errors)
-        .and_then(|text| parse::<StackName>("StackName", &text, &at.key("StackName"), errors));
+    let stack = evaluate_stack_name(argument, scope, at, errors);
     let output = evaluate_argument("OutputName", argument, scope, at, errors);
     let region = evaluate_region(argument, scope, at, errors);
-    let role = evaluate_argument("RoleArn", argument, scope, at, errors)
-        .and_then(|text| parse::<RoleArn>("RoleArn", &text, &at.key("RoleArn"), errors));
-    if let Some(role) = role.as_ref().filter(|role| role.partition() != scope.pseudo.partition) {
-        errors.push(other_partition(role.partition(), &scope.pseudo.partition, &at.key("RoleArn")));
-    }
+    let role = evaluate_role(argument, scope, at, errors);
     let read = OutputRead { source: RecordKey::new(stack?, region?), output: output?, role };
-    // This compares the recorded name, which for a nested stack differs from `AWS::StackName`.
-    if read.source.stack.as_str() == scope.template.stack
-        && read.source.region.as_str().eq_ignore_ascii_case(&scope.pseudo.region)
-        && read.other_account(&scope.pseudo.account).is_none()
-    {
+
+    if is_own_output(&read, scope) {
         let problem = format!("reads the {read}, but a stack cannot read its own output");
         errors.push(FUNCTION.error(&problem, at).hint("use the output's value directly"));
     }
-    (errors.len() == earlier_error_count).then_some(read)
+    if errors.len() > earlier_error_count { None } else { Some(read) }
+}
+
+/// Whether the output belongs to the stack that reads it.
+fn is_own_output(read: &OutputRead, scope: &Scope<'_>) -> bool {
+    // This compares the recorded name, which for a nested stack differs from `AWS::StackName`.
+    let is_same_name = read.source.stack.as_str() == scope.template.stack;
+    let is_same_region = read.source.region.as_str().eq_ignore_ascii_case(&scope.pseudo.region);
+    is_same_name && is_same_region && read.other_account(&scope.pseudo.account).is_none()
+}
+
+/// Returns the name of the other stack. The result is `None` after an error.
+fn evaluate_stack_name(
+    argument: &Value,
+    scope: &Scope<'_>,
+    at: &Path<'_>,
+    errors: &mut Vec<Error>,
+) -> Option<StackName> {
+    let text = evaluate_argument("StackName", argument, scope, at, errors)?;
+    parse("StackName", &text, &at.key("StackName"), errors)
+}
+
+/// Returns the role, if the call gives a valid ARN. A role in another partition adds an error to `errors`.
+fn evaluate_role(
+    argument: &Value,
+    scope: &Scope<'_>,
+    at: &Path<'_>,
+    errors: &mut Vec<Error>,
+) -> Option<RoleArn> {
+    let text = evaluate_argument("RoleArn", argument, scope, at, errors)?;
+    let at = at.key("RoleArn");
+    let role: RoleArn = parse("RoleArn", &text, &at, errors)?;
+    if role.partition() != scope.pseudo.partition {
+        errors.push(other_partition(role.partition(), &scope.pseudo.partition, &at));
+    }
+    Some(role)
 }
 
 /// Evaluates one argument. The result is `None` if the argument is missing or `AWS::NoValue`, and after an
@@ -85,15 +112,9 @@ fn evaluate_argument(
     errors: &mut Vec<Error>,
 ) -> Option<String> {
     let expression = argument.get(name)?;
-    let here = at.key(name);
-    match read_argument(
-        &FUNCTION,
-        &format!("its `{name}`"),
-        expression,
-        context_of_argument(name),
-        scope,
-        &here,
-    ) {
+    let description = format!("its `{name}`");
+    let context = context_of_argument(name);
+    match read_argument(&FUNCTION, &description, expression, context, scope, &at.key(name)) {
         Ok(None) if REQUIRED_ARGUMENT_NAMES.contains(&name) => {
             errors.push(missing_argument(name, at));
             None
@@ -113,8 +134,13 @@ fn parse<T: std::str::FromStr<Err = Error>>(
     at: &Path<'_>,
     errors: &mut Vec<Error>,
 ) -> Option<T> {
-    let invalid = |error: Error| FUNCTION.error(&format!("has an invalid `{name}`: {}", error.message()), at);
-    text.parse().map_err(|error| errors.push(invalid(error))).ok()
+    match text.parse::<T>() {
+        Ok(parsed) => Some(parsed),
+        Err(error) => {
+            errors.push(FUNCTION.error(&format!("has an invalid `{name}`: {}", error.message()), at));
+            None
+        }
+    }
 }
 
 /// Returns the region of the other stack, which has to be in the same partition. The result is `None` after an error.
@@ -158,12 +184,11 @@ fn missing_argument(name: &str, at: &Path<'_>) -> Error {
 /// Reports missing and unknown arguments.
 fn check_form(argument: &Value, at: &Path<'_>, errors: &mut Vec<Error>) {
     let Value::Object(map) = argument else { return errors.push(FUNCTION.malformed(argument, at)) };
-    errors.extend(
-        REQUIRED_ARGUMENT_NAMES
-            .into_iter()
-            .filter(|name| !map.contains_key(*name))
-            .map(|name| missing_argument(name, at)),
-    );
+    for name in REQUIRED_ARGUMENT_NAMES {
+        if !map.contains_key(name) {
+            errors.push(missing_argument(name, at));
+        }
+    }
     for key in map.keys().filter(|key| !ARGUMENT_NAMES.contains(&key.as_str())) {
         let error = FUNCTION.error(&format!("does not take an argument `{key}`"), at);
         errors.push(error.suggest(key, ARGUMENT_NAMES));
@@ -171,7 +196,8 @@ fn check_form(argument: &Value, at: &Path<'_>, errors: &mut Vec<Error>) {
 }
 
 fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) {
-    if !analyzer.visit_cross_stack_call(&FUNCTION, argument, at) {
+    let is_allowed_here = analyzer.visit_cross_stack_call(&FUNCTION, argument, at);
+    if !is_allowed_here {
         return;
     }
     check_form(argument, at, &mut analyzer.errors);

@@ -43,7 +43,8 @@ fn check_form(argument: &Value, at: &Path<'_>) -> Result<()> {
 }
 
 fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) {
-    if !analyzer.visit_cross_stack_call(&FUNCTION, argument, at) {
+    let is_allowed_here = analyzer.visit_cross_stack_call(&FUNCTION, argument, at);
+    if !is_allowed_here {
         return;
     }
     match check_form(argument, at) {

@@ -24,13 +24,11 @@ pub(super) static FUNCTION: Function = Function {
 /// Returns the delimiter, which must be literal, and the values, which are a list or a function call.
 fn arguments<'v>(argument: &'v Value, at: &Path<'_>) -> Result<(&'v str, &'v Value)> {
     let [delimiter, values] = FUNCTION.arguments(argument, at)?;
-    match delimiter.as_str() {
-        Some(delimiter) if values.is_array() || values.as_object().and_then(call).is_some() => {
-            Ok((delimiter, values))
-        }
-        Some(_) => Err(FUNCTION.malformed(argument, at)),
-        None => Err(FUNCTION.error("needs a literal string as its delimiter", at)),
-    }
+    let Some(delimiter) = delimiter.as_str() else {
+        return Err(FUNCTION.error("needs a literal string as its delimiter", at));
+    };
+    let is_call = values.as_object().and_then(call).is_some();
+    if values.is_array() || is_call { Ok((delimiter, values)) } else { Err(FUNCTION.malformed(argument, at)) }
 }
 
 fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut TextBuilder) -> Result<()> {
@@ -41,7 +39,8 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>, builder: &mut Te
     let mut separator = "";
     if let Value::Array(items) = values {
         for (index, item) in items.iter().enumerate() {
-            if append_text(item, scope, &at.index(index), separator, builder)? {
+            let was_appended = append_text(item, scope, &at.index(index), separator, builder)?;
+            if was_appended {
                 separator = delimiter;
             }
         }

@@ -95,18 +95,21 @@ pub(super) struct Call<'a> {
 
 /// Recognizes a function call: a map whose only key is `Ref` or begins with `Fn::` (requirement T5).
 pub(super) fn call(map: &Map<String, Value>) -> Option<Call<'_>> {
-    let mut entries = map.iter();
-    let (name, argument) = entries.next()?;
-    let is_call = entries.next().is_none() && (name == ref_::FUNCTION.name || name.starts_with("Fn::"));
-    is_call.then_some(Call { name, argument })
+    let (name, argument) = only_entry(map)?;
+    let is_function = name == ref_::FUNCTION.name || name.starts_with("Fn::");
+    is_function.then_some(Call { name, argument })
 }
 
 /// Recognizes a call of a condition function. Only here a map with the key `Condition` is a call too.
 pub(super) fn condition_call(expression: &Value) -> Option<(&'static Function, &Value)> {
-    let map = expression.as_object().filter(|map| map.len() == 1)?;
-    let (name, argument) = map.iter().next()?;
-    let function = find(name).filter(|function| matches!(function.evaluate, Evaluate::Condition(_)))?;
-    Some((function, argument))
+    let (name, argument) = only_entry(expression.as_object()?)?;
+    let function = find(name)?;
+    matches!(function.evaluate, Evaluate::Condition(_)).then_some((function, argument))
+}
+
+/// Returns the key and the value of a map that has exactly one entry.
+fn only_entry(map: &Map<String, Value>) -> Option<(&String, &Value)> {
+    if map.len() == 1 { map.iter().next() } else { None }
 }
 
 impl Function {

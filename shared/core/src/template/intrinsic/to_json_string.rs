@@ -36,21 +36,20 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
 /// Appends the JSON of a value. It may contain unknown parts and secrets. Like CloudFormation, this leaves
 /// the dynamic reference to a secret in the string.
 fn append_json(node: &Node, out: &mut Text) {
-    let plain = |out: &mut Text, text: String| out.push(Piece::Plain(text));
     match node {
-        Node::Null | Node::NoValue => plain(out, "null".to_owned()),
-        Node::Bool(flag) => plain(out, flag.to_string()),
-        Node::Number(number) => plain(out, number.to_string()),
+        Node::Null | Node::NoValue => append_plain(out, "null".to_owned()),
+        Node::Bool(flag) => append_plain(out, flag.to_string()),
+        Node::Number(number) => append_plain(out, number.to_string()),
         Node::Unknown(reason) => out.push(Piece::Unknown(reason.clone())),
         Node::Text(text) => {
-            plain(out, "\"".to_owned());
+            append_plain(out, "\"".to_owned());
             for piece in text.pieces() {
                 match piece {
-                    Piece::Plain(text) => plain(out, escaped(text)),
+                    Piece::Plain(text) => append_plain(out, escaped(text)),
                     other => out.push(other.clone()),
                 }
             }
-            plain(out, "\"".to_owned());
+            append_plain(out, "\"".to_owned());
         }
         Node::List(items) => {
             let items = items.iter().filter(|item| **item != Node::NoValue);
@@ -59,11 +58,15 @@ fn append_json(node: &Node, out: &mut Text) {
         Node::Map(map) => {
             let fields = map.iter().filter(|(_, item)| **item != Node::NoValue);
             append_items(out, '{', '}', fields, |(key, item), out| {
-                plain(out, format!("\"{}\":", escaped(key)));
+                append_plain(out, format!("\"{}\":", escaped(key)));
                 append_json(item, out);
             });
         }
     }
+}
+
+fn append_plain(out: &mut Text, text: String) {
+    out.push(Piece::Plain(text));
 }
 
 /// Appends items with commas between them and brackets around them.

@@ -76,37 +76,42 @@ pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value
     if result == other {
         return None;
     }
-    let deeper_path = match (result, other) {
+    if let Some(path) = dependent_location_below(result, repeated, other) {
+        return Some(path);
+    }
+
+    // This value itself depends on the parameters if it has no random parts, or if the difference goes beyond them.
+    let is_dependent = result == repeated || differs_beside_random_parts(result, repeated, other);
+    if is_dependent { Some(String::new()) } else { None }
+}
+
+/// Applies [`dependent_location`] to the members of objects or the items of lists, and returns the first path that it finds.
+fn dependent_location_below(result: &Value, repeated: &Value, other: &Value) -> Option<String> {
+    match (result, other) {
         (Value::Object(members), Value::Object(other_members)) => {
-            members.keys().chain(other_members.keys()).find_map(|name| {
-                // A member that only `other` has is taken for a random name if the names also differ between `result` and `repeated`.
-                let is_random_name = result.get(name).is_none()
-                    && repeated
-                        .as_object()
-                        .is_some_and(|repeated_members| !repeated_members.keys().eq(members.keys()));
-                let path_below = if is_random_name {
-                    None
-                } else {
-                    dependent_location(&result[name], &repeated[name], &other[name])
-                };
-                Some(format!(".{name}{}", path_below?))
-            })
+            let has_random_names = repeated
+                .as_object()
+                .is_some_and(|repeated_members| !repeated_members.keys().eq(members.keys()));
+            for name in members.keys().chain(other_members.keys()) {
+                // If the names change with each run anyway, a name that only `other` has proves nothing.
+                if has_random_names && !members.contains_key(name) {
+                    continue;
+                }
+                if let Some(path) = dependent_location(&result[name], &repeated[name], &other[name]) {
+                    return Some(format!(".{name}{path}"));
+                }
+            }
         }
         (Value::Array(items), Value::Array(other_items)) if items.len() == other_items.len() => {
-            (0..items.len()).find_map(|index| {
-                Some(format!(
-                    ".{index}{}",
-                    dependent_location(&items[index], &repeated[index], &other_items[index])?
-                ))
-            })
+            for (index, item) in items.iter().enumerate() {
+                if let Some(path) = dependent_location(item, &repeated[index], &other_items[index]) {
+                    return Some(format!(".{index}{path}"));
+                }
+            }
         }
-        _ => None,
-    };
-
-    // Without a deeper path, this value itself depends on the parameters if the repeated run gave the same value, or if
-    // the difference goes beyond what is random.
-    let is_dependent = result == repeated || differs_beside_random_parts(result, repeated, other);
-    deeper_path.or_else(|| is_dependent.then(String::new))
+        _ => {}
+    }
+    None
 }
 
 /// Whether `other` lacks something that `result` and `repeated` share in spite of their random parts: the number of members, or a word.
@@ -119,12 +124,16 @@ fn differs_beside_random_parts(result: &Value, repeated: &Value, other: &Value) 
             result.len() == repeated.len() && result.len() != other.len()
         }
         (Value::String(result), Value::String(repeated), Value::String(other)) => {
-            // Two random hexadecimal numbers may share letters by chance. So the letters a to f are cut from the ends of each word, and
-            // short words are ignored.
-            let words = result.split(|letter: char| !letter.is_alphabetic());
-            let words = words.map(|word| word.trim_matches(|letter: char| letter.is_ascii_hexdigit()));
-            words.filter(|word| word.len() > 3).any(|word| repeated.contains(word) && !other.contains(word))
+            significant_words(result).any(|word| repeated.contains(word) && !other.contains(word))
         }
         _ => false,
     }
+}
+
+/// Splits a text into words. Two random hexadecimal numbers may share letters by chance, so the letters a to f are cut from the ends of
+/// each word, and short words are left out.
+fn significant_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| !letter.is_alphabetic())
+        .map(|word| word.trim_matches(|letter: char| letter.is_ascii_hexdigit()))
+        .filter(|word| word.len() > 3)
 }

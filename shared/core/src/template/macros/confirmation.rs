@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 use super::comparison::dependent_location;
 use super::hidden::mentions;
 use super::{
-    BOOTSTRAP_VERSION, Expansion, KEPT, LANGUAGE_EXTENSIONS, LONGEST_PARAMETER, declared_macros, hidden_text,
-    name_of, plain,
+    BOOTSTRAP_VERSION, Expansion, LANGUAGE_EXTENSIONS, LONGEST_PARAMETER, METADATA_KEY, declared_macros,
+    encode_text, name_of, plain_text,
 };
 use crate::address::StackPath;
 use crate::error::{Code, Error, Result, TemplateLocation};
@@ -47,13 +47,13 @@ impl Expansion {
     /// Adds this request to the `Metadata` of the `expanded` template, if a deploy may have to confirm the result. The request is thereby
     /// stored with the deployed template, and is still there when cdkd deploys that template again because an import has changed.
     pub fn keep_in(&self, expanded: Vec<u8>) -> Vec<u8> {
-        // `own_macros` are those that run code of the user, unlike SAM.
-        let has_own_macros = self.own_macros().next().is_some();
+        let has_user_macros = self.has_user_macros();
         // The language extensions write the values of parameters into the template.
         let copies_values =
             declared_macros(&self.original).filter_map(name_of).any(|name| name == LANGUAGE_EXTENSIONS);
         let has_parameters = self.parameters.keys().any(|name| name != BOOTSTRAP_VERSION);
-        if !has_parameters || !(has_own_macros || copies_values) {
+        let may_depend_on_values = has_parameters && (has_user_macros || copies_values);
+        if !may_depend_on_values {
             return expanded;
         }
 
@@ -63,8 +63,8 @@ impl Expansion {
         };
         // As a text, the request is not taken for a part of the template. `readsParameters` tells `may_read` that a macro may use
         // parameters to which the template does not refer, so that their values are looked up too.
-        let kept_request = json!({ "readsParameters": has_own_macros, "request": json!(self).to_string() });
-        metadata.insert(KEPT.to_owned(), kept_request);
+        let kept_request = json!({ "readsParameters": has_user_macros, "request": json!(self).to_string() });
+        metadata.insert(METADATA_KEY.to_owned(), kept_request);
         Value::Object(template).to_string().into_bytes()
     }
 
@@ -72,7 +72,7 @@ impl Expansion {
     pub fn kept_in<'t>(tree: &'t StackTree<'_>) -> BTreeMap<&'t StackPath, Self> {
         let mut requests = BTreeMap::new();
         for (path, stack) in tree.stacks() {
-            if let Some(request_json) = stack.template.metadata[KEPT]["request"].as_str()
+            if let Some(request_json) = stack.template.metadata[METADATA_KEY]["request"].as_str()
                 && let Ok(request) = serde_json::from_str(request_json)
             {
                 requests.insert(path, request);
@@ -86,9 +86,9 @@ impl Expansion {
         for (path, expansion) in Self::kept_in(tree) {
             let bound = tree.parameters(path, ValueSources::nothing()).unwrap_or_default();
             for (name, sent_value) in expansion.parameters_with_real_values() {
-                // The request has its values in the encoding of `hidden_text`, so the current value is encoded for the comparison.
-                if let Some(value) = bound.values.get(name).and_then(plain)
-                    && hidden_text(&value) != *sent_value
+                // The request has its values in the encoding of `encode_text`, so the current value is encoded for the comparison.
+                if let Some(value) = bound.values.get(name).and_then(plain_text)
+                    && encode_text(&value) != *sent_value
                 {
                     return true;
                 }
@@ -99,30 +99,11 @@ impl Expansion {
 
     /// Pairs this request with one that has the real values from `scope`. Returns `None` if `scope` has no new value that macros may see.
     pub fn confirmation(&self, scope: &Scope<'_>, check: MacroCheck) -> Option<Confirmation<'_>> {
-        // The parameters of the request that are checked, each with the expression that yields its current value.
-        let mut expressions = Vec::new();
-        // The results of AWS's macros never depend on a placeholder.
-        if check != MacroCheck::Nothing && self.own_macros().next().is_some() {
-            expressions.extend(self.withheld_expressions());
-        }
-        if check == MacroCheck::AllValues {
-            expressions.extend(
-                self.parameters_with_real_values().map(|(name, _)| (name.clone(), json!({ "Ref": name }))),
-            );
-        }
-
-        // A value is passed only if it is known, is no secret, fits into a parameter, and differs from what the macros have got before.
         let mut values = BTreeMap::new();
-        for (parameter, expression) in expressions {
-            let mut declared_parameters = scope.template.parameters.iter();
-            if declared_parameters
-                .any(|(name, declaration)| declaration.no_echo && mentions(&expression, name))
+        for (parameter, expression) in self.parameters_to_check(check) {
+            if let Some(value) = value_for_macros(&expression, scope)
+                && self.parameters.get(&parameter) != Some(&value)
             {
-                continue;
-            }
-            let Some(value) = plain(&partial::evaluate(&expression, scope)) else { continue };
-            let value = hidden_text(&value);
-            if value.len() <= LONGEST_PARAMETER && self.parameters.get(&parameter) != Some(&value) {
                 values.insert(parameter, value);
             }
         }
@@ -133,6 +114,21 @@ impl Expansion {
         let mut with_values = self.clone();
         with_values.parameters.extend(values.clone());
         Some(Confirmation { with_placeholders: self, with_values, values })
+    }
+
+    /// Returns the parameters of the request that `check` covers, each with the expression that yields its current value.
+    fn parameters_to_check(&self, check: MacroCheck) -> Vec<(String, Value)> {
+        let mut parameters = Vec::new();
+        // The results of AWS's macros never depend on a placeholder.
+        if check != MacroCheck::Nothing && self.has_user_macros() {
+            parameters.extend(self.withheld_expressions());
+        }
+        if check == MacroCheck::AllValues {
+            for (name, _) in self.parameters_with_real_values() {
+                parameters.push((name.clone(), json!({ "Ref": name })));
+            }
+        }
+        parameters
     }
 
     /// Returns the names and values of the parameters that had their real values in the request.
@@ -147,6 +143,17 @@ impl Expansion {
             self.unknown_parameters.iter().map(|name| (name.clone(), json!({ "Ref": name })));
         parameter_references.chain(self.hidden.expressions())
     }
+}
+
+/// Evaluates an expression for the request. Returns `None` if the value is secret, unknown or too long for a parameter.
+fn value_for_macros(expression: &Value, scope: &Scope<'_>) -> Option<String> {
+    for (name, declaration) in &scope.template.parameters {
+        if declaration.no_echo && mentions(expression, name) {
+            return None;
+        }
+    }
+    let value = encode_text(&plain_text(&partial::evaluate(expression, scope))?);
+    if value.len() <= LONGEST_PARAMETER { Some(value) } else { None }
 }
 
 impl Confirmation<'_> {
@@ -173,19 +180,7 @@ impl Confirmation<'_> {
         );
         let Some(location) = location else { return Ok(()) };
 
-        // The message names only the user's parameters, and not those that cdkd has made up for expressions.
-        let made_up_parameters: Vec<String> = self.with_placeholders.hidden.parameters().collect();
-        let user_parameters: Vec<String> = self
-            .values
-            .keys()
-            .filter(|name| !made_up_parameters.contains(name))
-            .map(|name| format!("`{name}`"))
-            .collect();
-        let cause = if user_parameters.is_empty() {
-            "an expression".to_owned()
-        } else {
-            user_parameters.join(" or ")
-        };
+        let cause = self.describe_new_values();
         let message = format!(
             "a macro decides `{}` by the value of {cause}, which was not known yet when cdkd ran the \
              macro",
@@ -197,6 +192,18 @@ impl Confirmation<'_> {
                 "if this deploy has just written the value to Parameter Store, deploy again; otherwise \
                  pass the value as a literal",
             ))
+    }
+
+    /// Names the user's parameters that have new values. Those that cdkd has made up for expressions would mean nothing to the user.
+    fn describe_new_values(&self) -> String {
+        let made_up_parameters: Vec<String> = self.with_placeholders.hidden.parameters().collect();
+        let user_parameters: Vec<String> = self
+            .values
+            .keys()
+            .filter(|name| !made_up_parameters.contains(name))
+            .map(|name| format!("`{name}`"))
+            .collect();
+        if user_parameters.is_empty() { "an expression".to_owned() } else { user_parameters.join(" or ") }
     }
 
     /// Parses a processed template and replaces its placeholders by the real values, so that the results of both requests can be compared.

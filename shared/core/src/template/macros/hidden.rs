@@ -9,7 +9,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{CALL, Document};
+use super::{Document, FN_TRANSFORM};
 use crate::template::syntax::loops::LOOP_PREFIX;
 
 /// The functions that take a value apart, look it up or escape it.
@@ -32,6 +32,10 @@ pub(super) fn mentions(expression: &Value, parameter: &str) -> bool {
     }
 }
 
+fn mentions_any(expression: &Value, names: &[String]) -> bool {
+    names.iter().any(|name| mentions(expression, name))
+}
+
 fn parameter_name(number: usize) -> String {
     format!("CdkdExpression{number}")
 }
@@ -46,15 +50,9 @@ impl HiddenExpressions {
         hidden
     }
 
-    /// Hides the expressions in one value. `loop_identifiers` are those of the enclosing `Fn::ForEach` loops. An expression that uses one
-    /// must stay in its loop, and one with an `Fn::Transform` (`CALL`) must stay for its macro.
+    /// Hides the expressions in one value. `loop_identifiers` are those of the enclosing `Fn::ForEach` loops.
     fn hide_in(&mut self, value: &mut Value, unknown_parameters: &[String], loop_identifiers: &[String]) {
-        let mentions_any = |names: &[String]| names.iter().any(|name| mentions(value, name));
-        if needs_real_values(value)
-            && mentions_any(unknown_parameters)
-            && !mentions_any(loop_identifiers)
-            && !value.to_string().contains(CALL)
-        {
+        if fails_on_placeholder(value, unknown_parameters) && can_be_hidden(value, loop_identifiers) {
             let number = self.add(value);
             *value = json!({ "Ref": parameter_name(number) });
             return;
@@ -110,13 +108,24 @@ impl HiddenExpressions {
 }
 
 /// Whether a value still has an expression that needs the real value of one of the `unknown_parameters`.
-pub(super) fn has_unhidden(value: &Value, unknown_parameters: &[String]) -> bool {
+pub(super) fn has_expression_to_hide(value: &Value, unknown_parameters: &[String]) -> bool {
     match value {
-        _ if needs_real_values(value) => unknown_parameters.iter().any(|name| mentions(value, name)),
-        Value::Array(items) => items.iter().any(|item| has_unhidden(item, unknown_parameters)),
-        Value::Object(members) => members.values().any(|member| has_unhidden(member, unknown_parameters)),
+        _ if needs_real_values(value) => mentions_any(value, unknown_parameters),
+        Value::Array(items) => items.iter().any(|item| has_expression_to_hide(item, unknown_parameters)),
+        Value::Object(members) => {
+            members.values().any(|member| has_expression_to_hide(member, unknown_parameters))
+        }
         _ => false,
     }
+}
+
+fn fails_on_placeholder(expression: &Value, unknown_parameters: &[String]) -> bool {
+    needs_real_values(expression) && mentions_any(expression, unknown_parameters)
+}
+
+/// An expression that uses the identifier of a loop must stay in that loop, and one with an `Fn::Transform` must stay for its macro.
+fn can_be_hidden(expression: &Value, loop_identifiers: &[String]) -> bool {
+    !mentions_any(expression, loop_identifiers) && !expression.to_string().contains(FN_TRANSFORM)
 }
 
 fn needs_real_values(expression: &Value) -> bool {

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 pub use self::confirmation::{Confirmation, MacroCheck};
-use self::hidden::{HiddenExpressions, has_unhidden, mentions, substitute};
+use self::hidden::{HiddenExpressions, has_expression_to_hide, mentions, substitute};
 use self::placeholders::{Placeholders, hide_texts, respell_texts, reveal_texts};
 use super::cloudformation_only::{APPLICATION, TRANSFORM, is_supported_macro};
 use super::syntax::loops::{LANGUAGE_EXTENSIONS, any_map};
@@ -45,7 +45,7 @@ use crate::value::Node;
 /// The macro of the Serverless Application Model.
 pub const SAM: &str = "AWS::Serverless-2016-10-31";
 /// The function that calls a macro for a part of a template.
-const CALL: &str = "Fn::Transform";
+const FN_TRANSFORM: &str = "Fn::Transform";
 const STACK_NAME: &str = "AWS::StackName";
 /// The pseudo parameters that have other values in the stack of the change set.
 const STACK_PSEUDO_PARAMETERS: [&str; 3] = ["AWS::NotificationARNs", "AWS::StackId", STACK_NAME];
@@ -56,7 +56,7 @@ const LONGEST_PARAMETER: usize = 4096;
 const BOOTSTRAP_VERSION: &str = "BootstrapVersion";
 
 /// The entry of `Metadata` in which an expanded template keeps the request that has made it.
-const KEPT: &str = "cdkd:macros";
+const METADATA_KEY: &str = "cdkd:macros";
 
 /// The sections of a template as plain JSON.
 type Document = Map<String, Value>;
@@ -73,20 +73,32 @@ pub fn needed(template: &[u8]) -> BTreeSet<String> {
     names.extend(
         transform_calls(&Value::Object(document.clone())).into_iter().filter_map(name_of).map(str::to_owned),
     );
-    let is_for_sam =
-        |entry: &Document| entry.get("Type").and_then(Value::as_str).is_some_and(resource_types::is_for_sam);
+
     // Another macro may produce resources for SAM, but then the template goes to CloudFormation anyway.
-    let needs_sam = document.contains_key("Globals") || any_map(&document, &is_for_sam);
-    names.retain(|name| {
-        if name == SAM { needs_sam } else { name != LANGUAGE_EXTENSIONS && !is_supported_macro(name) }
-    });
-    // The other macros of AWS do their work while CloudFormation deploys.
-    if names.iter().any(|name| name != SAM && name.starts_with("AWS::")) { BTreeSet::new() } else { names }
+    if !uses_sam(&document) {
+        names.remove(SAM);
+    }
+    names.retain(|name| name == SAM || !is_handled_by_cdkd(name));
+
+    // The other macros of AWS do their work while CloudFormation deploys, so a change set cannot run them.
+    let has_other_aws_macro = names.iter().any(|name| name != SAM && name.starts_with("AWS::"));
+    if has_other_aws_macro { BTreeSet::new() } else { names }
+}
+
+/// Whether a template has anything for SAM to expand.
+fn uses_sam(document: &Document) -> bool {
+    let has_sam_type =
+        |entry: &Document| entry.get("Type").and_then(Value::as_str).is_some_and(resource_types::is_for_sam);
+    document.contains_key("Globals") || any_map(document, &has_sam_type)
+}
+
+fn is_handled_by_cdkd(macro_name: &str) -> bool {
+    macro_name == LANGUAGE_EXTENSIONS || is_supported_macro(macro_name)
 }
 
 /// Whether a macro of the user may read a parameter, although the template does not refer to it.
 pub(super) fn may_read(template: &Template, parameter: &str) -> bool {
-    template.metadata[KEPT]["readsParameters"] == true && parameter != BOOTSTRAP_VERSION
+    template.metadata[METADATA_KEY]["readsParameters"] == true && parameter != BOOTSTRAP_VERSION
 }
 
 /// Returns the entries of the section `Transform`.
@@ -99,20 +111,26 @@ fn name_of(call: &Value) -> Option<&str> {
     call.as_str().or_else(|| call["Name"].as_str())
 }
 
-fn resources(document: &Document) -> impl Iterator<Item = (&String, &Value)> {
-    document.get("Resources").and_then(Value::as_object).into_iter().flatten()
+/// Returns the entries of a section such as `Resources`. A missing section has none.
+fn section_entries<'d>(
+    document: &'d Document,
+    section: &'static str,
+) -> impl Iterator<Item = (&'d String, &'d Value)> {
+    document.get(section).and_then(Value::as_object).into_iter().flatten()
 }
 
 /// Returns the arguments of each `Fn::Transform` in a value.
 fn transform_calls(value: &Value) -> Vec<&Value> {
     match value {
         Value::Array(items) => items.iter().flat_map(transform_calls).collect(),
-        Value::Object(fields) => fields
-            .get(CALL)
-            .into_iter()
-            .flat_map(listed)
-            .chain(fields.values().flat_map(transform_calls))
-            .collect(),
+        Value::Object(fields) => {
+            let mut calls = Vec::new();
+            if let Some(arguments) = fields.get(FN_TRANSFORM) {
+                calls.extend(listed(arguments));
+            }
+            calls.extend(fields.values().flat_map(transform_calls));
+            calls
+        }
         _ => Vec::new(),
     }
 }
@@ -127,11 +145,11 @@ pub fn parameters(
     sources: &ParameterSources,
     lookups: &Lookups,
 ) -> Result<BoundParameters> {
-    let has_own_macros = needed(template).iter().any(|name| name != SAM);
+    let has_user_macros = needed(template).iter().any(|name| name != SAM);
     let mut template = parse_parameters(parse_document(template)?, stack)?;
-    if has_own_macros {
+    if has_user_macros {
         // A macro of the user may read any parameter. This mark makes `fill` look up all of them (see `may_read`).
-        template.metadata = json!({ KEPT: { "readsParameters": true } });
+        template.metadata = json!({ METADATA_KEY: { "readsParameters": true } });
     }
     let mut bound = bind(&template, sources)?;
     bound.fill(&template, lookups)?;
@@ -181,78 +199,36 @@ impl Expansion {
     /// Returns [`Code::UnsupportedIntrinsic`] if an `Fn::Transform` has such a parameter as an argument.
     pub fn new(template: &[u8], stack: &str, bound: &BoundParameters) -> Result<Self> {
         let original = parse_document(template)?;
-        let whole = Value::Object(original.clone());
-
-        // Each entry has the name of a parameter, its type, and its value if the request may contain it.
-        let mut declared_parameters = Vec::new();
-        for (name, declared) in parse_parameters(original.clone(), stack)?.parameters {
-            let plain_value =
-                bound.values.get(&name).and_then(plain).filter(|text| !declared.no_echo || text.is_empty());
-            let plain_value =
-                plain_value.map(|text| hidden_text(&text)).filter(|text| text.len() <= LONGEST_PARAMETER);
-            declared_parameters.push((name, declared.kind, plain_value));
-        }
-
-        // Macros cannot get the real values of these parameters, nor of the pseudo parameters that describe the stack.
-        let without_values = declared_parameters.iter().filter(|(.., plain_value)| plain_value.is_none());
-        let mut unknown_parameters: Vec<String> = without_values.map(|(name, ..)| name.clone()).collect();
-        let unavailable_names =
-            [unknown_parameters.clone(), STACK_PSEUDO_PARAMETERS.map(str::to_owned).into()].concat();
+        let mut request_parameters = declared_parameters(&original, stack, bound)?;
+        let without_values = request_parameters.iter().filter(|parameter| parameter.value.is_none());
+        let mut unknown_parameters: Vec<String> =
+            without_values.map(|parameter| parameter.name.clone()).collect();
+        let unavailable_names = names_without_real_values(&unknown_parameters);
         unknown_parameters.retain(|name| name != BOOTSTRAP_VERSION);
 
         let mut request = with_stack_name(original.clone(), stack);
-
-        // The arguments of `Fn::Transform` must have their real values.
-        let request_so_far = Value::Object(request.clone());
-        let is_argument =
-            |name: &&String| transform_calls(&request_so_far).into_iter().any(|call| mentions(call, name));
-        if let Some(name) = unavailable_names.iter().find(is_argument) {
-            return Err(placeholders::needed_by_macro(name).location(&TemplateLocation::stack(stack)));
-        }
+        check_transform_arguments(&request, &unavailable_names, stack)?;
 
         // An expression that would fail on a placeholder becomes a further parameter without a value.
         let hidden = HiddenExpressions::hide(&mut request, &unavailable_names);
-        declared_parameters.extend(hidden.parameters().map(|name| (name, ParameterType::String, None)));
+        for name in hidden.parameters() {
+            request_parameters.push(RequestParameter { name, kind: ParameterType::String, value: None });
+        }
 
         // The parameters are declared anew, and each gets its value or a placeholder.
         let mut placeholders = Placeholders::default();
         let mut parameters = BTreeMap::new();
-        let mut types = Map::new();
-        for (name, kind, plain_value) in declared_parameters {
-            // The real types and constraints are left out. cdkd has checked the values already, and for an AWS-specific type
-            // CloudFormation would check that the resource exists.
-            let type_name = match &kind {
-                ParameterType::Number if plain_value.is_some() => "Number",
-                kind if kind.is_list() => "CommaDelimitedList",
-                _ => "String",
-            };
-            let value = plain_value.unwrap_or_else(|| placeholders.add(&name, kind.is_list()));
-            types.insert(name.clone(), json!({ "Type": type_name }));
-            parameters.insert(name, value);
+        let mut declarations = Map::new();
+        for parameter in request_parameters {
+            declarations.insert(parameter.name.clone(), parameter.declaration());
+            let value = parameter
+                .value
+                .unwrap_or_else(|| placeholders.add(&parameter.name, parameter.kind.is_list()));
+            parameters.insert(parameter.name, value);
         }
 
-        // The rest takes out what the change set must not have. `finish` puts it back.
-        request.shift_remove("Rules");
-        if !types.is_empty() {
-            request.insert("Parameters".to_owned(), types.into());
-        }
-        leave_out_deploy_time_macros(&mut request, &original);
-
-        let mut template = Value::Object(request);
-        // A serverless application is expanded in its single-resource stack. Here a custom resource replaces it, because
-        // `Fn::GetAtt` may ask that for any attribute.
-        for (logical_id, _) in applications(&original) {
-            template["Resources"][logical_id] =
-                json!({ "Type": "Custom::Application", "Properties": { "ServiceToken": "none" } });
-        }
-        for location in long_descriptions(&original) {
-            if let Some(Value::Object(described)) = template.pointer_mut(&location) {
-                described.shift_remove("Description");
-            }
-        }
-        hide_texts(&mut template);
-
-        let macros = needed(whole.to_string().as_bytes());
+        let template = template_for_change_set(request, declarations, &original);
+        let macros = needed(Value::Object(original.clone()).to_string().as_bytes());
         Ok(Self {
             stack: stack.to_owned(),
             macros,
@@ -274,9 +250,8 @@ impl Expansion {
         // A macro that runs before the language extensions has to see the loops.
         let loops_come_first = declared_macros(&self.original).find_map(name_of) == Some(LANGUAGE_EXTENSIONS)
             && transform_calls(&self.template).is_empty();
-        let unavailable_names =
-            [self.unknown_parameters.clone(), STACK_PSEUDO_PARAMETERS.map(str::to_owned).into()].concat();
-        if !loops_come_first || !has_unhidden(&self.template, &unavailable_names) {
+        let unavailable_names = names_without_real_values(&self.unknown_parameters);
+        if !loops_come_first || !has_expression_to_hide(&self.template, &unavailable_names) {
             return Ok(self);
         }
         match partial::without_loops(&self.original, pseudo, |_| bound.clone()) {
@@ -288,7 +263,9 @@ impl Expansion {
     /// Returns the same expansion with other placeholders, if a macro of the user could compute something from them.
     pub fn counterpart(&self) -> Option<Self> {
         // The macros of AWS never compute anything from a placeholder.
-        self.own_macros().next()?;
+        if !self.has_user_macros() {
+            return None;
+        }
         let mut other = self.clone();
 
         // Each placeholder gets its second spelling: in the template, within real values, and as the whole value of a parameter.
@@ -299,7 +276,9 @@ impl Expansion {
             value.as_str().unwrap_or_default().clone_into(text);
         }
         other.parameters.extend(other.placeholders.respell());
-        (has_hidden_texts || !self.unknown_parameters.is_empty()).then_some(other)
+
+        let has_placeholders = has_hidden_texts || !self.unknown_parameters.is_empty();
+        has_placeholders.then_some(other)
     }
 
     /// Returns the macros that run code of the user.
@@ -307,10 +286,15 @@ impl Expansion {
         self.macros.iter().map(String::as_str).filter(|name| *name != SAM)
     }
 
+    /// Whether any of the macros runs code of the user, unlike SAM.
+    fn has_user_macros(&self) -> bool {
+        self.own_macros().next().is_some()
+    }
+
     /// Returns a digest that identifies this expansion. A macro of the user may give another result each time, so with such a macro
     /// the digest also covers `run`.
     pub fn digest(&self, run: &str) -> Digest {
-        let run = if self.own_macros().next().is_some() { Some(run) } else { None };
+        let run = if self.has_user_macros() { Some(run) } else { None };
         Digest::compute(json!([self.stack, self.template, self.parameters, run]).to_string().as_bytes())
     }
 
@@ -339,40 +323,15 @@ impl Expansion {
             .map_err(|error| error.location(&location))?;
         self.hidden.restore(&mut template);
 
-        // `new` has taken out long descriptions, the declarations of parameters, applications and rules. They are put back.
-        let original = Value::Object(self.original.clone());
-        for location in long_descriptions(&self.original) {
-            let description = original.pointer(&location).map(|described| described["Description"].clone());
-            if let Some(Value::Object(described)) = template.pointer_mut(&location) {
-                described.entry("Description").or_insert(description.unwrap_or_default());
-            }
-        }
-        for (name, declared) in
-            self.original.get("Parameters").and_then(Value::as_object).into_iter().flatten()
-        {
-            if !template["Parameters"].is_object() {
-                template["Parameters"] = json!({});
-            }
-            template["Parameters"][name] = declared.clone();
-        }
-        for (logical_id, application) in applications(&self.original) {
-            if let Some(kept) =
-                template.get_mut("Resources").and_then(|resources| resources.get_mut(logical_id))
-            {
-                application.clone_into(kept);
-            }
-        }
+        // `new` has taken out or replaced these parts.
+        restore_long_descriptions(&mut template, &self.original);
+        restore_parameters(&mut template, &self.original);
+        restore_applications(&mut template, &self.original);
         let Value::Object(mut template) = template else { return Ok(Vec::new()) };
-        template.extend(self.original.get("Rules").map(|rules| ("Rules".to_owned(), rules.clone())));
-
-        // The macros of AWS stay declared for the deploy, but SAM only if an application needs it.
-        let stays_declared = |name: &&str| {
-            if *name == SAM { applications(&template).next().is_some() } else { name.starts_with("AWS::") }
-        };
-        match declared_macros(&self.original).filter_map(name_of).filter(stays_declared).collect::<Vec<_>>() {
-            none if none.is_empty() => template.shift_remove(TRANSFORM),
-            left => template.insert(TRANSFORM.to_owned(), left.into()),
-        };
+        if let Some(rules) = self.original.get("Rules") {
+            template.insert("Rules".to_owned(), rules.clone());
+        }
+        restore_deploy_time_macros(&mut template, &self.original);
 
         let template = Value::Object(template).to_string().into_bytes();
         match needed(&template).first() {
@@ -387,6 +346,148 @@ impl Expansion {
                     .location(&location))
             }
         }
+    }
+}
+
+/// A parameter of the change set.
+struct RequestParameter {
+    name: String,
+    kind: ParameterType,
+    /// The real value, or `None` if the parameter needs a placeholder.
+    value: Option<String>,
+}
+
+impl RequestParameter {
+    /// Declares the parameter without its real type and constraints. cdkd has checked the value already, and for an AWS-specific type
+    /// CloudFormation would check that the resource exists.
+    fn declaration(&self) -> Value {
+        let type_name = match self.kind {
+            ParameterType::Number if self.value.is_some() => "Number",
+            kind if kind.is_list() => "CommaDelimitedList",
+            _ => "String",
+        };
+        json!({ "Type": type_name })
+    }
+}
+
+/// Returns the parameters that a template declares, with the values that the request may contain.
+fn declared_parameters(
+    original: &Document,
+    stack: &str,
+    bound: &BoundParameters,
+) -> Result<Vec<RequestParameter>> {
+    let mut parameters = Vec::new();
+    for (name, declared) in parse_parameters(original.clone(), stack)?.parameters {
+        let value = bound.values.get(&name).and_then(|value| value_for_request(value, declared.no_echo));
+        parameters.push(RequestParameter { name, kind: declared.kind, value });
+    }
+    Ok(parameters)
+}
+
+/// Encodes the value of a parameter for the request. Returns `None` if the value is secret, unknown or too long.
+fn value_for_request(value: &Node, no_echo: bool) -> Option<String> {
+    let text = plain_text(value)?;
+    if no_echo && !text.is_empty() {
+        return None;
+    }
+    let encoded = encode_text(&text);
+    if encoded.len() <= LONGEST_PARAMETER { Some(encoded) } else { None }
+}
+
+/// Returns the names whose real values macros cannot get: `unknown_parameters`, and the pseudo parameters that describe the stack.
+fn names_without_real_values(unknown_parameters: &[String]) -> Vec<String> {
+    let mut names = unknown_parameters.to_vec();
+    names.extend(STACK_PSEUDO_PARAMETERS.map(str::to_owned));
+    names
+}
+
+/// Refuses an `Fn::Transform` that has one of the `unavailable_names` in its arguments, because those must have their real values.
+fn check_transform_arguments(request: &Document, unavailable_names: &[String], stack: &str) -> Result<()> {
+    let request = Value::Object(request.clone());
+    let calls = transform_calls(&request);
+    for name in unavailable_names {
+        if calls.iter().any(|call| mentions(call, name)) {
+            return Err(placeholders::needed_by_macro(name).location(&TemplateLocation::stack(stack)));
+        }
+    }
+    Ok(())
+}
+
+/// Gives the request its new `declarations` of parameters, and takes out what the change set must not have. [`Expansion::finish`] puts
+/// that back.
+fn template_for_change_set(
+    mut request: Document,
+    declarations: Map<String, Value>,
+    original: &Document,
+) -> Value {
+    request.shift_remove("Rules");
+    if !declarations.is_empty() {
+        request.insert("Parameters".to_owned(), declarations.into());
+    }
+    leave_out_deploy_time_macros(&mut request, original);
+
+    let mut template = Value::Object(request);
+    // A serverless application is expanded during the deploy, in a CloudFormation stack that has only this resource. Here a custom
+    // resource replaces it, because `Fn::GetAtt` may ask that for any attribute.
+    for (logical_id, _) in applications(original) {
+        template["Resources"][logical_id] =
+            json!({ "Type": "Custom::Application", "Properties": { "ServiceToken": "none" } });
+    }
+    for pointer in long_descriptions(original) {
+        if let Some(Value::Object(described)) = template.pointer_mut(&pointer) {
+            described.shift_remove("Description");
+        }
+    }
+    hide_texts(&mut template);
+    template
+}
+
+/// Puts the long descriptions back, unless a macro has written others.
+fn restore_long_descriptions(template: &mut Value, original: &Document) {
+    let original_json = Value::Object(original.clone());
+    for pointer in long_descriptions(original) {
+        let description = original_json.pointer(&pointer).map(|described| described["Description"].clone());
+        if let Some(Value::Object(described)) = template.pointer_mut(&pointer) {
+            described.entry("Description").or_insert(description.unwrap_or_default());
+        }
+    }
+}
+
+/// Gives the parameters their real types and constraints again.
+fn restore_parameters(template: &mut Value, original: &Document) {
+    for (name, declaration) in section_entries(original, "Parameters") {
+        if !template["Parameters"].is_object() {
+            template["Parameters"] = json!({});
+        }
+        template["Parameters"][name] = declaration.clone();
+    }
+}
+
+/// Puts the serverless applications back in the place of their custom resources, unless a macro has removed those.
+fn restore_applications(template: &mut Value, original: &Document) {
+    let Some(resources) = template.get_mut("Resources") else { return };
+    for (logical_id, application) in applications(original) {
+        if let Some(custom_resource) = resources.get_mut(logical_id) {
+            application.clone_into(custom_resource);
+        }
+    }
+}
+
+/// Declares the macros of AWS again for the deploy, but SAM only if a serverless application needs it.
+fn restore_deploy_time_macros(template: &mut Document, original: &Document) {
+    let mut macros = Vec::new();
+    for name in declared_macros(original).filter_map(name_of) {
+        let is_needed =
+            if name == SAM { applications(template).next().is_some() } else { name.starts_with("AWS::") };
+        if is_needed {
+            macros.push(name);
+        }
+    }
+
+    if macros.is_empty() {
+        template.shift_remove(TRANSFORM);
+    } else {
+        template.insert(TRANSFORM.to_owned(), macros.into());
     }
 }
 
@@ -410,67 +511,72 @@ fn leave_out_deploy_time_macros(request: &mut Document, original: &Document) {
 /// Writes the name of the stack wherever CloudFormation would give it to a macro: in the arguments of `Fn::Transform`, and everywhere
 /// if the language extensions come before a macro of the user.
 fn with_stack_name(document: Document, stack: &str) -> Document {
-    fn substitute_in_calls(value: &mut Value, name: &Value) {
-        match value {
-            Value::Array(items) => items.iter_mut().for_each(|item| substitute_in_calls(item, name)),
-            Value::Object(members) => {
-                for (key, member) in members {
-                    if key == CALL {
-                        substitute(member, STACK_NAME, name);
-                    } else {
-                        substitute_in_calls(member, name);
-                    }
-                }
-            }
-            _ => {}
-        }
-    }
-    // This is the name that a nested stack has in templates.
+    // `flatten` gives a nested stack the name that it has in templates.
     let name = json!(flatten(stack));
-    let mut after_extensions =
-        declared_macros(&document).filter_map(name_of).skip_while(|name| *name != LANGUAGE_EXTENSIONS);
-    let is_everywhere = after_extensions.any(|name| !name.starts_with("AWS::"));
-    drop(after_extensions);
+    let is_everywhere = has_user_macro_after_language_extensions(&document);
     let mut document = Value::Object(document);
     if is_everywhere {
         substitute(&mut document, STACK_NAME, &name);
     } else {
-        substitute_in_calls(&mut document, &name);
+        write_stack_name_into_calls(&mut document, &name);
     }
     if let Value::Object(document) = document { document } else { Document::new() }
 }
 
+fn has_user_macro_after_language_extensions(document: &Document) -> bool {
+    let names = declared_macros(document).filter_map(name_of);
+    names.skip_while(|name| *name != LANGUAGE_EXTENSIONS).any(|name| !name.starts_with("AWS::"))
+}
+
+/// Replaces `AWS::StackName` by `name` in the arguments of each `Fn::Transform`.
+fn write_stack_name_into_calls(value: &mut Value, name: &Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| write_stack_name_into_calls(item, name)),
+        Value::Object(members) => {
+            for (key, member) in members {
+                if key == FN_TRANSFORM {
+                    substitute(member, STACK_NAME, name);
+                } else {
+                    write_stack_name_into_calls(member, name);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
 /// Returns a text as the request has it, with placeholders for the beginnings of dynamic references and for letters outside ASCII.
-fn hidden_text(text: &str) -> String {
+fn encode_text(text: &str) -> String {
     let mut value = json!(text);
     hide_texts(&mut value);
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// Returns pointers to the template and to the outputs whose descriptions are too long once their letters are hidden. No macro sees them.
+/// Returns JSON pointers to the outputs, and to the template itself, whose descriptions are too long once they are encoded for the request.
 fn long_descriptions(document: &Document) -> Vec<String> {
-    let outputs = document.get("Outputs").and_then(Value::as_object).into_iter().flatten();
-    let output_descriptions =
-        outputs.map(|(name, output)| (format!("/Outputs/{name}"), output.get("Description")));
-    let mut long = Vec::new();
-    for (location, description) in output_descriptions.chain([(String::new(), document.get("Description"))]) {
-        if description
-            .and_then(Value::as_str)
-            .is_some_and(|text| hidden_text(text).len() > LONGEST_DESCRIPTION)
-        {
-            long.push(location);
+    let mut pointers = Vec::new();
+    for (name, output) in section_entries(document, "Outputs") {
+        if output.get("Description").is_some_and(is_too_long_description) {
+            pointers.push(format!("/Outputs/{name}"));
         }
     }
-    long
+    if document.get("Description").is_some_and(is_too_long_description) {
+        pointers.push(String::new());
+    }
+    pointers
+}
+
+fn is_too_long_description(description: &Value) -> bool {
+    description.as_str().is_some_and(|text| encode_text(text).len() > LONGEST_DESCRIPTION)
 }
 
 /// Returns the resources of the type `AWS::Serverless::Application` with their logical ids.
 fn applications(document: &Document) -> impl Iterator<Item = (&String, &Value)> {
-    resources(document).filter(|(_, resource)| resource["Type"] == APPLICATION)
+    section_entries(document, "Resources").filter(|(_, resource)| resource["Type"] == APPLICATION)
 }
 
 /// Returns the value of a parameter as a request has it, unless a part of it is secret or not known.
-fn plain(value: &Node) -> Option<String> {
+fn plain_text(value: &Node) -> Option<String> {
     match value {
         Node::List(items) => Some(items.iter().map(Node::as_plain).collect::<Option<Vec<_>>>()?.join(",")),
         other => other.as_plain().map(str::to_owned),

@@ -21,28 +21,34 @@ use crate::error::{Code, Error, Result};
 /// run may have yet to create.
 const REFERENCE_START: &str = "{{resolve:";
 const HIDDEN_REFERENCE_START: &str = "{{cdkd-Resolve:";
+const RESPELLED_REFERENCE_START: &str = "{{zq-Resolve:";
 
-/// The first and the second spelling of the prefixes of a hidden letter and of a hidden dynamic reference.
-const SPELLINGS: [(&str, &str); 2] = [("cdkdLetter", "zqLetter"), (HIDDEN_REFERENCE_START, "{{zq-Resolve:")];
+/// The beginning of a hidden letter, which its code point follows.
+const HIDDEN_LETTER_START: &str = "cdkdLetter";
+const RESPELLED_LETTER_START: &str = "zqLetter";
 
 /// Gives the hidden texts in a value their second spelling. Returns whether there are any.
 pub(super) fn respell_texts(value: &mut Value) -> bool {
     let before = value.clone();
-    for (first_spelling, second_spelling) in SPELLINGS {
-        edit_texts(value, &|text| text.replace(first_spelling, second_spelling));
-    }
+    edit_texts(value, &|text| text.replace(HIDDEN_LETTER_START, RESPELLED_LETTER_START));
+    edit_texts(value, &|text| text.replace(HIDDEN_REFERENCE_START, RESPELLED_REFERENCE_START));
     *value != before
 }
 
 /// Hides dynamic references, and letters outside ASCII, which CloudFormation would return as question marks
 /// (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>).
 pub(super) fn hide_texts(value: &mut Value) {
-    let hide_letter = |letter: char| {
-        if letter.is_ascii() { letter.to_string() } else { format!("cdkdLetter{:06x}", u32::from(letter)) }
-    };
     edit_texts(value, &|text| {
         text.replace(REFERENCE_START, HIDDEN_REFERENCE_START).chars().map(hide_letter).collect()
     });
+}
+
+fn hide_letter(letter: char) -> String {
+    if letter.is_ascii() {
+        letter.to_string()
+    } else {
+        format!("{HIDDEN_LETTER_START}{:06x}", u32::from(letter))
+    }
 }
 
 /// Reverses [`hide_texts`]. The placeholders have letters of both cases, so they show whether a macro has changed the case of a text.
@@ -54,26 +60,12 @@ pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
         LazyLock::new(|| Regex::new("(?i)(?:cdkd|zq)(letter)([0-9a-f]{6})").ok());
     let Some(pattern) = &*HIDDEN_LETTER else { return Ok(()) };
 
-    // Group 1 is the word `letter`, in the case in which it has come back. Group 2 is the code point.
-    let reveal_letter = |captures: &Captures<'_>| {
-        let Some(letter) = u32::from_str_radix(&captures[2], 16).ok().and_then(char::from_u32) else {
-            return captures[0].to_owned();
-        };
-        // A change of case that a macro has made to the placeholder is made to the real letter too.
-        match &captures[1] {
-            "LETTER" => letter.to_uppercase().collect(),
-            "letter" => letter.to_lowercase().collect(),
-            _ => String::from(letter),
-        }
-    };
-
     // A hidden dynamic reference may have either spelling, so the second becomes the first before that is revealed.
-    let [_, (first_spelling, second_spelling)] = SPELLINGS;
     edit_texts(value, &|text| {
         pattern
             .replace_all(text, reveal_letter)
-            .replace(second_spelling, first_spelling)
-            .replace(first_spelling, REFERENCE_START)
+            .replace(RESPELLED_REFERENCE_START, HIDDEN_REFERENCE_START)
+            .replace(HIDDEN_REFERENCE_START, REFERENCE_START)
     });
 
     if value.to_string().to_lowercase().contains(&HIDDEN_REFERENCE_START.to_lowercase()) {
@@ -84,6 +76,17 @@ pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
         .hint("let the macro pass `{{resolve:…}}` through unchanged, or give it a literal value"));
     }
     Ok(())
+}
+
+/// Returns the letter for a match of `HIDDEN_LETTER`. If a macro has changed the case of the placeholder, the letter gets that case too.
+fn reveal_letter(captures: &Captures<'_>) -> String {
+    let code_point = u32::from_str_radix(&captures[2], 16).ok();
+    let Some(letter) = code_point.and_then(char::from_u32) else { return captures[0].to_owned() };
+    match &captures[1] {
+        "LETTER" => letter.to_uppercase().collect(),
+        "letter" => letter.to_lowercase().collect(),
+        _ => String::from(letter),
+    }
 }
 
 /// Changes all strings and keys.
@@ -120,6 +123,13 @@ struct Placeholder {
     text: String,
     parameter: String,
     is_list: bool,
+}
+
+impl Placeholder {
+    /// Whether `value` is a copy of this list parameter, which comes back as a JSON list of its items.
+    fn is_copied_as_list(&self, value: &Value) -> bool {
+        self.is_list && *value == self.text.split(',').collect::<Value>()
+    }
 }
 
 impl Placeholders {
@@ -179,10 +189,7 @@ impl Placeholders {
 
     /// Replaces each placeholder by a `Ref`. Within a longer text, that takes an `Fn::Join`, or a variable in an `Fn::Sub`.
     fn replace_in(&self, value: &mut Value) {
-        // The placeholder of a list parameter comes back as a JSON list of its items.
-        if let Some(list) = self.0.iter().find(|placeholder| {
-            placeholder.is_list && *value == placeholder.text.split(',').collect::<Value>()
-        }) {
+        if let Some(list) = self.0.iter().find(|placeholder| placeholder.is_copied_as_list(value)) {
             *value = json!({ "Ref": list.parameter });
             return;
         }
@@ -194,14 +201,8 @@ impl Placeholders {
             },
             Value::Array(items) => items.iter_mut().for_each(|item| self.replace_in(item)),
             Value::Object(fields) => {
-                let sub_text = match fields.get_mut("Fn::Sub") {
-                    Some(Value::Array(arguments)) => arguments.first_mut(),
-                    other => other,
-                };
-                if let Some(Value::String(text)) = sub_text {
-                    for placeholder in self.0.iter().filter(|placeholder| !placeholder.is_list) {
-                        *text = text.replace(&placeholder.text, &format!("${{{}}}", placeholder.parameter));
-                    }
+                if let Some(arguments) = fields.get_mut("Fn::Sub") {
+                    self.replace_in_sub(arguments);
                 }
                 fields.values_mut().for_each(|field| self.replace_in(field));
             }
@@ -209,19 +210,29 @@ impl Placeholders {
         }
     }
 
-    /// Splits a text into its plain parts and references.
-    fn pieces(&self, text: &str) -> Vec<Value> {
-        let mut scalar_placeholders = self.0.iter().filter(|placeholder| !placeholder.is_list);
-        match scalar_placeholders
-            .find_map(|placeholder| Some((placeholder, text.split_once(&placeholder.text)?)))
-        {
-            Some((placeholder, (before, after))) => {
-                [self.pieces(before), vec![json!({ "Ref": placeholder.parameter })], self.pieces(after)]
-                    .concat()
-            }
-            None if text.is_empty() => Vec::new(),
-            None => vec![json!(text)],
+    /// Replaces each placeholder in the text of an `Fn::Sub` by `${Parameter}`.
+    fn replace_in_sub(&self, arguments: &mut Value) {
+        let text = if arguments.is_array() { arguments.get_mut(0) } else { Some(arguments) };
+        let Some(Value::String(text)) = text else { return };
+        for placeholder in self.scalars() {
+            *text = text.replace(&placeholder.text, &format!("${{{}}}", placeholder.parameter));
         }
+    }
+
+    /// Splits a text into its plain parts and references: `a-cdkdvalue0x` becomes `"a-"` and `{"Ref": "Parameter"}`.
+    fn pieces(&self, text: &str) -> Vec<Value> {
+        for placeholder in self.scalars() {
+            if let Some((before, after)) = text.split_once(&placeholder.text) {
+                let reference = json!({ "Ref": placeholder.parameter });
+                return [self.pieces(before), vec![reference], self.pieces(after)].concat();
+            }
+        }
+        if text.is_empty() { Vec::new() } else { vec![json!(text)] }
+    }
+
+    /// Returns the placeholders of the parameters that are not lists.
+    fn scalars(&self) -> impl Iterator<Item = &Placeholder> {
+        self.0.iter().filter(|placeholder| !placeholder.is_list)
     }
 }
 

@@ -44,7 +44,11 @@ fn t8_only_what_cdkd_cannot_expand_goes_to_cloudformation() {
             SAM,
         ),
         (json!({ "Name": "Own" }), of("AWS::SQS::Queue"), "Own"),
-        (json!([]), json!({ "It": { "Properties": { "Name": { CALL: [{ "Name": "Upper" }] } } } }), "Upper"),
+        (
+            json!([]),
+            json!({ "It": { "Properties": { "Name": { FN_TRANSFORM: [{ "Name": "Upper" }] } } } }),
+            "Upper",
+        ),
     ];
     for (transform, resources, expected) in table {
         let template = json!({ "Transform": transform, "Resources": resources }).to_string();
@@ -82,7 +86,7 @@ fn a_stand_in_that_a_macro_has_copied_is_a_reference_again() {
     }
     let mut template = original;
     template["Resources"] =
-        json!({ CALL: { "Name": "Encode", "Parameters": { "Text": { "Ref": "Token" } } } });
+        json!({ FN_TRANSFORM: { "Name": "Encode", "Parameters": { "Text": { "Ref": "Token" } } } });
     assert_eq!(self::expansion(&template).unwrap_err().code(), Code::UnsupportedIntrinsic);
 }
 
@@ -175,9 +179,12 @@ fn long_texts_outside_ascii_stay_within_the_limits() {
 #[test]
 fn a_macro_gets_the_real_name_of_the_stack_and_not_its_id() {
     let with_argument = |text: Value| {
-        expansion(&json!({ "Resources": { CALL: { "Name": "Lower", "Parameters": { "Text": text } } } }))
+        expansion(
+            &json!({ "Resources": { FN_TRANSFORM: { "Name": "Lower", "Parameters": { "Text": text } } } }),
+        )
     };
-    let sent = |text| with_argument(text).unwrap().template["Resources"][CALL]["Parameters"]["Text"].take();
+    let sent =
+        |text| with_argument(text).unwrap().template["Resources"][FN_TRANSFORM]["Parameters"]["Text"].take();
     assert_eq!(sent(json!({ "Ref": "AWS::StackName" })), "Web");
     assert_eq!(sent(json!({ "Fn::Sub": "${AWS::StackName}-a" })), json!({ "Fn::Sub": "Web-a" }));
     assert_eq!(

@@ -16,7 +16,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::scalar;
 use crate::secrets::dynamic_reference;
 use crate::template::syntax::parse::kind;
-use crate::template::{Lookup, LookupResult, Lookups, Template};
+use crate::template::{Lookup, LookupResult, Lookups, Template, macros};
 use crate::value::{Node, Piece, Reason, Text};
 
 /// The sources that a parameter may get its value from. The first field that has a value wins.
@@ -80,46 +80,16 @@ impl BoundParameters {
         // `parameter` is the name in the template.
         for (parameter, ssm_name) in &self.fetched {
             let Some(declaration) = template.parameters.get(parameter) else { continue };
-            if !template.uses_parameter(parameter) && !crate::template::macros::may_read(template, parameter)
-            {
+            let is_used = template.uses_parameter(parameter) || macros::may_read(template, parameter);
+            if !is_used {
                 continue;
             }
-            let lookup = Lookup::Parameter(ssm_name.clone());
-
-            // If there is no result yet, `get` notes the lookup, so that the caller can make it and call this function again.
-            let value = match lookups.get(lookup.clone()) {
-                None if lookups.is_missing(&lookup) => {
-                    Node::Unknown(Reason::Unwritten { name: ssm_name.clone() })
+            match look_up_value(parameter, declaration.kind, ssm_name, lookups) {
+                Ok(value) => {
+                    self.values.insert(parameter.clone(), value);
                 }
-                None => Node::Unknown(Reason::Other(format!(
-                    "known after the SSM parameter `{ssm_name}` is read"
-                ))),
-                Some(LookupResult::Secret) => {
-                    errors.push(
-                        Error::new(
-                            Code::InvalidParameter,
-                            format!(
-                                "parameter `{parameter}` names the SSM parameter `{ssm_name}`, which is a \
-                                 `SecureString`; template parameters cannot read that type"
-                            ),
-                        )
-                        .hint(
-                            "use the dynamic reference `{{resolve:ssm-secure:…}}` where the value is needed",
-                        )
-                        .location(&section_location.down(parameter.as_str())),
-                    );
-                    continue;
-                }
-                Some(LookupResult::List(items)) if declaration.kind == ParameterType::FetchedList => {
-                    Node::List(items.into_iter().map(Node::text).collect())
-                }
-                Some(LookupResult::List(items)) => Node::text(items.join(",")),
-                Some(LookupResult::Text(text)) if declaration.kind == ParameterType::FetchedList => {
-                    Node::List(text.split(',').map(|item| Node::text(item.trim())).collect())
-                }
-                Some(LookupResult::Text(text)) => Node::text(text),
-            };
-            self.values.insert(parameter.clone(), value);
+                Err(error) => errors.push(error.location(&section_location.down(parameter.as_str()))),
+            }
         }
         Error::all(errors)
     }
@@ -127,19 +97,72 @@ impl BoundParameters {
     /// Returns the values for the record, from which the next deploy reads them as
     /// [`ParameterSources::previous`]. Unknown values are left out.
     pub fn stored(&self) -> Map<String, Value> {
-        // The record keeps a dynamic reference to `ssm` and not the value that the SSM parameter has today.
-        let keep_reference = |token: &str| Some(Piece::Plain(token.to_owned()));
-        let stored_form = |value: &Node| value.clone().replace_ssm_references(&keep_reference).stored().ok();
-        let direct_values = self.values.iter().filter(|(name, _)| !self.fetched.contains_key(*name));
-        let direct_values =
-            direct_values.filter_map(|(name, value)| Some((name.clone(), stored_form(value)?)));
+        let mut stored = Map::new();
+        for (name, value) in &self.values {
+            if !self.fetched.contains_key(name)
+                && let Some(stored_value) = stored_form(value)
+            {
+                stored.insert(name.clone(), stored_value);
+            }
+        }
+
         // For a parameter of an SSM type, the record keeps the name of the SSM parameter. A parameter that
         // nothing uses was never looked up.
-        let has_known_value =
-            |name: &String| self.values.get(name).is_some_and(|value| value.unknown().is_none());
-        let fetched = self.fetched.iter().filter(|(name, _)| has_known_value(name));
-        direct_values.chain(fetched.map(|(name, ssm_name)| (name.clone(), json!(ssm_name)))).collect()
+        for (name, ssm_name) in &self.fetched {
+            let has_known_value = self.values.get(name).is_some_and(|value| value.unknown().is_none());
+            if has_known_value {
+                stored.insert(name.clone(), json!(ssm_name));
+            }
+        }
+        stored
     }
+}
+
+/// Returns the value of the SSM parameter `ssm_name` for the template's `parameter`. It is unknown until it has been looked up.
+fn look_up_value(
+    parameter: &str,
+    parameter_type: ParameterType,
+    ssm_name: &str,
+    lookups: &Lookups,
+) -> Result<Node> {
+    let lookup = Lookup::Parameter(ssm_name.to_owned());
+
+    // If there is no result yet, `get` notes the lookup, so that the caller can make it and call `fill` again.
+    let Some(result) = lookups.get(lookup.clone()) else {
+        let reason = if lookups.is_missing(&lookup) {
+            Reason::Unwritten { name: ssm_name.to_owned() }
+        } else {
+            Reason::Other(format!("known after the SSM parameter `{ssm_name}` is read"))
+        };
+        return Ok(Node::Unknown(reason));
+    };
+
+    let wants_list = parameter_type == ParameterType::FetchedList;
+    match result {
+        LookupResult::List(items) if wants_list => {
+            Ok(Node::List(items.into_iter().map(Node::text).collect()))
+        }
+        LookupResult::List(items) => Ok(Node::text(items.join(","))),
+        LookupResult::Text(text) if wants_list => {
+            Ok(Node::List(text.split(',').map(|item| Node::text(item.trim())).collect()))
+        }
+        LookupResult::Text(text) => Ok(Node::text(text)),
+        LookupResult::Secret => {
+            let message = format!(
+                "parameter `{parameter}` names the SSM parameter `{ssm_name}`, which is a \
+                 `SecureString`; template parameters cannot read that type"
+            );
+            Err(Error::new(Code::InvalidParameter, message)
+                .hint("use the dynamic reference `{{resolve:ssm-secure:…}}` where the value is needed"))
+        }
+    }
+}
+
+/// Returns a value as the record keeps it, or `None` if it is unknown. A dynamic reference to `ssm` stays a reference, and does not
+/// become the value that the SSM parameter has today.
+fn stored_form(value: &Node) -> Option<Value> {
+    let keep_reference = |token: &str| Some(Piece::Plain(token.to_owned()));
+    value.clone().replace_ssm_references(&keep_reference).stored().ok()
 }
 
 /// Gives each parameter the value from the first field of [`ParameterSources`] that has one, or else its
@@ -200,18 +223,18 @@ fn undeclared_parameters(
 ) -> Vec<Error> {
     let names: BTreeSet<&String> =
         sources.passed.keys().chain(sources.run.keys()).chain(sources.manifest.keys()).collect();
-    names
-        .into_iter()
-        .filter(|name| !template.parameters.contains_key(*name))
-        .map(|name| {
-            let message = format!("the template declares no parameter `{name}`");
-            let hint = format!(
-                "remove the value; if it is meant for another stack, name that stack: `Stack:{name}=…`"
-            );
-            let error = Error::new(Code::UnknownParameter, message).location(section_location).hint(hint);
-            error.suggest(name, template.parameters.keys().map(String::as_str))
-        })
-        .collect()
+    let mut errors = Vec::new();
+    for name in names {
+        if template.parameters.contains_key(name) {
+            continue;
+        }
+        let message = format!("the template declares no parameter `{name}`");
+        let hint =
+            format!("remove the value; if it is meant for another stack, name that stack: `Stack:{name}=…`");
+        let error = Error::new(Code::UnknownParameter, message).location(section_location).hint(hint);
+        errors.push(error.suggest(name, template.parameters.keys().map(String::as_str)));
+    }
+    errors
 }
 
 /// Chooses the value of one parameter and checks it against the declaration.
@@ -233,16 +256,17 @@ pub(crate) fn choose_value(
         check_constraints(name, parameter, &node)?;
         return Ok((ParameterOrigin::Passed, node));
     }
+
     let default = parameter.default.as_deref().map(Value::from);
-    let candidates = [
-        (ParameterOrigin::Run, sources.run.get(name)),
-        (ParameterOrigin::Manifest, sources.manifest.get(name)),
-        (ParameterOrigin::Previous, sources.previous.get(name)),
-        (ParameterOrigin::Default, default.as_ref()),
-    ];
-    let Some((chosen_origin, written)) =
-        candidates.into_iter().find_map(|(origin, value)| Some((origin, value?)))
-    else {
+    let (origin, written) = if let Some(value) = sources.run.get(name) {
+        (ParameterOrigin::Run, value)
+    } else if let Some(value) = sources.manifest.get(name) {
+        (ParameterOrigin::Manifest, value)
+    } else if let Some(value) = sources.previous.get(name) {
+        (ParameterOrigin::Previous, value)
+    } else if let Some(value) = &default {
+        (ParameterOrigin::Default, value)
+    } else {
         return Err(Error::new(
             Code::MissingParameter,
             format!("parameter `{name}` has no value and no default"),
@@ -252,7 +276,7 @@ pub(crate) fn choose_value(
     let node = parse_value(name, parameter, written)?;
     refuse_plaintext(name, parameter, &node, SecretRule::OnlyReferences, "value")?;
     check_constraints(name, parameter, &node)?;
-    Ok((chosen_origin, node))
+    Ok((origin, node))
 }
 
 /// Parses a value as a person or a template has written it, with its dynamic references.
@@ -335,10 +359,13 @@ pub fn is_plaintext_secret(declaration: &serde_json::Value, value: &str) -> bool
         crate::json::scalar(&declaration["NoEcho"]).is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
     let is_fetched =
         declaration["Type"].as_str().is_some_and(|name| name.starts_with("AWS::SSM::Parameter::Value"));
-    let is_plain = |piece: &Piece| matches!(piece, Piece::Plain(text) if text.trim() != ",");
+    if !is_no_echo || is_fetched {
+        return false;
+    }
 
     // A comma between two dynamic references only separates the items of a list.
-    is_no_echo && !is_fetched && split_into_pieces(value, true).pieces().iter().any(is_plain)
+    let is_plain = |piece: &Piece| matches!(piece, Piece::Plain(text) if text.trim() != ",");
+    split_into_pieces(value, is_no_echo).pieces().iter().any(is_plain)
 }
 
 /// What the value of a `NoEcho` parameter has to consist of.
@@ -397,8 +424,8 @@ fn check_constraints(name: &str, parameter: &Parameter, node: &Node) -> Result<(
     for item in items {
         // Unknown values and secrets cannot be checked.
         let Some(plain) = item.as_plain() else { continue };
-        // An empty `NumberList` consists of one empty string.
-        if parameter.kind == ParameterType::NumberList && plain.is_empty() && items.len() == 1 {
+        let is_empty_list = items.len() == 1 && plain.is_empty();
+        if is_empty_list && parameter.kind == ParameterType::NumberList {
             continue;
         }
         if let Some(violation) = parameter.violation(plain) {

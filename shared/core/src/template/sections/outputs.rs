@@ -82,27 +82,24 @@ pub(crate) fn evaluate_output(
     let value = node.scalar_text().ok_or_else(|| {
         invalid_template(format!("the value of output `{name}` must be a string, not {}", kind(&node)))
     })?;
-    let mut masked_export_name = None;
-    let export_name = match &output.export_name {
-        None => None,
-        Some(_) if value == Text::default() => {
-            return Err(invalid_template(format!(
-                "output `{name}` is empty, and an empty value may not be exported; give it a value, or \
-                 remove its export"
-            )));
-        }
-        Some(expression) => {
-            let evaluated_name = evaluate_export_name(name, expression, scope, location)?;
-            if evaluated_name.secrets().next().is_some() {
-                masked_export_name = Some(mask_secrets(&evaluated_name));
-            }
-            evaluated_name.as_plain().map(str::to_owned)
-        }
+    let Some(name_expression) = &output.export_name else {
+        return Ok(OutputValue { value: Node::Text(value), export_name: None, masked_export_name: None });
     };
-    if export_name.as_deref() == Some("") {
+
+    if value == Text::default() {
+        return Err(invalid_template(format!(
+            "output `{name}` is empty, and an empty value may not be exported; give it a value, or \
+             remove its export"
+        )));
+    }
+    let evaluated_name = evaluate_export_name(name, name_expression, scope, location)?;
+    let plain_name = evaluated_name.as_plain().map(str::to_owned);
+    if plain_name.as_deref() == Some("") {
         return Err(invalid_template(format!("the export name of output `{name}` is empty")));
     }
-    Ok(OutputValue { value: Node::Text(value), export_name: export_name.map(Into::into), masked_export_name })
+    let has_secret = evaluated_name.secrets().next().is_some();
+    let masked_export_name = if has_secret { Some(mask_secrets(&evaluated_name)) } else { None };
+    Ok(OutputValue { value: Node::Text(value), export_name: plain_name.map(Into::into), masked_export_name })
 }
 
 /// Evaluates the name of an export. It is unknown while a parameter of a nested stack waits for a resource of the parent. A literal

@@ -62,21 +62,26 @@ pub enum ParameterType {
 
 impl ParameterType {
     pub fn parse(name: &str) -> Option<Self> {
-        let type_argument_after = |prefix: &str| name.strip_prefix(prefix)?.strip_suffix('>');
-        Some(match name {
-            "Number" => Self::Number,
-            "CommaDelimitedList" => Self::List,
-            "List<Number>" => Self::NumberList,
-            _ if STRING_TYPES.contains(&name) => Self::String,
-            _ if type_argument_after("List<").is_some_and(|element| STRING_TYPES.contains(&element)) => {
-                Self::List
-            }
-            _ => match Self::parse(type_argument_after("AWS::SSM::Parameter::Value<")?)? {
-                Self::String => Self::Fetched,
-                Self::List => Self::FetchedList,
-                _ => return None,
-            },
-        })
+        if let Some(value_type) = type_argument(name, "AWS::SSM::Parameter::Value<") {
+            return match Self::parse(value_type)? {
+                Self::String => Some(Self::Fetched),
+                Self::List => Some(Self::FetchedList),
+                _ => None,
+            };
+        }
+        if let Some(element_type) = type_argument(name, "List<") {
+            return match element_type {
+                "Number" => Some(Self::NumberList),
+                _ if STRING_TYPES.contains(&element_type) => Some(Self::List),
+                _ => None,
+            };
+        }
+        match name {
+            "Number" => Some(Self::Number),
+            "CommaDelimitedList" => Some(Self::List),
+            _ if STRING_TYPES.contains(&name) => Some(Self::String),
+            _ => None,
+        }
     }
 
     /// Whether the given value is the name of an SSM parameter.
@@ -91,6 +96,11 @@ impl ParameterType {
     const fn is_number(self) -> bool {
         matches!(self, Self::Number | Self::NumberList)
     }
+}
+
+/// Returns what a type has in its angle brackets: `Number` for the name `List<Number>` and the prefix `List<`.
+fn type_argument<'n>(name: &'n str, prefix: &str) -> Option<&'n str> {
+    name.strip_prefix(prefix)?.strip_suffix('>')
 }
 
 /// A parameter as a template declares it.
@@ -122,7 +132,7 @@ impl Parameter {
     /// Returns the type, or for `List<…>` the type of the elements.
     pub(super) fn element_type(&self) -> &str {
         let name = self.type_name.as_str();
-        name.strip_prefix("List<").and_then(|inner| inner.strip_suffix('>')).unwrap_or(name)
+        type_argument(name, "List<").unwrap_or(name)
     }
 
     /// Whether the given value is the name of an SSM parameter.
@@ -181,16 +191,7 @@ impl Parameter {
         } else if let Some(kind) = ParameterType::parse(&parameter.type_name) {
             parameter.kind = kind;
         } else {
-            let known_types =
-                STRING_TYPES.iter().copied().chain(["Number", "List<Number>", "CommaDelimitedList"]);
-            let suggestion =
-                nearest(&parameter.type_name, known_types).map(|near| format!("; did you mean `{near}`?"));
-            let message = format!(
-                "`{}` is not a parameter type{}",
-                parameter.type_name,
-                suggestion.unwrap_or_default()
-            );
-            reader.add_error(message, at);
+            reader.add_error(unknown_type_message(&parameter.type_name), at);
         }
         Some(parameter)
     }
@@ -198,41 +199,56 @@ impl Parameter {
     /// Returns the constraint that a value or an element of a list violates, such as "must be a number". The
     /// text never contains the value.
     pub(super) fn violation(&self, value: &str) -> Option<String> {
-        if self.kind.is_number() {
-            let Some(number) = value.trim().parse::<f64>().ok().filter(|number| number.is_finite()) else {
-                return Some("must be a number".to_owned());
-            };
-            if let Some(min) = self.min_value.filter(|min| number < *min) {
-                return Some(format!("must be at least {min}"));
-            }
-            if let Some(max) = self.max_value.filter(|max| number > *max) {
-                return Some(format!("must be at most {max}"));
-            }
+        self.number_violation(value)
+            .or_else(|| self.length_violation(value))
+            .or_else(|| self.allowed_values_violation(value))
+            .or_else(|| self.pattern_violation(value))
+    }
+
+    fn number_violation(&self, value: &str) -> Option<String> {
+        if !self.kind.is_number() {
+            return None;
         }
+        let number = match value.trim().parse::<f64>() {
+            Ok(number) if number.is_finite() => number,
+            _ => return Some("must be a number".to_owned()),
+        };
+        match (self.min_value, self.max_value) {
+            (Some(min), _) if number < min => Some(format!("must be at least {min}")),
+            (_, Some(max)) if number > max => Some(format!("must be at most {max}")),
+            _ => None,
+        }
+    }
+
+    fn length_violation(&self, value: &str) -> Option<String> {
         let length = value.chars().count() as u64;
-        if let Some(min) = self.min_length.filter(|min| length < *min) {
-            return Some(format!("must be at least {min} characters long"));
+        match (self.min_length, self.max_length) {
+            (Some(min), _) if length < min => Some(format!("must be at least {min} characters long")),
+            (_, Some(max)) if length > max => Some(format!("must be at most {max} characters long")),
+            _ => None,
         }
-        if let Some(max) = self.max_length.filter(|max| length > *max) {
-            return Some(format!("must be at most {max} characters long"));
+    }
+
+    fn allowed_values_violation(&self, value: &str) -> Option<String> {
+        let allowed_values = self.allowed_values.as_ref()?;
+        if allowed_values.iter().any(|allowed| allowed == value) {
+            return None;
         }
-        if let Some(allowed) = &self.allowed_values
-            && !allowed.iter().any(|allowed| allowed == value)
-        {
-            // The allowed values of a secret are not shown.
-            let list = allowed.iter().map(|value| format!("`{value}`")).collect::<Vec<_>>().join(", ");
-            return Some(if self.no_echo {
-                "must be one of the allowed values".to_owned()
-            } else {
-                format!("must be one of {list}")
-            });
+        // The allowed values of a secret are not shown.
+        if self.no_echo {
+            return Some("must be one of the allowed values".to_owned());
         }
-        if let Some(pattern) = &self.allowed_pattern
-            && self.pattern().is_some_and(|regex| !regex.is_match(value))
-        {
-            return Some(format!("must match the pattern `{pattern}`"));
+        let quoted: Vec<String> = allowed_values.iter().map(|allowed| format!("`{allowed}`")).collect();
+        Some(format!("must be one of {}", quoted.join(", ")))
+    }
+
+    fn pattern_violation(&self, value: &str) -> Option<String> {
+        let pattern = self.allowed_pattern.as_ref()?;
+        if self.pattern()?.is_match(value) {
+            None
+        } else {
+            Some(format!("must match the pattern `{pattern}`"))
         }
-        None
     }
 
     /// Returns a regular expression that matches whole values. The result is `None` if the declaration has no
@@ -241,6 +257,14 @@ impl Parameter {
     pub(crate) fn pattern(&self) -> Option<Regex> {
         let pattern = self.allowed_pattern.as_deref()?;
         Regex::new(&format!(r"\A(?:{pattern})\z")).ok()
+    }
+}
+
+fn unknown_type_message(type_name: &str) -> String {
+    let known_types = STRING_TYPES.iter().copied().chain(["Number", "List<Number>", "CommaDelimitedList"]);
+    match nearest(type_name, known_types) {
+        Some(similar) => format!("`{type_name}` is not a parameter type; did you mean `{similar}`?"),
+        None => format!("`{type_name}` is not a parameter type"),
     }
 }
 

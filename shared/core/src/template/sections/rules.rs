@@ -172,8 +172,7 @@ impl RuleChecker<'_> {
     /// Evaluates an assertion function. The result is `None` if it depends on an unknown value, or if the
     /// expression is malformed, which this reports.
     fn evaluate(&mut self, expression: &Value, at: &Path<'_>) -> Option<bool> {
-        let call = expression.as_object().filter(|map| map.len() == 1).and_then(|map| map.iter().next());
-        let Some((name, argument)) = call else {
+        let Some((name, argument)) = expression.as_object().and_then(only_entry) else {
             let functions = quoted_list(ASSERTION_FUNCTIONS);
             let message = format!("an assertion must be a call of {functions}, not {}", kind(expression));
             self.add_error(Code::InvalidIntrinsic, message, at);
@@ -196,37 +195,38 @@ impl RuleChecker<'_> {
             return None;
         };
         match name.as_str() {
-            "Fn::Not" | "Fn::And" | "Fn::Or" => {
-                let results: Vec<Option<bool>> = items
-                    .iter()
-                    .enumerate()
-                    .map(|(index, item)| self.evaluate(item, &at.index(index)))
-                    .collect();
-                combine(name, &results)
-            }
-            _ => {
-                let [left, right] = items.as_slice() else { return None };
-
-                // Both sides are evaluated before either ends the function, so that the errors and lookups of both are noted.
-                let left = self.operand(left, &at.index(0));
-                let right = self.operand(right, &at.index(1));
-                let left = left?;
-                let right = right?;
-                compare(name, &left, &right).or_else(|| {
-                    let expected_arguments = match name.as_str() {
-                        "Fn::Equals" => "two strings",
-                        "Fn::EachMemberIn" => "two lists of strings",
-                        _ => "a list of strings and a string",
-                    };
-                    self.add_error(
-                        Code::InvalidIntrinsic,
-                        format!("`{name}` takes {expected_arguments}"),
-                        at,
-                    );
-                    None
-                })
-            }
+            "Fn::Not" | "Fn::And" | "Fn::Or" => self.evaluate_logical(name, items, at),
+            _ => self.evaluate_comparison(name, items, at),
         }
+    }
+
+    /// Evaluates `Fn::Not`, `Fn::And` or `Fn::Or`, whose arguments are assertions themselves.
+    fn evaluate_logical(&mut self, function: &str, arguments: &[Value], at: &Path<'_>) -> Option<bool> {
+        let mut results = Vec::new();
+        for (index, argument) in arguments.iter().enumerate() {
+            results.push(self.evaluate(argument, &at.index(index)));
+        }
+        combine(function, &results)
+    }
+
+    /// Evaluates a function that compares two values, such as `Fn::Equals`.
+    fn evaluate_comparison(&mut self, function: &str, arguments: &[Value], at: &Path<'_>) -> Option<bool> {
+        let [left, right] = arguments else { return None };
+
+        // Both sides are evaluated before either ends the function, so that the errors and lookups of both are noted.
+        let left = self.operand(left, &at.index(0));
+        let right = self.operand(right, &at.index(1));
+        if let Some(result) = compare(function, &left?, &right?) {
+            return Some(result);
+        }
+
+        let expected_arguments = match function {
+            "Fn::Equals" => "two strings",
+            "Fn::EachMemberIn" => "two lists of strings",
+            _ => "a list of strings and a string",
+        };
+        self.add_error(Code::InvalidIntrinsic, format!("`{function}` takes {expected_arguments}"), at);
+        None
     }
 
     fn add_unknown_function(&mut self, name: &str, at: &Path<'_>) {
@@ -261,34 +261,35 @@ impl RuleChecker<'_> {
                 }
                 Some(Operand::List(texts))
             }
-            Value::Object(map) => {
-                let referenced = if map.len() == 1 { map.get("Ref").and_then(Value::as_str) } else { None };
-                match (referenced, map.keys().next()) {
-                    (Some(name), _) => self.read_parameter(name, &at.key("Ref")),
-                    (None, Some(name)) if map.len() == 1 && VALUE_FUNCTIONS.contains(&name.as_str()) => {
-                        let at = &at.key(name);
-                        match name.as_str() {
-                            "Fn::RefAll" => self.all_of_type(&map[name], at),
-                            "Fn::ValueOf" => self.value_of(&map[name], at),
-                            _ => self.value_of_all(&map[name], at),
-                        }
-                    }
-                    (None, Some(name)) if name.starts_with("Fn::") => {
-                        self.add_unknown_function(name, &at.key(name));
-                        None
-                    }
-                    _ => {
-                        let message = "a rule can compare only strings, lists of strings and parameters";
-                        self.add_error(Code::InvalidIntrinsic, message.to_owned(), at);
-                        None
-                    }
-                }
-            }
+            Value::Object(call) => self.evaluate_value_function(call, at),
             Value::Null => {
                 self.add_error(Code::InvalidIntrinsic, "a rule cannot compare null".to_owned(), at);
                 None
             }
         }
+    }
+
+    /// Evaluates `Ref` or one of the [`VALUE_FUNCTIONS`], and reports any other object.
+    fn evaluate_value_function(&mut self, call: &Map<String, Value>, at: &Path<'_>) -> Option<Operand> {
+        if let Some((name, argument)) = only_entry(call) {
+            let at = &at.key(name);
+            match (name.as_str(), argument) {
+                ("Ref", Value::String(parameter)) => return self.read_parameter(parameter, at),
+                ("Fn::RefAll", _) => return self.all_of_type(argument, at),
+                ("Fn::ValueOf", _) => return self.value_of(argument, at),
+                ("Fn::ValueOfAll", _) => return self.value_of_all(argument, at),
+                _ => {}
+            }
+        }
+
+        match call.keys().next() {
+            Some(name) if name.starts_with("Fn::") => self.add_unknown_function(name, &at.key(name)),
+            _ => {
+                let message = "a rule can compare only strings, lists of strings and parameters";
+                self.add_error(Code::InvalidIntrinsic, message.to_owned(), at);
+            }
+        }
+        None
     }
 
     /// Evaluates `{"Fn::RefAll": type}`: all values of the type that exist in the account and region.
@@ -352,22 +353,17 @@ impl RuleChecker<'_> {
 
     /// Returns the type if it has the attribute, and reports an error otherwise.
     fn type_with_attribute(&mut self, type_name: &str, attribute: &str, at: &Path<'_>) -> Option<String> {
-        let type_entry = ATTRIBUTES_BY_TYPE.iter().find(|(listed_type, _)| *listed_type == type_name);
         let is_tag = attribute.strip_prefix(TAGS).is_some_and(|key| !key.is_empty());
-        if type_entry.is_some_and(|(_, attributes)| is_tag || attributes.contains(&attribute)) {
-            return Some(type_name.to_owned());
-        }
-        let hint = match type_entry {
-            Some((_, attributes)) => {
-                format!(
-                    "the type has the attributes {}",
-                    quoted_list(&[&["Tags.<key>"], *attributes].concat())
-                )
+        let hint = if let Some(attributes) = attributes_of_type(type_name) {
+            if is_tag || attributes.contains(&attribute) {
+                return Some(type_name.to_owned());
             }
-            None => format!(
-                "only these types have attributes: {}",
-                quoted_list(&ATTRIBUTES_BY_TYPE.iter().map(|(name, _)| *name).collect::<Vec<_>>())
-            ),
+            let mut names = vec!["Tags.<key>"];
+            names.extend_from_slice(attributes);
+            format!("the type has the attributes {}", quoted_list(&names))
+        } else {
+            let types: Vec<&str> = ATTRIBUTES_BY_TYPE.iter().map(|(name, _)| *name).collect();
+            format!("only these types have attributes: {}", quoted_list(&types))
         };
         let message = format!("parameters of type `{type_name}` have no attribute `{attribute}`");
         self.errors.push(
@@ -383,14 +379,15 @@ impl RuleChecker<'_> {
     fn look_up_attributes(&self, type_name: &str, values: &[String], attribute: &str) -> Option<Vec<String>> {
         // All lookups are noted before the first unknown result ends the function, so that the caller can
         // make them together.
-        let results = values.iter().map(|value| {
-            self.lookups.get(Lookup::Attribute {
+        let mut results = Vec::new();
+        for value in values {
+            results.push(self.lookups.get(Lookup::Attribute {
                 type_name: type_name.into(),
                 value: value.clone(),
                 attribute: attribute.to_owned(),
-            })
-        });
-        let results: Vec<Option<LookupResult>> = results.collect();
+            }));
+        }
+
         let mut found = Vec::new();
         for result in results {
             if let LookupResult::List(values) = result? {
@@ -428,6 +425,17 @@ impl RuleChecker<'_> {
     }
 }
 
+/// Returns the attributes that a type has in addition to its tags, or `None` if it has not even tags.
+fn attributes_of_type(type_name: &str) -> Option<&'static [&'static str]> {
+    let (_, attributes) = ATTRIBUTES_BY_TYPE.iter().find(|(name, _)| *name == type_name)?;
+    Some(*attributes)
+}
+
+/// Returns the key and the value of a map that has exactly one entry, as a function call does.
+fn only_entry(map: &Map<String, Value>) -> Option<(&String, &Value)> {
+    if map.len() == 1 { map.iter().next() } else { None }
+}
+
 /// Returns the two strings that an argument consists of.
 fn two_strings(argument: &Value) -> Option<(&str, &str)> {
     match argument.as_array()?.as_slice() {
@@ -450,12 +458,17 @@ fn known_operand(value: &Node) -> Option<Operand> {
 /// Combines results with `Fn::Not`, `Fn::And` or `Fn::Or`. One false result decides an `Fn::And`, and one
 /// true result decides an `Fn::Or`, even if others are unknown.
 fn combine(function: &str, results: &[Option<bool>]) -> Option<bool> {
-    let deciding_result = function == "Fn::Or";
+    let has_unknown = results.contains(&None);
     match function {
-        "Fn::Not" => results.first().copied().flatten().map(|result| !result),
-        _ if results.contains(&Some(deciding_result)) => Some(deciding_result),
-        _ if results.contains(&None) => None,
-        _ => Some(!deciding_result),
+        "Fn::Not" => match results {
+            [Some(result)] => Some(!*result),
+            _ => None,
+        },
+        "Fn::And" if results.contains(&Some(false)) => Some(false),
+        "Fn::Or" if results.contains(&Some(true)) => Some(true),
+        _ if has_unknown => None,
+        "Fn::Or" => Some(false),
+        _ => Some(true),
     }
 }
 
