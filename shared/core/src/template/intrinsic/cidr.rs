@@ -108,7 +108,7 @@ impl Block {
 
     /// Returns the block at `index`, in CIDR notation, if this block is divided into blocks with `host_bits`.
     fn subnet(&self, index: u32, host_bits: u32) -> String {
-        let first = self.first + (u128::from(index) << host_bits);
+        let first = self.first + u128::from(index).unbounded_shl(host_bits);
         let address = match self.address_bits {
             32 => Ipv4Addr::from(u32::try_from(first).unwrap_or(u32::MAX)).to_string(),
             _ => Ipv6Addr::from(first).to_string(),
@@ -149,6 +149,7 @@ mod tests {
             (json!(["10.0.0.0/30", 2, 1]), Ok(json!(["10.0.0.0/31", "10.0.0.2/31"]))),
             (json!(["10.0.0.0/24", 1, 8]), Ok(json!(["10.0.0.0/24"]))),
             (json!(["2001:db8::/56", 2, 64]), Ok(json!(["2001:db8::/64", "2001:db8:0:1::/64"]))),
+            (json!(["::/0", 1, 128]), Ok(json!(["::/0"]))),
             (json!(["::/0", 2, 127]), Ok(json!(["::/1", "8000::/1"]))),
             (
                 json!([{"Fn::Sub": "10.${Count}.0.0/16"}, {"Ref": "Count"}, 8]),
