@@ -73,7 +73,9 @@ pub(super) fn needed_macro(
     type_name: &ResourceType,
     properties: &Value,
 ) -> Option<(&'static str, &'static str)> {
-    facts(type_name).cloudformation.needed_macro.filter(|(property, _)| properties.get(property).is_some())
+    let (property, prefix) = facts(type_name).cloudformation.needed_macro?;
+    let sets_property = properties.get(property).is_some();
+    sets_property.then_some((property, prefix))
 }
 
 /// Returns the logical id of a resource for which a macro makes a nested stack.
@@ -95,10 +97,8 @@ pub(super) fn missing_macro(resource: &Resource) -> Option<(&'static str, &'stat
         return None;
     }
     let (property, prefix) = needed_macro(&resource.type_name, &resource.properties)?;
-    Some((
-        property,
-        NEWEST_MACRO_VERSIONS.into_iter().find(|name| name.starts_with(prefix)).unwrap_or(prefix),
-    ))
+    let newest_version = NEWEST_MACRO_VERSIONS.into_iter().find(|name| name.starts_with(prefix));
+    Some((property, newest_version.unwrap_or(prefix)))
 }
 
 /// Whether a resource with these properties needs a single-resource stack because of its attributes.
@@ -154,7 +154,7 @@ pub(super) fn copy_attributes_into_properties(resources: &mut IndexMap<LogicalId
         for (name, attribute) in
             [("CreationPolicy", &resource.creation_policy), ("UpdatePolicy", &resource.update_policy)]
         {
-            if attribute.as_object().is_some_and(|parts| !parts.is_empty()) {
+            if has_parts(attribute) {
                 resource.properties[name] = attribute.clone();
             }
         }
@@ -163,13 +163,15 @@ pub(super) fn copy_attributes_into_properties(resources: &mut IndexMap<LogicalId
 
 /// Whether a resource has a policy that only CloudFormation can carry out.
 fn has_cloudformation_only_policy(resource: &Resource) -> bool {
-    let has_parts = |policy: &Value| policy.as_object().is_some_and(|parts| !parts.is_empty());
     let features = &facts(&resource.type_name).cloudformation;
-
-    if features.acts_on_any_policy
-        && (has_parts(&resource.update_policy) || has_parts(&resource.creation_policy))
-    {
+    let has_any_policy = has_parts(&resource.update_policy) || has_parts(&resource.creation_policy);
+    if features.acts_on_any_policy && has_any_policy {
         return true;
     }
     features.update_policies.iter().any(|part| resource.update_policy.get(part).is_some())
+}
+
+/// Whether a policy is set and not empty. A *part* is one of its keys, such as `AutoScalingRollingUpdate`.
+fn has_parts(policy: &Value) -> bool {
+    policy.as_object().is_some_and(|parts| !parts.is_empty())
 }

@@ -46,19 +46,24 @@ pub(super) fn eval(expression: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Resu
             None => eval_map(map, scope, at),
             Some(Call { name, argument }) => {
                 let at = at.key(name);
-                match intrinsic::find(name).map(|function| &function.evaluate) {
-                    Some(Evaluate::Value(function)) => function(argument, scope, &at),
-                    Some(Evaluate::Text(function)) => {
-                        let mut builder = TextBuilder::default();
-                        function(argument, scope, &at, &mut builder)
-                            .map(|()| Node::Text(replace_ssm_references(builder.finish(), scope)))
-                    }
-                    Some(Evaluate::Condition(_)) => Err(intrinsic::only_in_conditions(name, &at)),
-                    None => Err(intrinsic::unsupported(name, &at)),
-                }
-                .map_err(|error| intrinsic::add_location(error, name, &at))
+                eval_call(name, argument, scope, &at)
+                    .map_err(|error| intrinsic::add_location(error, name, &at))
             }
         },
+    }
+}
+
+/// Evaluates a call of the intrinsic function `name`.
+fn eval_call(name: &str, argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
+    let Some(function) = intrinsic::find(name) else { return Err(intrinsic::unsupported(name, at)) };
+    match &function.evaluate {
+        Evaluate::Value(compute_value) => compute_value(argument, scope, at),
+        Evaluate::Text(write_text) => {
+            let mut builder = TextBuilder::default();
+            write_text(argument, scope, at, &mut builder)?;
+            Ok(Node::Text(replace_ssm_references(builder.finish(), scope)))
+        }
+        Evaluate::Condition(_) => Err(intrinsic::only_in_conditions(name, at)),
     }
 }
 

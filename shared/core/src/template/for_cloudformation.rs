@@ -1,4 +1,4 @@
-//! Edits the templates that cdkd gives to CloudFormation, above all in an adoption.
+//! Edits the templates that cdkd gives to CloudFormation, above all in an *adoption*, which moves a stack from CloudFormation to cdkd.
 //!
 //! Before an adoption deletes a stack of CloudFormation, it updates the stack so that all resources are retained ([`retained`]). Each
 //! edit saves what it replaces in the `Metadata` of the template, so [`original`] can revert it from the template alone:
@@ -9,9 +9,12 @@
 //! | an output gets a literal value | `cdkd:expressions` |
 //! | the stack policy and the termination protection change | `cdkd:protection` |
 //!
-//! An *adoption* moves a stack from CloudFormation to cdkd. The submodules have its other edits: `probes` adds a temporary secret through
-//! which attributes are read, `pins` freezes parameters that come from Parameter Store, `macros` restores resources that a macro has
-//! expanded, and `texts` restores letters outside ASCII.
+//! The submodules have the other edits of an adoption:
+//!
+//! - `probes` adds a temporary secret through which attributes are read.
+//! - `pins` freezes parameters that come from Parameter Store.
+//! - `macros` restores resources that a macro has expanded.
+//! - `texts` restores letters outside ASCII.
 
 pub mod macros;
 pub mod pins;
@@ -68,10 +71,14 @@ pub fn is_being_adopted(template: &Value) -> bool {
 
 /// Whether a change set lists a property although its value stays the same. `cause` is the change set's reason for listing it.
 pub fn is_no_change(template: &Value, logical_id: &str, property: &str, cause: Option<&str>) -> bool {
+    if macros::is_regenerated_template_url(template, logical_id, property) {
+        return true;
+    }
+
     // CloudFormation returns letters outside ASCII as question marks. Deploying those would be a real change, whatever the cause.
     let may_be_garbled = template["Resources"][logical_id]["Properties"][property].to_string().contains('?');
-    let has_harmless_cause = cause.is_some_and(|cause| pins::is_harmless(template, cause));
-    has_harmless_cause && !may_be_garbled || macros::is_new_address(template, logical_id, property)
+    let has_harmless_cause = cause.is_some_and(|cause| pins::is_pin_or_resource(template, cause));
+    has_harmless_cause && !may_be_garbled
 }
 
 /// What protects a stack of CloudFormation. An adoption changes it, and keeps it in the template so that it can be put back.
@@ -118,22 +125,28 @@ pub fn retained(template: &Value) -> Value {
         if id == probes::SECRET {
             continue;
         }
-        if !resource["Metadata"][ORIGINAL_POLICIES].is_object() {
-            // CloudFormation refuses templates with `null` (Amazon EventBridge User Guide, "Using null values in AWS
-            // CloudFormation templates"). So a policy that is not set is left out.
-            let mut policies = Map::new();
-            for name in POLICY_ATTRIBUTES {
-                if let Some(policy) = resource.get(name) {
-                    policies.insert(name.to_owned(), policy.clone());
-                }
-            }
-            resource["Metadata"][ORIGINAL_POLICIES] = Value::Object(policies);
+        let are_policies_saved = resource["Metadata"][ORIGINAL_POLICIES].is_object();
+        if !are_policies_saved {
+            save_policies(resource);
         }
         for policy in POLICY_ATTRIBUTES {
             resource[policy] = json!("Retain");
         }
     }
     template
+}
+
+/// Copies the policies of a resource into its `Metadata`.
+fn save_policies(resource: &mut Value) {
+    // CloudFormation refuses templates with `null` (Amazon EventBridge User Guide, "Using null values in AWS CloudFormation templates").
+    // So a policy that is not set is left out.
+    let mut policies = Map::new();
+    for name in POLICY_ATTRIBUTES {
+        if let Some(policy) = resource.get(name) {
+            policies.insert(name.to_owned(), policy.clone());
+        }
+    }
+    resource["Metadata"][ORIGINAL_POLICIES] = Value::Object(policies);
 }
 
 /// Returns a template in which these outputs have literal values. Each pair has the name of an output and its value.
@@ -153,32 +166,44 @@ pub fn with_literals<'o>(template: &Value, outputs: impl IntoIterator<Item = (&'
 pub fn original(template: &Value) -> Value {
     let mut template = probes::without(template);
     take_metadata(&mut template, ORIGINAL_PROTECTION);
-
-    let expressions = take_metadata(&mut template, ORIGINAL_EXPRESSIONS);
-    for (name, expression_json) in expressions.as_object().into_iter().flatten() {
-        template["Outputs"][name]["Value"] = expression_json
-            .as_str()
-            .and_then(|expression_json| expression_json.parse().ok())
-            .unwrap_or_default();
-    }
-
-    for resource in template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut) {
-        let Some(resource) = resource.as_object_mut() else { continue };
-        let Some(metadata) = resource.get_mut("Metadata").and_then(Value::as_object_mut) else { continue };
-        let Some(Value::Object(original_policies)) = metadata.shift_remove(ORIGINAL_POLICIES) else {
-            continue;
-        };
-        if metadata.is_empty() {
-            resource.shift_remove("Metadata");
-        }
-        for policy in POLICY_ATTRIBUTES {
-            match original_policies.get(policy) {
-                Some(value) => drop(resource.insert(policy.to_owned(), value.clone())),
-                None => drop(resource.shift_remove(policy)),
-            }
+    restore_output_expressions(&mut template);
+    if let Some(resources) = template["Resources"].as_object_mut() {
+        for resource in resources.values_mut() {
+            restore_policies(resource);
         }
     }
     template
+}
+
+/// Reverts [`with_literals`].
+fn restore_output_expressions(template: &mut Value) {
+    let Value::Object(saved_expressions) = take_metadata(template, ORIGINAL_EXPRESSIONS) else { return };
+    for (name, expression_json) in &saved_expressions {
+        template["Outputs"][name]["Value"] = parse_saved_json(expression_json);
+    }
+}
+
+/// Gives a resource the policies that [`save_policies`] has saved, and removes them from its `Metadata`.
+fn restore_policies(resource: &mut Value) {
+    let Some(resource) = resource.as_object_mut() else { return };
+    let Some(metadata) = resource.get_mut("Metadata").and_then(Value::as_object_mut) else { return };
+    let Some(Value::Object(original_policies)) = metadata.shift_remove(ORIGINAL_POLICIES) else { return };
+    if metadata.is_empty() {
+        resource.shift_remove("Metadata");
+    }
+
+    for policy in POLICY_ATTRIBUTES {
+        if let Some(value) = original_policies.get(policy) {
+            resource.insert(policy.to_owned(), value.clone());
+        } else {
+            resource.shift_remove(policy);
+        }
+    }
+}
+
+/// Parses a value that was saved in `Metadata` as a string of JSON. Returns `null` for anything else.
+fn parse_saved_json(saved: &Value) -> Value {
+    saved.as_str().and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -31,6 +31,15 @@ pub enum Lookup {
     Attribute { type_name: ResourceType, value: String, attribute: String },
 }
 
+impl Lookup {
+    /// Whether this asks for an SSM parameter that a stack could write. No stack writes the parameters of AWS and of `cdk bootstrap`.
+    fn is_for_writable_parameter(&self) -> bool {
+        let (Self::Token(text) | Self::Parameter(text)) = self else { return false };
+        let name = text.trim_start_matches("{{resolve:ssm:");
+        !name.starts_with("/aws/service/") && !name.starts_with("/cdk-bootstrap/")
+    }
+}
+
 /// The result of a [`Lookup`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
@@ -76,9 +85,8 @@ impl Lookups {
 
     /// Whether a lookup will have a result only after earlier stacks are deployed.
     pub fn is_missing(&self, lookup: &Lookup) -> bool {
-        self.missing_parameters
-            .as_ref()
-            .is_some_and(|missing_parameters| missing_parameters.borrow().contains(lookup))
+        let Some(missing_parameters) = &self.missing_parameters else { return false };
+        missing_parameters.borrow().contains(lookup)
     }
 
     /// Notes that an SSM parameter does not exist. Returns false if these lookups allow no missing parameters.
@@ -99,9 +107,8 @@ impl Lookups {
 
     /// Whether an SSM parameter was asked for that does not exist yet.
     pub fn lacks_parameters(&self) -> bool {
-        self.missing_parameters
-            .as_ref()
-            .is_some_and(|missing_parameters| !missing_parameters.borrow().is_empty())
+        let Some(missing_parameters) = &self.missing_parameters else { return false };
+        !missing_parameters.borrow().is_empty()
     }
 
     /// Whether a result depends on resources, which a deploy may change.
@@ -109,18 +116,13 @@ impl Lookups {
         self.answers.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
     }
 
-    /// Whether an SSM parameter was asked for that a stack could write. No stack writes the parameters of AWS and of `cdk bootstrap`.
+    /// Whether an SSM parameter was asked for that a stack could write, whether it exists or not.
     pub fn reads_writable_parameters(&self) -> bool {
-        let is_writable = |lookup: &Lookup| {
-            let (Lookup::Token(text) | Lookup::Parameter(text)) = lookup else { return false };
-            let name = text.trim_start_matches("{{resolve:ssm:");
-            !name.starts_with("/aws/service/") && !name.starts_with("/cdk-bootstrap/")
-        };
-        self.answers.borrow().keys().any(is_writable)
-            || self
-                .missing_parameters
-                .as_ref()
-                .is_some_and(|missing_parameters| missing_parameters.borrow().iter().any(is_writable))
+        if self.answers.borrow().keys().any(Lookup::is_for_writable_parameter) {
+            return true;
+        }
+        let Some(missing_parameters) = &self.missing_parameters else { return false };
+        missing_parameters.borrow().iter().any(Lookup::is_for_writable_parameter)
     }
 
     /// Returns the open lookups and forgets them.
@@ -146,16 +148,17 @@ pub struct LookupResults {
 impl LookupResults {
     /// Whether an SSM parameter has another value than it had `earlier`.
     pub fn have_changed_since(&self, earlier: &Self) -> bool {
-        let has_changed_value =
-            |current_results: &BTreeMap<String, LookupResult>,
-             earlier_results: &BTreeMap<String, LookupResult>| {
-                earlier_results
-                    .iter()
-                    .any(|(name, old)| current_results.get(name).is_some_and(|new| new != old))
-            };
         has_changed_value(&self.tokens, &earlier.tokens)
             || has_changed_value(&self.parameters, &earlier.parameters)
     }
+}
+
+/// Whether a name that both maps have has different results in them.
+fn has_changed_value(
+    current: &BTreeMap<String, LookupResult>,
+    earlier: &BTreeMap<String, LookupResult>,
+) -> bool {
+    earlier.iter().any(|(name, old)| current.get(name).is_some_and(|new| new != old))
 }
 
 impl From<&Lookups> for LookupResults {

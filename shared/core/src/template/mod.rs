@@ -128,11 +128,12 @@ impl Template {
 /// Whether an expression may refer to a parameter. Each string is treated as a possible name and as a possible argument of `Fn::Sub`.
 /// So the answer can be true by mistake, which does no harm.
 fn may_refer_to(expression: &Value, parameter: &str) -> bool {
-    strings(expression).into_iter().any(|text| {
-        text == parameter
-            || text.contains("${")
-                && syntax::sub::parts(text).contains(&syntax::sub::SubPart::Variable(parameter))
-    })
+    strings(expression).any(|text| text == parameter || has_sub_variable(text, parameter))
+}
+
+/// Whether a text has the variable `${name}` when it is read as the argument of an `Fn::Sub`.
+fn has_sub_variable(text: &str, name: &str) -> bool {
+    text.contains("${") && syntax::sub::parts(text).contains(&syntax::sub::SubPart::Variable(name))
 }
 
 /// A resource of a template.

@@ -61,22 +61,26 @@ pub(crate) fn known_text(
     parameters: &BoundParameters,
     pseudo: &PseudoParameters,
 ) -> Option<String> {
-    // Each section is parsed by itself, because another one may be incomplete without its macro.
-    let section = |name: &str| {
-        let mut alone = Map::new();
-        alone.extend(document.get(name).map(|entries| (name.to_owned(), entries.clone())));
-        Template::parse(Value::Object(alone).to_string().as_bytes(), &pseudo.stack_name).unwrap_or_default()
-    };
     let template = Template {
-        mappings: section("Mappings").mappings,
-        conditions: section("Conditions").conditions,
-        ..section("Parameters")
+        mappings: parse_section(document, "Mappings", pseudo).mappings,
+        conditions: parse_section(document, "Conditions", pseudo).conditions,
+        ..parse_section(document, "Parameters", pseudo)
     };
 
     let conditions = known_conditions(&template, parameters, pseudo);
     let lookups = Lookups::default();
     let scope = Scope::before_deploy(&template, parameters, &conditions, pseudo, &lookups);
     evaluate(expression, &scope).as_plain().map(str::to_owned)
+}
+
+/// Parses one section by itself, because another one may be incomplete without its macro. Returns an empty template if that fails.
+fn parse_section(document: &Map<String, Value>, section: &str, pseudo: &PseudoParameters) -> Template {
+    let mut only_section = Map::new();
+    if let Some(entries) = document.get(section) {
+        only_section.insert(section.to_owned(), entries.clone());
+    }
+    Template::parse(Value::Object(only_section).to_string().as_bytes(), &pseudo.stack_name)
+        .unwrap_or_default()
 }
 
 /// Evaluates an expression. A function call that fails becomes an unknown value, and the values beside it stay known.

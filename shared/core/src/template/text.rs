@@ -59,16 +59,21 @@ impl TextBuilder {
             self.finished.push(Piece::Plain(plain));
             return;
         }
-        let is_from_template = |part: Range<usize>| {
-            from_template.iter().any(|range| range.start <= part.start && part.end <= range.end)
-        };
-        self.finished.append(dynamic_reference::pieces_with(&plain, |token| {
+        let pieces = dynamic_reference::pieces_with(&plain, |token| {
             let Range { start, end } = token.range;
-            let is_reference =
-                is_from_template(start..start + HEAD.len()) && is_from_template(end - TAIL.len()..end);
-            is_reference.then(|| token.piece())
-        }));
+            let is_begun_by_template = is_within_any(&(start..start + HEAD.len()), &from_template);
+            let is_ended_by_template = is_within_any(&(end - TAIL.len()..end), &from_template);
+
+            // Without a piece, the text that looks like a dynamic reference stays plain.
+            (is_begun_by_template && is_ended_by_template).then(|| token.piece())
+        });
+        self.finished.append(pieces);
     }
+}
+
+/// Whether one of the ranges contains the whole `part`.
+fn is_within_any(part: &Range<usize>, ranges: &[Range<usize>]) -> bool {
+    ranges.iter().any(|range| range.start <= part.start && part.end <= range.end)
 }
 
 #[cfg(test)]

@@ -123,7 +123,7 @@ pub struct StackTree<'t> {
     import_depth: Cell<usize>,
 }
 
-/// One stack of a tree.
+/// One stack of a tree. It is *opened*: its loops are expanded, and its conditions are decided.
 pub struct OpenedStack<'t> {
     pub key: RecordKey,
     pub template: Cow<'t, Template>,
@@ -164,6 +164,7 @@ impl<'t> StackTree<'t> {
 
         // The stacks of the tree may import from each other. That can be resolved only now that all of them are open.
         tree.exports = tree.find_exports();
+        // A *late name* is an export name that depends on a resource, and so is not known yet.
         tree.link_late_names();
         Ok(tree)
     }
@@ -207,35 +208,42 @@ impl<'t> StackTree<'t> {
         let mut errors = Vec::new();
         for (logical_id, _) in stack.nested_resources() {
             let path = path.child(logical_id);
-            let Some(nested) = stack.nested.get(logical_id) else {
-                errors.push(missing_template(&stack.key, logical_id));
-                continue;
-            };
-            let key = path.record_key(self.root.key);
-            let pseudo = PseudoParameters {
-                // Names of resources may contain this name, but no `~` (requirement T11).
-                stack_name: key.stack.flattened(),
-                stack_id: stack_id(&path),
-                ..self.root.pseudo.clone()
-            };
-            let evaluated =
-                self.bind_nested(&path, &nested.template, ValueSources::before(imports)).and_then(|bound| {
-                    let template = nested.template.expand(&bound, &pseudo)?;
-                    let conditions = conditions(&template, &bound, &pseudo)?;
-                    Ok((template, conditions))
-                });
-            match evaluated {
-                Ok((template, conditions)) => {
-                    let stack = OpenedStack { key, template, nested: &nested.nested, pseudo, conditions };
-                    opened.push((path, stack));
-                }
+            match self.open_nested(stack, logical_id, &path, imports, stack_id) {
+                Ok(nested_stack) => opened.push((path, nested_stack)),
                 Err(error) => errors.push(error),
             }
         }
         Error::all(errors)?;
+
         let paths = opened.iter().map(|(path, _)| path.clone()).collect();
         self.stacks.extend(opened);
         Ok(paths)
+    }
+
+    /// Expands the loops and decides the conditions of the nested stack at `path`, which is the resource `logical_id` of `parent`.
+    fn open_nested(
+        &self,
+        parent: &OpenedStack<'t>,
+        logical_id: &LogicalId,
+        path: &StackPath,
+        imports: &dyn Imports,
+        stack_id: &dyn Fn(&StackPath) -> String,
+    ) -> Result<OpenedStack<'t>> {
+        let Some(child) = parent.nested.get(logical_id) else {
+            return Err(missing_template(&parent.key, logical_id));
+        };
+        let key = path.record_key(self.root.key);
+        let pseudo = PseudoParameters {
+            // Names of resources may contain this name, but no `~` (requirement T11).
+            stack_name: key.stack.flattened(),
+            stack_id: stack_id(path),
+            ..self.root.pseudo.clone()
+        };
+
+        let bound = self.bind_nested(path, &child.template, ValueSources::before(imports))?;
+        let template = child.template.expand(&bound, &pseudo)?;
+        let conditions = conditions(&template, &bound, &pseudo)?;
+        Ok(OpenedStack { key, template, nested: &child.nested, pseudo, conditions })
     }
 
     /// Returns the opened stacks with their paths. Parents come before their children, and the path of the
@@ -267,8 +275,8 @@ impl<'t> StackTree<'t> {
     /// Returns the addresses of the resources that a resource names in `DependsOn`.
     pub fn depends_on(&self, address: &ResourceAddress) -> Vec<ResourceAddress> {
         let (path, _) = address.parts();
-        let declared_ids = self.resource(address).map(|(_, resource)| resource.depends_on.iter());
-        declared_ids.into_iter().flatten().map(|logical_id| path.join(logical_id)).collect()
+        let Some((_, resource)) = self.resource(address) else { return Vec::new() };
+        resource.depends_on.iter().map(|logical_id| path.join(logical_id)).collect()
     }
 
     /// Returns the parameters of the stack at a path. Those of a nested stack get the values that its parent
@@ -306,9 +314,8 @@ impl<'t> StackTree<'t> {
         template: &Template,
         sources: ValueSources<'_>,
     ) -> Result<BoundParameters> {
-        let Node::Map(passed) =
-            self.stack_property(path, "Parameters", sources)?.unwrap_or(Node::Map(IndexMap::new()))
-        else {
+        let parameters_property = self.stack_property(path, "Parameters", sources)?;
+        let Node::Map(passed) = parameters_property.unwrap_or(Node::Map(IndexMap::new())) else {
             let (parent, logical_id) = path.address().parts();
             let message = format!("the `Parameters` of nested stack `{logical_id}` must be an object");
             let location = TemplateLocation::stack(self.stack(&parent)?.key.stack.as_str()).at(logical_id);
@@ -329,11 +336,8 @@ impl<'t> StackTree<'t> {
     ) -> Result<Option<Node>> {
         let (parent, logical_id) = path.address().parts();
         let stack = self.stack(&parent)?;
-        let Some(expression) =
-            stack.template.resources.get(&logical_id).and_then(|resource| resource.properties.get(name))
-        else {
-            return Ok(None);
-        };
+        let Some(resource) = stack.template.resources.get(&logical_id) else { return Ok(None) };
+        let Some(expression) = resource.properties.get(name) else { return Ok(None) };
         let location = stack.template.properties_location(&logical_id).down(name);
         self.scope(&parent, sources, |scope| evaluate(expression, scope, &location)).map(Some)
     }
@@ -391,12 +395,15 @@ impl<'t> StackTree<'t> {
     ) -> Result<IndexMap<String, OutputValue>> {
         let outputs = self.scope(path, sources, outputs)?;
         let stack = self.stack(path)?.key.stack.as_str();
-        let check_asset_references = |(name, output): (&String, &OutputValue)| {
-            self.root.assets.check_references(&output.value, &|| {
-                TemplateLocation::stack(stack).down("Outputs").down(name.as_str()).down("Value")
-            })
-        };
-        Error::all(outputs.iter().map(check_asset_references).filter_map(Result::err).collect())?;
+
+        let mut errors = Vec::new();
+        for (name, output) in &outputs {
+            let location = || output_value_location(stack, name);
+            if let Err(error) = self.root.assets.check_references(&output.value, &location) {
+                errors.push(error);
+            }
+        }
+        Error::all(errors)?;
         Ok(outputs)
     }
 
@@ -414,8 +421,9 @@ impl<'t> StackTree<'t> {
             return Ok(self.root.tags.clone());
         }
         let mut tags = self.tags(&path.address().stack(), sources)?;
-        let declared_tags = self.stack_property(path, "Tags", sources)?.map(|tags| tags.preview());
-        for tag in declared_tags.iter().filter_map(Value::as_array).flatten() {
+        let Some(tags_property) = self.stack_property(path, "Tags", sources)? else { return Ok(tags) };
+        let Value::Array(own_tags) = tags_property.preview() else { return Ok(tags) };
+        for tag in &own_tags {
             if let Some(name) = tag["Key"].as_str() {
                 tags.insert(name.to_owned(), tag["Value"].clone());
             }
@@ -467,39 +475,33 @@ impl<'t> StackTree<'t> {
     /// # Errors
     /// Returns the errors of [`check()`] for all stacks at once.
     pub fn check(&self, sources: ValueSources<'_>) -> Result<()> {
-        let check_stack = |path: &StackPath, stack: &OpenedStack<'_>| {
-            let bound = self.parameters(path, ValueSources::before(sources.imports))?;
-            check(&stack.template, &bound, &stack.conditions, &stack.pseudo, self.root.lookups)
-        };
-
         let mut errors = Vec::new();
         for (path, stack) in &self.stacks {
-            if let Err(error) = check_stack(path, stack) {
+            if let Err(error) = self.check_stack(path, stack, sources.imports) {
                 errors.push(error);
             }
         }
         Error::all(errors)
     }
 
+    fn check_stack(&self, path: &StackPath, stack: &OpenedStack<'_>, imports: &dyn Imports) -> Result<()> {
+        let bound = self.parameters(path, ValueSources::before(imports))?;
+        check(&stack.template, &bound, &stack.conditions, &stack.pseudo, self.root.lookups)
+    }
+
     /// Evaluates the attribute `Outputs.X` of the nested stack at a path.
     fn nested_output(&self, path: &StackPath, attribute: &str, sources: ValueSources<'_>) -> Result<Node> {
-        let logical_id = path.address().logical_id();
         let Some(stack) = self.stacks.get(path) else {
             // The stack has not been opened, so its output is unknown.
             return Ok(pending(&path.address(), Some(attribute)));
         };
         let name = attribute.strip_prefix(OUTPUTS_PREFIX).unwrap_or_default();
-        let declared_output = stack.template.outputs.get(name);
-        let Some(output) =
-            declared_output.filter(|output| is_condition_met(output.condition.as_deref(), &stack.conditions))
-        else {
-            let message = format!("nested stack `{logical_id}` has no attribute `{attribute}`");
-            let error = Error::new(Code::UnresolvedReference, message).detail("logicalId", logical_id);
-            let names: Vec<String> =
-                stack.template.outputs.keys().map(|name| format!("{OUTPUTS_PREFIX}{name}")).collect();
-            return Err(error.suggest(attribute, names.iter().map(String::as_str)));
-        };
-        self.evaluate_output(path, name, &output.value, sources)
+        match stack.template.outputs.get(name) {
+            Some(output) if is_condition_met(output.condition.as_deref(), &stack.conditions) => {
+                self.evaluate_output(path, name, &output.value, sources)
+            }
+            _ => Err(missing_output(path, &stack.template, attribute)),
+        }
     }
 
     /// Evaluates one output of the stack at a path.
@@ -516,7 +518,7 @@ impl<'t> StackTree<'t> {
         sources: ValueSources<'_>,
     ) -> Result<Node> {
         let stack = self.stack(path)?.key.stack.as_str();
-        let location = TemplateLocation::stack(stack).down("Outputs").down(name).down("Value");
+        let location = output_value_location(stack, name);
         let node = self.scope(path, sources, |scope| evaluate(value, scope, &location))?;
         node.scalar_text().map(Node::Text).ok_or_else(|| {
             let message = format!("the value of output `{name}` must be a string");
@@ -533,6 +535,20 @@ impl OpenedStack<'_> {
     pub fn nested_resources(&self) -> impl Iterator<Item = (&LogicalId, &Resource)> {
         self.template.active_resources(&self.conditions).filter(|(_, resource)| resource.type_name == NESTED)
     }
+}
+
+/// Returns the place of an output's value, for errors.
+fn output_value_location(stack: &str, output: &str) -> TemplateLocation {
+    TemplateLocation::stack(stack).down("Outputs").down(output).down("Value")
+}
+
+/// Returns the error for an `Fn::GetAtt` of an output that the nested stack at `path` does not have.
+fn missing_output(path: &StackPath, template: &Template, attribute: &str) -> Error {
+    let logical_id = path.address().logical_id();
+    let message = format!("nested stack `{logical_id}` has no attribute `{attribute}`");
+    let error = Error::new(Code::UnresolvedReference, message).detail("logicalId", logical_id);
+    let names: Vec<String> = template.outputs.keys().map(|name| format!("{OUTPUTS_PREFIX}{name}")).collect();
+    error.suggest(attribute, names.iter().map(String::as_str))
 }
 
 /// Returns the error for a nested stack whose template is not in the cloud assembly.
@@ -556,10 +572,8 @@ struct StackResources<'r, 't> {
 
 impl StackResources<'_, '_> {
     fn is_nested_stack(&self, logical_id: &str) -> bool {
-        let stack = self.tree.stacks.get(self.path);
-        stack
-            .and_then(|stack| stack.template.resources.get(logical_id))
-            .is_some_and(|resource| resource.type_name == NESTED)
+        let Some(stack) = self.tree.stacks.get(self.path) else { return false };
+        stack.template.resources.get(logical_id).is_some_and(|resource| resource.type_name == NESTED)
     }
 }
 

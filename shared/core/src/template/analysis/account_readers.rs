@@ -5,7 +5,7 @@
 //!
 //! Source: the templates that aws-cdk-lib 2.278.0 writes for a weak reference between two accounts.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::template::Template;
 
@@ -32,21 +32,25 @@ pub(crate) fn admitting_cdkd(template: &[u8]) -> Option<Vec<u8>> {
     // Most templates have no reader role, and need not be parsed.
     memchr::memmem::find(template, READER_ROLE.as_bytes())?;
     let mut template: Value = serde_json::from_slice(template).ok()?;
-    let resources = template.get_mut("Resources")?.as_object_mut().into_iter().flat_map(Map::values_mut);
+
     let mut is_changed = false;
-    for role in resources.filter(|resource| is_reader_role(&resource["Properties"])) {
-        let statements = role["Properties"]["AssumeRolePolicyDocument"].get_mut("Statement");
-        for statement in statements.and_then(Value::as_array_mut).into_iter().flatten() {
-            is_changed |= admit_cdkd(statement).is_some();
+    for resource in template.get_mut("Resources")?.as_object_mut()?.values_mut() {
+        if !is_reader_role(&resource["Properties"]) {
+            continue;
+        }
+        let trust_policy = &mut resource["Properties"]["AssumeRolePolicyDocument"];
+        let Some(Value::Array(statements)) = trust_policy.get_mut("Statement") else { continue };
+        for statement in statements {
+            is_changed |= try_to_admit_cdkd(statement);
         }
     }
     is_changed.then(|| template.to_string().into_bytes())
 }
 
-/// Changes one statement of a trust policy. Returns `None` and changes nothing if the statement does not have the form that CDK writes.
-fn admit_cdkd(statement: &mut Value) -> Option<()> {
+/// Changes one statement of a trust policy. Returns false and changes nothing if the statement does not have the form that CDK writes.
+fn try_to_admit_cdkd(statement: &mut Value) -> bool {
     if statement["Effect"] != "Allow" || statement.get("Condition").is_some() {
-        return None;
+        return false;
     }
     let principals = match &statement["Principal"]["AWS"] {
         Value::Array(several) => several.clone(),
@@ -57,8 +61,7 @@ fn admit_cdkd(statement: &mut Value) -> Option<()> {
     let mut accounts = Vec::new();
     let mut roles = Vec::new();
     for principal in &principals {
-        let arn = principal.get("Fn::Sub").unwrap_or(principal).as_str()?;
-        let (arn_up_to_account, _) = arn.split_once(":role/")?;
+        let Some(arn_up_to_account) = role_arn_up_to_account(principal) else { return false };
         let root = json!({ "Fn::Sub": format!("{arn_up_to_account}:root") });
         roles.push(principal.clone());
         if !accounts.contains(&root) {
@@ -69,7 +72,14 @@ fn admit_cdkd(statement: &mut Value) -> Option<()> {
 
     statement["Principal"]["AWS"] = accounts.into();
     statement["Condition"] = json!({ "ArnLike": { "aws:PrincipalArn": roles } });
-    Some(())
+    true
+}
+
+/// Returns `arn:aws:iam::111122223333` for the ARN of a role of that account, which may be inside an `Fn::Sub`.
+fn role_arn_up_to_account(principal: &Value) -> Option<&str> {
+    let arn = principal.get("Fn::Sub").unwrap_or(principal).as_str()?;
+    let (up_to_account, _role_name) = arn.split_once(":role/")?;
+    Some(up_to_account)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use super::reads::CrossStackCall;
-use crate::error::{Code, Error};
+use crate::error::{Code, Error, Result};
 use crate::name::LogicalId;
 use crate::secrets::{dynamic_reference, reference};
 use crate::template::intrinsic;
@@ -83,17 +83,19 @@ impl<'t> Analyzer<'t> {
             Value::Array(items) => self.visit_list(items, at),
             Value::Object(map) => match intrinsic::call(map) {
                 None => self.visit_map(map, at),
-                Some(Call { name, argument }) => {
-                    let at = at.key(name);
-                    match intrinsic::find(name) {
-                        Some(function) if matches!(function.evaluate, Evaluate::Condition(_)) => {
-                            self.errors.push(intrinsic::only_in_conditions(name, &at));
-                        }
-                        Some(function) => (function.analyze)(argument, self, &at),
-                        None => self.errors.push(intrinsic::unsupported(name, &at)),
-                    }
-                }
+                Some(Call { name, argument }) => self.visit_call(name, argument, &at.key(name)),
             },
+        }
+    }
+
+    /// Visits a call of the intrinsic function `name` in a place where a value is expected, and not a condition.
+    fn visit_call(&mut self, name: &str, argument: &'t Value, at: &Path<'_>) {
+        match intrinsic::find(name) {
+            Some(function) if matches!(function.evaluate, Evaluate::Condition(_)) => {
+                self.errors.push(intrinsic::only_in_conditions(name, at));
+            }
+            Some(function) => (function.analyze)(argument, self, at),
+            None => self.errors.push(intrinsic::unsupported(name, at)),
         }
     }
 
@@ -135,7 +137,9 @@ impl<'t> Analyzer<'t> {
     pub(crate) fn visit_string(&mut self, text: &str, at: &Path<'_>) {
         let Some(service) = dynamic_reference::begins(text) else { return };
         if matches!(self.context, Context::Value | Context::ExportName) {
-            self.errors.extend(reference::check(text).err().map(|error| error.location(&at.location())));
+            if let Err(error) = reference::check(text) {
+                self.errors.push(error.location(&at.location()));
+            }
             return;
         }
         let head = format!("{}{service}:", dynamic_reference::HEAD);
@@ -199,43 +203,27 @@ impl<'t> Analyzer<'t> {
 
     /// Collects a resource whose id or attribute is used, or reports why it cannot be used here.
     pub(crate) fn visit_resource(&mut self, logical_id: &'t str, fragment: &str, at: &Path<'_>) {
-        let error = match self.template.resources.get_key_value(logical_id) {
-            None => unknown_name(self.template, logical_id, at),
-            Some(_) if self.context == Context::ExportName => Error::new(
-                Code::InvalidTemplate,
-                format!("the name of an export cannot depend on a resource: `{logical_id}`"),
-            )
-            .hint(
-                "export names must be known before the deploy; build the name from literals, parameters \
-                 or the stack name",
-            ),
-            Some(_) if self.context == Context::Condition => Error::new(
-                Code::InvalidIntrinsic,
-                format!("a condition cannot depend on a resource: `{logical_id}`"),
-            )
-            .hint("use only parameters, mappings and other conditions in it"),
-            Some(_) if matches!(self.context, Context::ReadArgument | Context::LiteralReadArgument) => {
-                Error::new(
-                    Code::InvalidIntrinsic,
-                    format!(
-                        "an argument of `Fn::ImportValue` or `Fn::GetStackOutput` cannot depend on a \
-                         resource: `{logical_id}`"
-                    ),
-                )
-                .hint("values of other stacks are read before the deploy; use a literal instead")
-            }
-            Some((logical_id, resource)) => {
-                if !self.taken {
-                    return;
-                }
-                if is_condition_met(resource.condition.as_deref(), self.conditions) {
-                    self.references.push(logical_id);
-                    return;
-                }
-                does_not_exist(logical_id, resource.condition.as_deref(), at)
-            }
+        if let Err(error) = self.collect_reference(logical_id, at) {
+            self.errors.push(error.detail("fragment", fragment).location(&at.location()));
+        }
+    }
+
+    /// Adds a resource to `references` if the expression will be evaluated.
+    fn collect_reference(&mut self, logical_id: &str, at: &Path<'_>) -> Result<()> {
+        let Some((declared_id, resource)) = self.template.resources.get_key_value(logical_id) else {
+            return Err(unknown_name(self.template, logical_id, at));
         };
-        self.errors.push(error.detail("fragment", fragment).location(&at.location()));
+        require_context_allows_resource(self.context, logical_id)?;
+        if !self.taken {
+            return Ok(());
+        }
+
+        let condition = resource.condition.as_deref();
+        if !is_condition_met(condition, self.conditions) {
+            return Err(does_not_exist(logical_id, condition, at));
+        }
+        self.references.push(declared_id);
+        Ok(())
     }
 
     /// Returns whether a condition is true, or `None` if it is not decided.
@@ -245,6 +233,33 @@ impl<'t> Analyzer<'t> {
 
     pub fn context(&self) -> Context {
         self.context
+    }
+}
+
+/// Refuses a reference to a resource in a context whose value must be known before the deploy.
+fn require_context_allows_resource(context: Context, logical_id: &str) -> Result<()> {
+    match context {
+        Context::Value => Ok(()),
+        Context::ExportName => {
+            let message = format!("the name of an export cannot depend on a resource: `{logical_id}`");
+            Err(Error::new(Code::InvalidTemplate, message).hint(
+                "export names must be known before the deploy; build the name from literals, parameters \
+                 or the stack name",
+            ))
+        }
+        Context::Condition => {
+            let message = format!("a condition cannot depend on a resource: `{logical_id}`");
+            Err(Error::new(Code::InvalidIntrinsic, message)
+                .hint("use only parameters, mappings and other conditions in it"))
+        }
+        Context::ReadArgument | Context::LiteralReadArgument => {
+            let message = format!(
+                "an argument of `Fn::ImportValue` or `Fn::GetStackOutput` cannot depend on a \
+                 resource: `{logical_id}`"
+            );
+            Err(Error::new(Code::InvalidIntrinsic, message)
+                .hint("values of other stacks are read before the deploy; use a literal instead"))
+        }
     }
 }
 

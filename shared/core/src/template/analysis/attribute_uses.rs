@@ -24,36 +24,47 @@ impl AttributeUses {
     /// Searches the stack of the resource. If that passes the attribute to a nested stack, all stacks of the tree are searched.
     pub fn find(tree: &StackTree<'_>, address: &ResourceAddress, attribute: &str) -> Self {
         let (owning_path, logical_id) = address.parts();
-
-        // The two forms in which `Fn::GetAtt` and `Fn::Sub` name the attribute: `["Id","Attribute"]` and `Id.Attribute`.
-        let spellings = [json!([logical_id, attribute]).to_string(), format!("{logical_id}.{attribute}")];
-        let mentions_attribute =
-            |text: &str| spellings.iter().any(|spelling| text.contains(spelling.as_str()));
+        let spellings = Spellings {
+            as_list: json!([logical_id, attribute]).to_string(),
+            with_dot: format!("{logical_id}.{attribute}"),
+        };
 
         let mut uses = Self::default();
         let Ok(owning_stack) = tree.stack(&owning_path) else { return uses };
+        uses.search(&owning_stack.template, &spellings, &|text| spellings.occur_in(text));
+
         let is_passed_on = owning_stack
             .nested_resources()
-            .any(|(_, nested)| mentions_attribute(&nested.properties.to_string()));
-        if is_passed_on {
-            // The parameter may be a list.
-            uses.delimiters.insert(",".to_owned());
+            .any(|(_, nested)| spellings.occur_in(&nested.properties.to_string()));
+        if !is_passed_on {
+            return uses;
         }
 
-        for (path, stack) in tree.stacks().filter(|(path, _)| is_passed_on || *path == owning_path) {
-            let may_contain_attribute = |text: &str| {
-                if path == owning_path {
-                    return mentions_attribute(text);
-                }
+        // The parameter that receives the attribute may be a list.
+        uses.delimiters.insert(",".to_owned());
+        for (path, stack) in tree.stacks() {
+            if *path != owning_path {
                 // In another stack, any parameter may carry the attribute.
-                stack.template.parameters.keys().any(|name| text.contains(name.as_str()))
-            };
-            for expression in expressions(&stack.template) {
-                uses.add_delimiters(expression, &may_contain_attribute);
-                uses.names_secret |= dynamic_references(&expression.to_string()).any(mentions_attribute);
+                uses.search(&stack.template, &spellings, &|text| {
+                    mentions_any_parameter(text, &stack.template)
+                });
             }
         }
         uses
+    }
+
+    /// Adds the uses in one template. `may_contain_attribute` gets the JSON text of the input of an `Fn::Split`.
+    fn search(
+        &mut self,
+        template: &Template,
+        spellings: &Spellings,
+        may_contain_attribute: &dyn Fn(&str) -> bool,
+    ) {
+        for expression in expressions(template) {
+            self.add_delimiters(expression, may_contain_attribute);
+            self.names_secret |=
+                dynamic_references(&expression.to_string()).any(|content| spellings.occur_in(content));
+        }
     }
 
     /// Collects the delimiter of each `Fn::Split` in an expression whose input may contain the attribute.
@@ -80,6 +91,25 @@ impl AttributeUses {
     }
 }
 
+/// The two forms in which `Fn::GetAtt` and `Fn::Sub` name the attribute.
+struct Spellings {
+    /// `["Id","Attribute"]`
+    as_list: String,
+    /// `Id.Attribute`
+    with_dot: String,
+}
+
+impl Spellings {
+    fn occur_in(&self, text: &str) -> bool {
+        text.contains(self.as_list.as_str()) || text.contains(self.with_dot.as_str())
+    }
+}
+
+fn mentions_any_parameter(text: &str, template: &Template) -> bool {
+    template.parameters.keys().any(|name| text.contains(name.as_str()))
+}
+
+/// Returns the properties of all resources and the values of all outputs.
 fn expressions(template: &Template) -> impl Iterator<Item = &Value> {
     let properties = template.resources.values().map(|resource| &resource.properties);
     properties.chain(template.outputs.values().map(|output| &output.value))

@@ -24,7 +24,8 @@ use crate::template::sections::outputs::evaluate_output;
 use crate::template::sections::rules;
 use crate::template::syntax::path::Path;
 use crate::template::{
-    BoundParameters, Lookups, PseudoParameters, Resource, Resources, Scope, Template, is_condition_met,
+    BoundParameters, Lookups, Output, PseudoParameters, Resource, Resources, Scope, Template,
+    is_condition_met,
 };
 use crate::value::{Node, Reason};
 
@@ -50,7 +51,7 @@ pub fn check(
     // Look-ups for properties and outputs are made when the plan evaluates them.
     let lookups = Lookups::default();
     let scope = Scope {
-        resources: &Undeployed(template),
+        resources: &UndeployedResources { template },
         imports: &UnknownImports,
         ..Scope::before_deploy(template, bound, conditions, pseudo, &lookups)
     };
@@ -71,19 +72,20 @@ pub fn check(
 /// Refuses the macros in the section `Transform` that cdkd does not support.
 fn check_macros(template: &Template, stack_location: &TemplateLocation) -> Vec<Error> {
     let location = stack_location.down("Transform");
-    template
-        .transform
-        .iter()
-        // cdkd evaluates the functions of this transform like all others.
-        .filter(|name| *name != "AWS::LanguageExtensions" && !is_supported_macro(name))
-        .map(|name| {
-            let message = format!("the macro `{name}` is not supported by this version of cdkd");
-            Error::new(Code::UnsupportedIntrinsic, message)
-                .hint(DEPLOY_WITH_CLOUDFORMATION)
-                .detail("fragment", name.as_str())
-                .location(&location)
-        })
-        .collect()
+    let mut errors = Vec::new();
+    for name in &template.transform {
+        // cdkd evaluates the functions of `AWS::LanguageExtensions` like all others.
+        if name == "AWS::LanguageExtensions" || is_supported_macro(name) {
+            continue;
+        }
+        let message = format!("the macro `{name}` is not supported by this version of cdkd");
+        let error = Error::new(Code::UnsupportedIntrinsic, message)
+            .hint(DEPLOY_WITH_CLOUDFORMATION)
+            .detail("fragment", name.as_str())
+            .location(&location);
+        errors.push(error);
+    }
+    errors
 }
 
 /// Refuses a resource that has the name of a parameter, because a `Ref` would mean either of them.
@@ -100,15 +102,17 @@ fn check_names(template: &Template, stack_location: &TemplateLocation) -> Vec<Er
 }
 
 /// Checks the form of dynamic references in the values of parameters.
-fn check_references_in_parameters<'b>(
-    bound: &'b BoundParameters,
-    stack_location: &TemplateLocation,
-) -> impl Iterator<Item = Error> + use<'b> {
+fn check_references_in_parameters(bound: &BoundParameters, stack_location: &TemplateLocation) -> Vec<Error> {
     let location = stack_location.down("Parameters");
-    bound.values.iter().filter_map(move |(name, value)| {
-        let errors = value.secrets().into_iter().filter_map(|secret| reference::check(&secret.token).err());
-        Error::all(errors.collect()).err().map(|error| error.location(&location.down(name.as_str())))
-    })
+    let mut errors = Vec::new();
+    for (name, value) in &bound.values {
+        let malformed =
+            value.secrets().into_iter().filter_map(|secret| reference::check(&secret.token).err());
+        if let Err(error) = Error::all(malformed.collect()) {
+            errors.push(error.location(&location.down(name.as_str())));
+        }
+    }
+    errors
 }
 
 /// Refuses dynamic references in mappings. Nothing else can be wrong there, because the parser lets only
@@ -147,21 +151,10 @@ fn check_resource<'t>(
     if let Some(condition) = &resource.condition {
         analyzer.visit_condition_name(condition, &here.key("Condition"));
     }
-    for target in &resource.depends_on {
-        if !template.resources.contains_key(target.as_str()) {
-            let error = unknown_name(template, target, &here.key("DependsOn"));
-            analyzer.errors.push(error.detail("fragment", target.as_str()));
-        }
-    }
+    analyzer.errors.extend(check_depends_on(resource, template, &here));
     if is_deployed {
-        analyzer.errors.extend(unsupported_policies(resource, &here));
-        analyzer.errors.extend(missing_macro(resource).map(|(property, name)| {
-            let message =
-                format!("`{property}` needs the transform `{name}`, which the template does not declare");
-            Error::new(Code::InvalidTemplate, message)
-                .hint(format!("add it to the stack with `Stack.of(this).addTransform('{name}')`"))
-                .location(&here.key("Properties").key(property).location())
-        }));
+        analyzer.errors.extend(check_policies(resource, &here));
+        analyzer.errors.extend(check_needed_macro(resource, &here));
     }
 
     // The form of the properties is checked even if the resource does not exist, but then its references are not collected.
@@ -171,11 +164,8 @@ fn check_resource<'t>(
         graph.add(template, scope.conditions, logical_id, &analyzer.references);
     }
 
-    let mut errors = analyzer.errors;
     // Evaluating a malformed expression would report the same errors again.
-    if errors.is_empty() {
-        analyzer.cross_stack_calls.iter().for_each(|call| call.check(scope, &mut errors));
-    }
+    let mut errors = finish_analysis(analyzer, scope);
     if errors.is_empty()
         && is_deployed
         && let Some(properties) = resource.properties.as_object()
@@ -187,27 +177,64 @@ fn check_resource<'t>(
     errors
 }
 
+/// Returns the errors that an analyzer has found. If there are none, it evaluates the arguments of the calls that read from other stacks,
+/// and returns their errors.
+fn finish_analysis(analyzer: Analyzer<'_>, scope: &Scope<'_>) -> Vec<Error> {
+    let mut errors = analyzer.errors;
+    if errors.is_empty() {
+        for call in &analyzer.cross_stack_calls {
+            call.check(scope, &mut errors);
+        }
+    }
+    errors
+}
+
+/// Refuses the names in `DependsOn` that are no resources of the template.
+fn check_depends_on(resource: &Resource, template: &Template, here: &Path<'_>) -> Vec<Error> {
+    let mut errors = Vec::new();
+    for target in &resource.depends_on {
+        if !template.resources.contains_key(target.as_str()) {
+            let error = unknown_name(template, target, &here.key("DependsOn"));
+            errors.push(error.detail("fragment", target.as_str()));
+        }
+    }
+    errors
+}
+
 /// Refuses the parts of `UpdatePolicy` and `CreationPolicy` that cdkd does not support (requirement T20).
-fn unsupported_policies<'r>(
-    resource: &'r Resource,
-    here: &'r Path<'r>,
-) -> impl Iterator<Item = Error> + use<'r> {
+fn check_policies(resource: &Resource, here: &Path<'_>) -> Vec<Error> {
     let policies = [("UpdatePolicy", &resource.update_policy), ("CreationPolicy", &resource.creation_policy)];
-    policies.into_iter().flat_map(move |(attribute, policy)| {
-        let parts = policy.as_object().into_iter().flat_map(|parts| parts.keys());
-        parts.filter(move |part| !is_supported(resource, attribute, part)).map(move |part| {
+    let mut errors = Vec::new();
+    for (attribute, policy) in policies {
+        let Some(parts) = policy.as_object() else { continue };
+        for part in parts.keys() {
+            if is_supported(resource, attribute, part) {
+                continue;
+            }
             let message = format!(
                 "`{part}` in the `{attribute}` of a resource is not supported by this version of cdkd"
             );
-            Error::new(Code::UnsupportedIntrinsic, message)
+            let error = Error::new(Code::UnsupportedIntrinsic, message)
                 .hint(DEPLOY_WITH_CLOUDFORMATION)
                 .detail("fragment", part.as_str())
-                .location(&here.key(attribute).key(part).location())
-        })
-    })
+                .location(&here.key(attribute).key(part).location());
+            errors.push(error);
+        }
+    }
+    errors
 }
 
-/// Checks the value and the export name of each output whose condition is true.
+/// Refuses a resource with a property that needs a macro which the template does not declare.
+fn check_needed_macro(resource: &Resource, here: &Path<'_>) -> Option<Error> {
+    let (property, name) = missing_macro(resource)?;
+    let message = format!("`{property}` needs the transform `{name}`, which the template does not declare");
+    let error = Error::new(Code::InvalidTemplate, message)
+        .hint(format!("add it to the stack with `Stack.of(this).addTransform('{name}')`"))
+        .location(&here.key("Properties").key(property).location());
+    Some(error)
+}
+
+/// Checks that the condition of each output exists, and checks the outputs whose condition is true.
 fn check_outputs(scope: &Scope<'_>, stack_location: &TemplateLocation) -> Vec<Error> {
     let template = scope.template;
     let location = stack_location.down("Outputs");
@@ -220,26 +247,38 @@ fn check_outputs(scope: &Scope<'_>, stack_location: &TemplateLocation) -> Vec<Er
         {
             errors.push(unknown_condition(template, condition, &here.key("Condition")));
         }
-        if !is_condition_met(output.condition.as_deref(), scope.conditions) {
-            continue;
+        if is_condition_met(output.condition.as_deref(), scope.conditions) {
+            errors.extend(check_output(name, output, scope, &location));
         }
-        let mut analyzer = Analyzer::new(template, scope.conditions, Context::Value);
-        analyzer.visit_expression(&output.value, &here.key("Value"));
-        let mut output_errors = analyzer.errors;
-        if output_errors.is_empty() {
-            analyzer.cross_stack_calls.iter().for_each(|call| call.check(scope, &mut output_errors));
-        }
-        // A literal name is used as it is, even if it looks like a dynamic reference (requirement E3).
-        if let Some(export_name) = output.export_name.as_ref().filter(|export_name| !export_name.is_string())
-        {
-            let mut analyzer = Analyzer::new(template, scope.conditions, Context::ExportName);
-            analyzer.visit_expression(export_name, &here.key("Export").key("Name"));
-            output_errors.append(&mut analyzer.errors);
-        }
-        if output_errors.is_empty() {
-            output_errors.extend(evaluate_output(name, output, scope, &location.down(name.as_str())).err());
-        }
-        errors.append(&mut output_errors);
+    }
+    errors
+}
+
+/// Checks the value and the export name of one output. `section_location` is the place of the section `Outputs`.
+fn check_output(
+    name: &str,
+    output: &Output,
+    scope: &Scope<'_>,
+    section_location: &TemplateLocation,
+) -> Vec<Error> {
+    let section_path = Path::Root(section_location);
+    let here = section_path.key(name);
+
+    let mut analyzer = Analyzer::new(scope.template, scope.conditions, Context::Value);
+    analyzer.visit_expression(&output.value, &here.key("Value"));
+    let mut errors = finish_analysis(analyzer, scope);
+
+    // A literal name is used as it is, even if it looks like a dynamic reference (requirement E3).
+    if let Some(export_name) = &output.export_name
+        && !export_name.is_string()
+    {
+        let mut analyzer = Analyzer::new(scope.template, scope.conditions, Context::ExportName);
+        analyzer.visit_expression(export_name, &here.key("Export").key("Name"));
+        errors.append(&mut analyzer.errors);
+    }
+
+    if errors.is_empty() {
+        errors.extend(evaluate_output(name, output, scope, &section_location.down(name)).err());
     }
     errors
 }
@@ -263,15 +302,17 @@ pub(crate) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Nod
 }
 
 /// The resources of a template before its deploy. Their types say which attributes they will have.
-struct Undeployed<'t>(&'t Template);
+struct UndeployedResources<'t> {
+    template: &'t Template,
+}
 
-impl Resources for Undeployed<'_> {
+impl Resources for UndeployedResources<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
         UnknownResources.reference(address)
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
-        if let Some(resource) = self.0.resources.get(address.as_str())
+        if let Some(resource) = self.template.resources.get(address.as_str())
             && let Some(schema) = schema_with_attributes(&resource.type_name)
             && !schema.may_have_attribute(name, &resource.properties)
         {

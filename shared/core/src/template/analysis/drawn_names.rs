@@ -59,65 +59,81 @@ pub fn find(
     let mut drawn_names = Vec::new();
 
     for (stack, template) in templates {
-        for (logical_id, resource) in
-            entries_of(&template["Resources"]).filter(|(id, _)| must_stay(stack, id))
-        {
-            let Some(schema) = resource["Type"].as_str().and_then(schema::lookup) else { continue };
-            if schema::is_custom(&schema.type_name) {
-                continue;
-            }
-
-            // Each visit leaves the values that it has reached in `search.found`, from where they are taken at once.
-            for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
-                search.visit(stack, expression_at(&resource["Properties"], path));
-                for source in search.found.drain(..) {
-                    drawn_names.push(DrawnName {
-                        source,
-                        is_secret: false,
-                        consequence: format!("would replace `{logical_id}`, which uses it in {path}"),
-                    });
-                }
-            }
-
-            for (name, expression) in credentials_in(&resource["Properties"]) {
-                search.visit(stack, expression);
-                for source in search.found.drain(..) {
-                    drawn_names.push(DrawnName {
-                        source,
-                        is_secret: true,
-                        consequence: format!("would overwrite {name} of `{logical_id}`"),
-                    });
-                }
+        for (logical_id, resource) in entries_of(&template["Resources"]) {
+            if must_stay(stack, logical_id) {
+                drawn_names.extend(drawn_names_in_resource(&mut search, stack, logical_id, resource));
             }
         }
     }
-
     for read in foreign_reads {
-        let name = match read {
-            ForeignRead::Export(name) => {
-                search.visit_export(&Value::from(name.as_str()));
-                name
-            }
-            ForeignRead::Output { stack, name } => {
-                search.visit_output(stack, name);
-                name
-            }
-        };
-        for source in search.found.drain(..) {
-            drawn_names.push(DrawnName {
-                source,
-                is_secret: false,
-                consequence: format!("would change `{name}`, which other stacks use"),
-            });
+        drawn_names.extend(drawn_names_in_foreign_read(&mut search, read));
+    }
+    drawn_names
+}
+
+/// Returns the drawn values on which the create-only properties and the credentials of a resource depend.
+fn drawn_names_in_resource(
+    search: &mut Search<'_>,
+    stack: &str,
+    logical_id: &str,
+    resource: &Value,
+) -> Vec<DrawnName> {
+    let mut drawn_names = Vec::new();
+    let Some(schema) = resource["Type"].as_str().and_then(schema::lookup) else { return drawn_names };
+    if schema::is_custom(&schema.type_name) {
+        return drawn_names;
+    }
+
+    for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
+        search.visit(stack, expression_at(&resource["Properties"], path));
+        for source in search.take_found() {
+            let consequence = format!("would replace `{logical_id}`, which uses it in {path}");
+            drawn_names.push(DrawnName { source, consequence, is_secret: false });
         }
+    }
+
+    for (name, expression) in credentials_in(&resource["Properties"]) {
+        search.visit(stack, expression);
+        for source in search.take_found() {
+            let consequence = format!("would overwrite {name} of `{logical_id}`");
+            drawn_names.push(DrawnName { source, consequence, is_secret: true });
+        }
+    }
+    drawn_names
+}
+
+/// Returns the drawn values on which an export or an output depends that another stack reads.
+fn drawn_names_in_foreign_read(search: &mut Search<'_>, read: &ForeignRead) -> Vec<DrawnName> {
+    let name = match read {
+        ForeignRead::Export(name) => {
+            search.visit_export(&Value::from(name.as_str()));
+            name
+        }
+        ForeignRead::Output { stack, name } => {
+            search.visit_output(stack, name);
+            name
+        }
+    };
+
+    let mut drawn_names = Vec::new();
+    for source in search.take_found() {
+        let consequence = format!("would change `{name}`, which other stacks use");
+        drawn_names.push(DrawnName { source, consequence, is_secret: false });
     }
     drawn_names
 }
 
 /// Returns the credentials that a resource sets, at any depth. Environment variables are skipped, because they only pass one on.
 fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
-    let mut found: Vec<_> = properties.as_array().into_iter().flatten().flat_map(credentials_in).collect();
-    for (name, member) in entries_of(properties).filter(|(name, _)| !name.starts_with("Environment")) {
+    if let Value::Array(items) = properties {
+        return items.iter().flat_map(credentials_in).collect();
+    }
+
+    let mut found = Vec::new();
+    for (name, member) in entries_of(properties) {
+        if name.starts_with("Environment") {
+            continue;
+        }
         if names_credential(name) {
             found.push((name, member));
         } else {
@@ -153,9 +169,8 @@ fn entries_of(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
 fn expression_at<'v>(properties: &'v Value, path: &PropertyPath) -> &'v Value {
     let mut expression = properties;
     for segment in path.segments() {
-        if expression.is_array()
-            || entries_of(expression).any(|(name, _)| name == "Ref" || name.starts_with("Fn::"))
-        {
+        let is_call = entries_of(expression).any(|(name, _)| name == "Ref" || name.starts_with("Fn::"));
+        if is_call || expression.is_array() {
             break;
         }
         expression = &expression[segment];
@@ -179,6 +194,11 @@ impl<'t> Search<'t> {
         Self { templates, seen_sources: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() }
     }
 
+    /// Returns the values of custom resources that the visits have reached since the last call.
+    fn take_found(&mut self) -> Vec<Source> {
+        std::mem::take(&mut self.found)
+    }
+
     fn template(&self, stack: &str) -> &'t Value {
         self.templates.get(stack).copied().unwrap_or(&Value::Null)
     }
@@ -189,22 +209,30 @@ impl<'t> Search<'t> {
             self.visit(stack, item);
         }
 
-        for (function, argument) in entries_of(expression) {
-            let first_argument = argument.as_str().or(argument[0].as_str()).unwrap_or_default();
-            match (function.as_str(), argument[1].as_str()) {
-                ("Fn::GetAtt", Some(attribute)) => {
-                    self.visit_source(stack, &format!("{first_argument}.{attribute}"));
-                }
-                ("Ref" | "Fn::GetAtt", _) => self.visit_source(stack, first_argument),
-                ("Fn::Sub", _) => self.visit_variables(stack, first_argument),
-                ("Fn::ImportValue", _) => self.visit_export(argument),
-                ("Fn::GetStackOutput", _) => {
-                    let string_argument = |name: &str| argument[name].as_str().unwrap_or_default();
-                    self.visit_output(string_argument("StackName"), string_argument("OutputName"));
-                }
-                _ => {}
+        for (key, member) in entries_of(expression) {
+            self.visit_call(stack, key, member);
+            self.visit(stack, member);
+        }
+    }
+
+    /// Follows a call to what it refers to. Does nothing if `function` is any other key of an object.
+    fn visit_call(&mut self, stack: &str, function: &str, argument: &Value) {
+        // The argument of `Fn::GetAtt` and of `Fn::Sub` is a string, or a list that begins with one.
+        let first_argument = argument.as_str().or(argument[0].as_str()).unwrap_or_default();
+        match function {
+            "Ref" => self.visit_source(stack, first_argument),
+            "Fn::GetAtt" => match argument[1].as_str() {
+                Some(attribute) => self.visit_source(stack, &format!("{first_argument}.{attribute}")),
+                None => self.visit_source(stack, first_argument),
+            },
+            "Fn::Sub" => self.visit_variables(stack, first_argument),
+            "Fn::ImportValue" => self.visit_export(argument),
+            "Fn::GetStackOutput" => {
+                let producer = argument["StackName"].as_str().unwrap_or_default();
+                let output = argument["OutputName"].as_str().unwrap_or_default();
+                self.visit_output(producer, output);
             }
-            self.visit(stack, argument);
+            _ => {}
         }
     }
 
@@ -222,7 +250,8 @@ impl<'t> Search<'t> {
         for (stack, template) in self.templates {
             for (name, output) in entries_of(&template["Outputs"]) {
                 let Some(exported) = output["Export"].get("Name") else { continue };
-                if exported == imported || !exported.is_string() || !imported.is_string() {
+                let is_either_computed = !exported.is_string() || !imported.is_string();
+                if is_either_computed || exported == imported {
                     self.visit_output(stack, name);
                 }
             }
@@ -253,13 +282,8 @@ impl<'t> Search<'t> {
         let resource = &self.template(stack)["Resources"][logical_id];
         let attribute = attribute.unwrap_or_default();
         match resource["Type"].as_str() {
-            None => {
-                // The name is that of a parameter, whose value the parent passes.
-                let Some((parent, id_in_parent)) = split_parent(stack) else { return };
-                let passed_parameters =
-                    &self.template(parent)["Resources"][id_in_parent]["Properties"]["Parameters"];
-                self.visit(parent, &passed_parameters[logical_id]);
-            }
+            // The template has no such resource, so the name is that of a parameter.
+            None => self.visit_parameter(stack, logical_id),
             Some(NESTED) => {
                 self.visit_output(&nested_name(stack, logical_id), attribute.trim_start_matches("Outputs."));
             }
@@ -274,6 +298,13 @@ impl<'t> Search<'t> {
             // An attribute may repeat a property, as the `Value` of an `AWS::SSM::Parameter` does.
             Some(_) => self.visit(stack, &resource["Properties"][attribute]),
         }
+    }
+
+    /// Follows a parameter of a nested stack to the value that the parent passes.
+    fn visit_parameter(&mut self, stack: &str, parameter: &str) {
+        let Some((parent, id_in_parent)) = split_parent(stack) else { return };
+        let passed_parameters = &self.template(parent)["Resources"][id_in_parent]["Properties"]["Parameters"];
+        self.visit(parent, &passed_parameters[parameter]);
     }
 }
 

@@ -87,8 +87,10 @@ impl<'t> Graph<'t> {
         let Cycle(positions) = topological_order(&dependencies_by_position).err()?;
 
         let cycle: Vec<&str> = positions.into_iter().map(|position| logical_ids[position].as_str()).collect();
-        let location = TemplateLocation::stack(template.stack.as_str());
-        let location = cycle.first().map_or(location.clone(), |first| location.at(*first));
+        let mut location = TemplateLocation::stack(template.stack.as_str());
+        if let Some(first_resource) = cycle.first() {
+            location = location.at(*first_resource);
+        }
         let message = format!("resources depend on each other in a cycle: {}", cycle.join(" → "));
         Some(
             Error::new(Code::CircularDependency, message)

@@ -59,13 +59,13 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
     // links outside of loops are returned.
     let template = &*template.expand(&bound, pseudo).unwrap_or(Cow::Borrowed(template));
     if let Ok(decided_conditions) = conditions(template, &bound, pseudo) {
-        links.add(template, &bound, &decided_conditions, pseudo);
+        links.add_under_conditions(template, &bound, &decided_conditions, pseudo);
     } else {
         // The conditions cannot be decided yet. So links are collected once with all of them true, and once with all of them false.
         for assumed_outcome in [true, false] {
             let assumed_conditions: IndexMap<String, bool> =
                 template.conditions.keys().map(|name| (name.clone(), assumed_outcome)).collect();
-            links.add(template, &bound, &assumed_conditions, pseudo);
+            links.add_under_conditions(template, &bound, &assumed_conditions, pseudo);
         }
     }
     links
@@ -95,7 +95,7 @@ impl Links {
     }
 
     /// Adds the links that exist under the given conditions.
-    fn add(
+    fn add_under_conditions(
         &mut self,
         template: &Template,
         bound: &BoundParameters,
@@ -104,45 +104,61 @@ impl Links {
     ) {
         let lookups = Lookups::default();
         let scope = Scope::before_deploy(template, bound, conditions, pseudo, &lookups);
+        self.add_cross_stack_reads(&scope);
+        self.add_exports(&scope);
+        self.add_created_parameters(&scope);
+    }
 
-        // What the stack reads. The errors of the arguments go into a list that is thrown away.
-        for call in cross_stack_calls(template, conditions) {
-            match call.target(&scope, &mut Vec::new()) {
+    /// Adds the exports and the outputs that the stack reads.
+    fn add_cross_stack_reads(&mut self, scope: &Scope<'_>) {
+        for call in cross_stack_calls(scope.template, scope.conditions) {
+            let mut ignored_errors = Vec::new();
+            match call.target(scope, &mut ignored_errors) {
                 Some(ReadTarget::Export(name)) => {
                     self.imports.insert(name);
                 }
-                Some(ReadTarget::Output(read)) => match read.other_account(&pseudo.account) {
-                    Some(account) => drop(self.outputs_of_other_accounts.insert((account, read.source))),
-                    None => drop(self.outputs.insert(read.source)),
-                },
+                Some(ReadTarget::Output(read)) => {
+                    if let Some(account) = read.other_account(&scope.pseudo.account) {
+                        self.outputs_of_other_accounts.insert((account, read.source));
+                    } else {
+                        self.outputs.insert(read.source);
+                    }
+                }
                 None => {}
             }
         }
+    }
 
-        // What the stack provides. The name of an SSM parameter is evaluated like that of an export, and is skipped unless it is known.
-        let evaluate_name = |name: &str, expression: &Value| {
-            let text = evaluate_export_name(name, expression, &scope, &TemplateLocation::default()).ok()?;
-            text.as_plain().map(str::to_owned)
-        };
-        for (name, output) in &template.outputs {
-            if is_condition_met(output.condition.as_deref(), conditions)
+    fn add_exports(&mut self, scope: &Scope<'_>) {
+        for (name, output) in &scope.template.outputs {
+            if is_condition_met(output.condition.as_deref(), scope.conditions)
                 && let Some(expression) = &output.export_name
-                && let Some(export_name) = evaluate_name(name, expression)
+                && let Some(export_name) = evaluate_name(name, expression, scope)
             {
                 self.exports.insert(ExportName::from(export_name));
             }
         }
+    }
 
-        for (logical_id, resource) in &template.resources {
-            if let Some(property) = facts(&resource.type_name).plan.parameter_name
-                && is_condition_met(resource.condition.as_deref(), conditions)
-                && let Some(expression) = resource.properties.get(property)
-                && let Some(parameter_name) = evaluate_name(logical_id, expression)
+    /// Adds the SSM parameters that the resources of the stack create.
+    fn add_created_parameters(&mut self, scope: &Scope<'_>) {
+        for (logical_id, resource) in scope.template.active_resources(scope.conditions) {
+            // Only a type that creates an SSM parameter has a property for its name.
+            let Some(name_property) = facts(&resource.type_name).plan.parameter_name else { continue };
+            if let Some(expression) = resource.properties.get(name_property)
+                && let Some(parameter_name) = evaluate_name(logical_id, expression, scope)
             {
                 self.parameters.insert(parameter_name);
             }
         }
     }
+}
+
+/// Evaluates the name of an export or of an SSM parameter, which the output or the resource `owner` declares. Returns `None` unless it is
+/// known before the deploy.
+fn evaluate_name(owner: &str, expression: &Value, scope: &Scope<'_>) -> Option<String> {
+    let text = evaluate_export_name(owner, expression, scope, &TemplateLocation::default()).ok()?;
+    text.as_plain().map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -55,7 +55,8 @@ pub(super) fn redirect_to_single_resource_stacks(
 
     // Steps 2 and 3.
     for (id, resource) in resources {
-        let default_target = targets.get(id).or_else(|| targets.get(launchers.get(id)?));
+        let target_of_launcher = launchers.get(id).and_then(|launcher| targets.get(launcher));
+        let default_target = targets.get(id).or(target_of_launcher);
         let redirection =
             Redirection { stack, targets: &targets, default_target: default_target.map(LogicalId::as_str) };
         for value in [&mut resource.properties, &mut resource.metadata] {
@@ -70,17 +71,24 @@ pub(super) fn redirect_to_single_resource_stacks(
 fn needs_stack_for_instances(resource: &Resource) -> bool {
     let facts = facts(&resource.type_name);
     let is_configured = !configuration(resource).is_empty();
+    let is_launch_template = facts.cloudformation.has_user_data_of_group;
+    if is_launch_template && is_configured {
+        return true;
+    }
     facts.cloudformation.may_wait_for_signals && (is_configured || waits_for_signals(resource))
-        || facts.cloudformation.has_user_data_of_group && is_configured
 }
 
 /// Whether the `CreationPolicy` or a rolling update of a resource waits for `cfn-signal`.
 fn waits_for_signals(resource: &Resource) -> bool {
-    let wait_setting = &resource.update_policy["AutoScalingRollingUpdate"]["WaitOnResourceSignals"];
-    let does_not_wait = wait_setting.is_null()
-        || *wait_setting == false
-        || wait_setting.as_str().and_then(json::boolean) == Some(false);
-    resource.creation_policy.get("ResourceSignal").is_some() || !does_not_wait
+    if resource.creation_policy.get("ResourceSignal").is_some() {
+        return true;
+    }
+    match &resource.update_policy["AutoScalingRollingUpdate"]["WaitOnResourceSignals"] {
+        Value::Null | Value::Bool(false) => false,
+        Value::String(text) => json::boolean(text) != Some(false),
+        // This includes a function call, which may evaluate to true.
+        _ => true,
+    }
 }
 
 /// Returns the metadata that `cfn-init` reads.
@@ -93,22 +101,26 @@ pub(super) fn configuration(resource: &Resource) -> Map<String, Value> {
 /// Returns for each launch template the group or the instance that uses it, if there is only one.
 fn launchers(resources: &IndexMap<LogicalId, Resource>) -> BTreeMap<LogicalId, LogicalId> {
     let mut launchers = BTreeMap::new();
-    for (launch_template, _) in resources
-        .iter()
-        .filter(|(_, resource)| facts(&resource.type_name).cloudformation.has_user_data_of_group)
-    {
-        let is_launcher = |resource: &Resource| {
-            let facts = facts(&resource.type_name);
-            facts.cloudformation.may_wait_for_signals
-                && facts.timing.starts_instances
-                && refers_to(&resource.properties, launch_template)
-        };
-        let mut users = resources.iter().filter(|(_, resource)| is_launcher(resource));
-        if let (Some((user, _)), None) = (users.next(), users.next()) {
-            launchers.insert(launch_template.clone(), user.clone());
+    for (id, resource) in resources {
+        let is_launch_template = facts(&resource.type_name).cloudformation.has_user_data_of_group;
+        if !is_launch_template {
+            continue;
+        }
+        let mut users = resources.iter().filter(|(_, user)| starts_instances_from(user, id));
+        if let Some((only_user, _)) = users.next()
+            && users.next().is_none()
+        {
+            launchers.insert(id.clone(), only_user.clone());
         }
     }
     launchers
+}
+
+/// Whether a resource is a group or an instance that uses this launch template.
+fn starts_instances_from(resource: &Resource, launch_template: &str) -> bool {
+    let facts = facts(&resource.type_name);
+    let is_group_or_instance = facts.cloudformation.may_wait_for_signals && facts.timing.starts_instances;
+    is_group_or_instance && refers_to(&resource.properties, launch_template)
 }
 
 /// Moves the configuration of each launch template to its launcher, because an instance needs no permission to read from the stack
@@ -138,17 +150,22 @@ fn move_configurations(
 fn refers_to(value: &Value, id: &str) -> bool {
     match value {
         Value::Object(fields) => {
-            let attribute = &value["Fn::GetAtt"];
-            value["Ref"] == id
-                || attribute[0] == id
-                || attribute
-                    .as_str()
-                    .and_then(|name| name.split_once('.'))
-                    .is_some_and(|(target, _)| target == id)
-                || fields.values().any(|field| refers_to(field, id))
+            is_reference_to(value, id) || fields.values().any(|field| refers_to(field, id))
         }
         Value::Array(items) => items.iter().any(|item| refers_to(item, id)),
         _ => false,
+    }
+}
+
+/// Whether a value itself is a `Ref` or an `Fn::GetAtt` of the resource `id`.
+fn is_reference_to(value: &Value, id: &str) -> bool {
+    if value["Ref"] == id {
+        return true;
+    }
+    // The argument is `"Id.Attribute"` or `["Id", "Attribute"]`.
+    match &value["Fn::GetAtt"] {
+        Value::String(dotted) => dotted.split_once('.').is_some_and(|(target, _)| target == id),
+        argument => argument[0] == id,
     }
 }
 
@@ -157,27 +174,31 @@ fn allow_single_resource_stacks(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(allow_single_resource_stacks),
         Value::Object(fields) => {
-            let is_signal_or_read = |action: &Value| {
-                action == "cloudformation:SignalResource" || action == "cloudformation:DescribeStackResource"
-            };
-            let allows_signal_or_read =
-                fields.get("Action").is_some_and(|actions| listed(actions).iter().any(is_signal_or_read));
-            let names_stack = |text: &str| text.contains("AWS::StackId") || text.contains("AWS::StackName");
-            if allows_signal_or_read
+            if allows_signal_or_read(fields)
                 && let Some(allowed_arns) = fields.get_mut("Resource")
-                && json::strings(allowed_arns).any(names_stack)
+                && mentions_own_stack(allowed_arns)
             {
-                *allowed_arns = listed(allowed_arns)
-                    .iter()
-                    .cloned()
-                    .chain([json!({ "Fn::Sub": SINGLE_RESOURCE_STACKS_ARN })])
-                    .collect();
+                let mut arns = listed(allowed_arns).to_vec();
+                arns.push(json!({ "Fn::Sub": SINGLE_RESOURCE_STACKS_ARN }));
+                *allowed_arns = Value::Array(arns);
                 return;
             }
             fields.values_mut().for_each(allow_single_resource_stacks);
         }
         _ => {}
     }
+}
+
+/// Whether an object is an IAM statement with the action that `cfn-signal` or `cfn-init` needs.
+fn allows_signal_or_read(statement: &Map<String, Value>) -> bool {
+    let Some(actions) = statement.get("Action") else { return false };
+    listed(actions).iter().any(|action| {
+        action == "cloudformation:SignalResource" || action == "cloudformation:DescribeStackResource"
+    })
+}
+
+fn mentions_own_stack(arns: &Value) -> bool {
+    json::strings(arns).any(|text| text.contains("AWS::StackId") || text.contains("AWS::StackName"))
 }
 
 /// Finds out which words of the scripts of one resource have to change.
@@ -193,66 +214,89 @@ struct Redirection<'r> {
 impl Redirection<'_> {
     /// Returns the replacements that make the commands of a script use the single-resource stacks.
     fn edits(&self, script: &str) -> Vec<Edit> {
-        commands(script).iter().flat_map(|words| self.edits_of_command(words).unwrap_or_default()).collect()
+        let mut edits = Vec::new();
+        for words in commands(script) {
+            // The files of `cfn-hup` have the lines `stack=…` and `path=Resources.…`. `commands` splits at `=`, so each is two words.
+            match words.as_slice() {
+                [setting, value] if setting.text == "stack" && value.text.starts_with("${AWS::Stack") => {
+                    edits.extend(self.edit_of_stack_setting(value));
+                }
+                [setting, value] if setting.text == "path" => edits.extend(self.edit_of_hook(value)),
+                command => edits.extend(self.edits_of_command(command).unwrap_or_default()),
+            }
+        }
+        edits
     }
 
     /// Returns the edits of one command, or `None` if it does not refer to a single-resource stack.
     fn edits_of_command(&self, words: &[Word<'_>]) -> Option<Vec<Edit>> {
-        // The files of `cfn-hup` have the lines `stack=…` and `path=Resources.…`. `commands` splits at `=`, so each is two words.
-        match words {
-            [setting, value] if setting.text == "stack" && value.text.starts_with("${AWS::Stack") => {
-                return Some(vec![(
-                    value.range.clone(),
-                    self.single_resource_stack_name(self.default_target?),
-                )]);
-            }
-            [setting, value] if setting.text == "path" => {
-                return self.edit_of_hook(value).map(|edit| vec![edit]);
-            }
-            _ => {}
+        let stack_word = value_of_option(words, ["--stack", "--stack-name"], "-s")?;
+        if !self.may_name_this_stack(stack_word.text) {
+            return None;
         }
 
-        let mentions_program = |program: &str| words.iter().any(|word| word.text.contains(program));
-        // `-s` and `-r` name the stack and the resource only for these two programs. `cfn-signal` uses them for other options.
-        let has_short_options = mentions_program("cfn-init") || mentions_program("cfn-get-metadata");
-
-        // Returns the word that follows an option, which is the option's value.
-        let value_of_option = |long: [&str; 2], short: &str| {
-            let is_option =
-                |word: &Word<'_>| long.contains(&word.text) || has_short_options && word.text == short;
-            words.get(words.iter().position(is_option)? + 1)
-        };
-        let stack_word = value_of_option(["--stack", "--stack-name"], "-s")
-            .filter(|word| self.may_name_this_stack(word.text))?;
-        let resource_word = value_of_option(["--resource", "--logical-resource-id"], "-r");
-        let literal_resource = resource_word.filter(|word| !is_variable(word.text));
-        let target = match literal_resource {
-            Some(word) => self.targets.get(word.text)?,
-            None if mentions_program("cfn-") || mentions_program("signal-resource") => self.default_target?,
-            None => return None,
-        };
-
-        let mut edits = vec![(stack_word.range.clone(), self.single_resource_stack_name(target))];
-        if let Some(word) = literal_resource {
-            edits.push((word.range.clone(), target.to_owned()));
+        if let Some(resource_word) = value_of_option(words, ["--resource", "--logical-resource-id"], "-r")
+            && !is_variable(resource_word.text)
+        {
+            let target = self.targets.get(resource_word.text)?.as_str();
+            return Some(vec![
+                stack_word.replace_with(self.single_resource_stack_name(target)),
+                resource_word.replace_with(target.to_owned()),
+            ]);
         }
-        Some(edits)
+
+        // The command has no literal logical id, so only its program shows that it talks to CloudFormation.
+        if !mentions_program(words, "cfn-") && !mentions_program(words, "signal-resource") {
+            return None;
+        }
+        let stack_name = self.single_resource_stack_name(self.default_target?);
+        Some(vec![stack_word.replace_with(stack_name)])
+    }
+
+    /// Lets `cfn-hup` poll the single-resource stack.
+    fn edit_of_stack_setting(&self, stack_word: &Word<'_>) -> Option<Edit> {
+        let stack_name = self.single_resource_stack_name(self.default_target?);
+        Some(stack_word.replace_with(stack_name))
     }
 
     /// Lets a hook of `cfn-hup` watch the resource that has got the configuration.
     fn edit_of_hook(&self, path: &Word<'_>) -> Option<Edit> {
         let (id, rest) = path.text.strip_prefix("Resources.")?.split_once('.')?;
-        Some((path.range.clone(), format!("Resources.{}.{rest}", self.targets.get(id)?)))
+        Some(path.replace_with(format!("Resources.{}.{rest}", self.targets.get(id)?)))
     }
 
     /// Whether a word may be the name of this stack. Any variable may be, but the output of a command, `$(…)`, is left alone.
     fn may_name_this_stack(&self, word: &str) -> bool {
-        word == self.stack || is_variable(word) && !word.starts_with("$(")
+        if word == self.stack {
+            return true;
+        }
+        is_variable(word) && !word.starts_with("$(")
     }
 
     fn single_resource_stack_name(&self, target: &str) -> String {
         format!("{STACK_PREFIX}{}-{target}", self.stack)
     }
+}
+
+/// Returns the word that follows an option, which is the option's value.
+fn value_of_option<'w, 't>(
+    words: &'w [Word<'t>],
+    long_names: [&str; 2],
+    short_name: &str,
+) -> Option<&'w Word<'t>> {
+    // `-s` and `-r` name the stack and the resource only for these two programs. `cfn-signal` uses them for other options.
+    let has_short_options =
+        mentions_program(words, "cfn-init") || mentions_program(words, "cfn-get-metadata");
+
+    let position = words.iter().position(|word| {
+        let is_short_name = has_short_options && word.text == short_name;
+        is_short_name || long_names.contains(&word.text)
+    })?;
+    words.get(position + 1)
+}
+
+fn mentions_program(words: &[Word<'_>], program: &str) -> bool {
+    words.iter().any(|word| word.text.contains(program))
 }
 
 /// Whether a word is a variable of the template or of the script.

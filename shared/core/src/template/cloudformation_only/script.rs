@@ -9,6 +9,8 @@ use serde_json::Value;
 
 /// The placeholder for a value that is known only after an evaluation.
 const UNKNOWN_PLACEHOLDER: &str = "${?}";
+/// The characters that continue a command on the next line in a POSIX shell, in `PowerShell` and in a batch file.
+const CONTINUATIONS: [char; 3] = ['\\', '`', '^'];
 
 /// A part of the text, with the part of the expression that it comes from.
 enum Segment<'v> {
@@ -31,49 +33,55 @@ impl Segment<'_> {
 }
 
 /// A range of bytes in the text, and the text that replaces it.
-pub(super) type Edit = (Range<usize>, String);
+pub(super) struct Edit {
+    range: Range<usize>,
+    replacement: String,
+}
+
+impl Edit {
+    fn overlaps(&self, span: &Range<usize>) -> bool {
+        self.range.start < span.end && span.start < self.range.end
+    }
+
+    /// Returns what the edit puts into the segment at `span`. An edit that overlaps several segments puts its whole text into the first,
+    /// and only deletes from the others.
+    fn replacement_in(&self, span: &Range<usize>) -> &str {
+        if self.range.start >= span.start { self.replacement.as_str() } else { "" }
+    }
+}
 
 /// Edits each text in a value. `find_edits` gets a whole text, whatever functions put it together, and returns edits that do not
 /// overlap. `AWS::StackName` and `AWS::StackId` stand in it as in an `Fn::Sub`.
 pub(super) fn edit_texts(value: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edit>) {
-    if !is_text(value) {
-        match value {
-            Value::Array(items) => items.iter_mut().for_each(|item| edit_texts(item, find_edits)),
-            Value::Object(fields) => fields.values_mut().for_each(|field| edit_texts(field, find_edits)),
-            _ => {}
-        }
+    if is_text(value) {
+        edit_one_text(value, find_edits);
         return;
     }
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| edit_texts(item, find_edits)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| edit_texts(field, find_edits)),
+        _ => {}
+    }
+}
 
+/// Reads an expression as one text, and writes the edits of that text back to its segments.
+fn edit_one_text(expression: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edit>) {
     let mut segments = Vec::new();
-    collect_segments(value, &mut segments);
+    collect_segments(expression, &mut segments);
     let whole_text: String = segments.iter().map(Segment::text).collect();
     let mut edits = find_edits(&whole_text);
-    edits.sort_by_key(|(range, _)| range.start);
+    edits.sort_by_key(|edit| edit.range.start);
 
     let mut segment_start = 0;
-
-    // The edits are written back. `span` is the range that a segment has in the whole text.
     for segment in segments {
+        // The range that the segment has in the whole text.
         let span = segment_start..segment_start + segment.text().len();
         segment_start = span.end;
 
-        let overlaps_segment = |(range, _): &&Edit| range.start < span.end && span.start < range.end;
-        // An edit that spans several segments puts its whole text into the first, and only deletes from the others.
-        let replacement_in_segment =
-            |(range, text): &Edit| if range.start >= span.start { text.clone() } else { String::new() };
         match segment {
-            Segment::Text(text) => {
-                // The last edit comes first, so that the ranges of the others stay valid.
-                for edit in edits.iter().rev().filter(overlaps_segment) {
-                    let (range, _) = edit;
-                    let from = range.start.max(span.start) - span.start;
-                    let to = range.end.min(span.end) - span.start;
-                    text.replace_range(from..to, &replacement_in_segment(edit));
-                }
-            }
-            Segment::Call(call, _) => match edits.iter().find(overlaps_segment) {
-                Some(edit) => *call = Value::String(replacement_in_segment(edit)),
+            Segment::Text(text) => apply_edits(text, &span, &edits),
+            Segment::Call(call, _) => match edits.iter().find(|edit| edit.overlaps(&span)) {
+                Some(edit) => *call = Value::from(edit.replacement_in(&span)),
                 // The branches of an `Fn::If` are texts of their own.
                 None => edit_texts(call, find_edits),
             },
@@ -82,11 +90,25 @@ pub(super) fn edit_texts(value: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edi
     }
 }
 
+/// Applies edits of the whole text to the string that stands at `span` in it.
+fn apply_edits(text: &mut String, span: &Range<usize>, sorted_edits: &[Edit]) {
+    // The last edit comes first, so that the ranges of the others stay valid.
+    for edit in sorted_edits.iter().rev() {
+        if edit.overlaps(span) {
+            let from = edit.range.start.max(span.start) - span.start;
+            let to = edit.range.end.min(span.end) - span.start;
+            text.replace_range(from..to, edit.replacement_in(span));
+        }
+    }
+}
+
 /// Whether a value is a string, an `Fn::Join` of a literal list, or an `Fn::Sub`.
 fn is_text(value: &Value) -> bool {
     let join = &value["Fn::Join"];
     let sub = &value["Fn::Sub"];
-    value.is_string() || join[0].is_string() && join[1].is_array() || sub.is_string() || sub[0].is_string()
+    let is_literal_join = join[0].is_string() && join[1].is_array();
+    let is_sub = sub.is_string() || sub[0].is_string();
+    value.is_string() || is_literal_join || is_sub
 }
 
 /// Appends the segments of an expression, in the order of the text.
@@ -100,15 +122,20 @@ fn collect_segments<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
         segments.push(Segment::Call(value, placeholder));
         return;
     }
-    let (function, argument) = match value {
-        Value::String(text) => return segments.push(Segment::Text(text)),
-        Value::Object(call) => match call.iter_mut().next() {
-            Some(call) => call,
-            None => return,
-        },
-        _ => return,
-    };
-    match (function.as_str(), argument) {
+    match value {
+        Value::String(text) => segments.push(Segment::Text(text)),
+        Value::Object(call) => {
+            if let Some((function, argument)) = call.iter_mut().next() {
+                collect_segments_of_call(function, argument, segments);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Appends the segments of an `Fn::Join` or an `Fn::Sub`.
+fn collect_segments_of_call<'v>(function: &str, argument: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
+    match (function, argument) {
         ("Fn::Join", Value::Array(arguments)) => {
             let [Value::String(separator), Value::Array(items)] = arguments.as_mut_slice() else { return };
             for (position, item) in items.iter_mut().enumerate() {
@@ -134,48 +161,59 @@ fn collect_segments<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
 /// A word of a command, with its range of bytes in the script.
 pub(super) struct Word<'t> {
     pub text: &'t str,
-    pub range: Range<usize>,
+    range: Range<usize>,
+}
+
+impl Word<'_> {
+    /// Returns the edit that replaces this word.
+    pub fn replace_with(&self, replacement: String) -> Edit {
+        Edit { range: self.range.clone(), replacement }
+    }
 }
 
 /// Splits a script into commands, and these into words without quotes. That is enough to find the options of a program in the
 /// languages of shells, in batch files and in files of settings.
 pub(super) fn commands(script: &str) -> Vec<Vec<Word<'_>>> {
-    // The characters that continue a command on the next line in a POSIX shell, in PowerShell and in a batch file.
-    const CONTINUATIONS: [char; 3] = ['\\', '`', '^'];
     let mut commands = Vec::new();
     let mut words = Vec::new();
     let mut word_start = 0;
-    let mut open_quote = None;
+    // The quotation mark that has not been closed yet. Between quotation marks, `;`, `|` and `&` do not end a command.
+    let mut open_quote: Option<char> = None;
 
     // A line break is added at the end, so that the last word and the last command end like all others.
     for (offset, letter) in script.char_indices().chain([(script.len(), '\n')]) {
-        let is_separator = "\"'=,;|&)".contains(letter) || CONTINUATIONS.contains(&letter);
-        if !letter.is_whitespace() && !is_separator {
+        if !ends_word(letter) {
             continue;
         }
-        if let Some(text) = script.get(word_start..offset).filter(|text| !text.is_empty()) {
+        let text = script.get(word_start..offset).unwrap_or_default();
+        if !text.is_empty() {
             words.push(Word { text, range: word_start..offset });
         }
         word_start = offset + letter.len_utf8();
-        let text_before = script.get(..offset).unwrap_or_default();
+
         let ends_command = match letter {
-            '\n' => {
-                offset == script.len()
-                    || !text_before.trim_end_matches([' ', '\t', '\r']).ends_with(CONTINUATIONS)
-            }
+            '\n' => offset == script.len() || !is_line_continued(script, offset),
             ';' | '|' | '&' => open_quote.is_none(),
             _ => false,
         };
-
-        // Between quotation marks, `;`, `|` and `&` do not end a command. So `open_quote` follows the marks.
         if ends_command {
             commands.push(std::mem::take(&mut words));
             open_quote = None;
         } else if open_quote == Some(letter) {
             open_quote = None;
-        } else if ['"', '\''].contains(&letter) {
-            open_quote = open_quote.or(Some(letter));
+        } else if open_quote.is_none() && ['"', '\''].contains(&letter) {
+            open_quote = Some(letter);
         }
     }
     commands
+}
+
+fn ends_word(letter: char) -> bool {
+    letter.is_whitespace() || "\"'=,;|&)".contains(letter) || CONTINUATIONS.contains(&letter)
+}
+
+/// Whether the line that ends at the offset `line_break` continues on the next line.
+fn is_line_continued(script: &str, line_break: usize) -> bool {
+    let text_before = script.get(..line_break).unwrap_or_default();
+    text_before.trim_end_matches([' ', '\t', '\r']).ends_with(CONTINUATIONS)
 }

@@ -12,7 +12,8 @@ use crate::template::cloudformation_only::{APPLICATION, TRANSFORM, needed_macro}
 
 /// Returns the name of the macro that a resource needs, among those that its template declares.
 pub(crate) fn needed_by<'t>(resource: &Value, template: &'t Value) -> Option<&'t str> {
-    let (_, prefix) = needed_macro(&resource["Type"].as_str()?.into(), &resource["Properties"])?;
+    let type_name = resource["Type"].as_str()?;
+    let (_, prefix) = needed_macro(&type_name.into(), &resource["Properties"])?;
     let mut declared = listed(&template[TRANSFORM]).iter().filter_map(Value::as_str);
     declared.find(|name| name.starts_with(prefix))
 }
@@ -39,7 +40,10 @@ pub fn unexpanded(mut processed: Value, written: &Value) -> Value {
         let Some(name) = needed_by(resource, written) else { continue };
         declare(&mut processed, name);
         let Some(resources) = processed["Resources"].as_object_mut() else { continue };
-        resources.retain(|id, made| written["Resources"].get(id).is_some() || !is_made_for(owner, id, made));
+        resources.retain(|id, processed_resource| {
+            let is_written_by_user = written["Resources"].get(id).is_some();
+            is_written_by_user || !is_made_for(owner, id, processed_resource)
+        });
         resources.insert(owner.clone(), resource.clone());
     }
     processed
@@ -47,7 +51,7 @@ pub fn unexpanded(mut processed: Value, written: &Value) -> Value {
 
 /// Whether a change set lists a property only because a macro has generated a new `TemplateURL` for the same nested template. The nested
 /// stack of a macro is either missing from `template`, or is a serverless application there.
-pub(crate) fn is_new_address(template: &Value, logical_id: &str, property: &str) -> bool {
+pub(crate) fn is_regenerated_template_url(template: &Value, logical_id: &str, property: &str) -> bool {
     let is_made_by_macro =
         template["Resources"].get(logical_id).is_none_or(|resource| resource["Type"] == APPLICATION);
     is_made_by_macro && property == "TemplateURL"
@@ -84,8 +88,8 @@ mod tests {
             template,
             json!({ "Transform": "AWS::SecretsManager-2024-09-16", "Resources": resources })
         );
-        assert!(is_new_address(&template, "TurnHostedRotationLambda", "TemplateURL"));
-        assert!(!is_new_address(&template, "TurnHostedRotationLambda", "Parameters"));
-        assert!(!is_new_address(&template, "TurnTable", "TemplateURL"));
+        assert!(is_regenerated_template_url(&template, "TurnHostedRotationLambda", "TemplateURL"));
+        assert!(!is_regenerated_template_url(&template, "TurnHostedRotationLambda", "Parameters"));
+        assert!(!is_regenerated_template_url(&template, "TurnTable", "TemplateURL"));
     }
 }

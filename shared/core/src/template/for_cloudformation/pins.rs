@@ -16,10 +16,13 @@ pub fn is_pin(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-/// Whether a change set lists a property only because it refers to a pin, or to another resource. That resource is listed too if it
-/// really changes. `cause` is the name of a parameter, or a logical id with or without an attribute.
-pub(super) fn is_harmless(template: &Value, cause: &str) -> bool {
-    is_pin(cause) || cause.split('.').next().is_some_and(|id| template["Resources"].get(id).is_some())
+/// Whether the `cause` for which a change set lists a property is a pin or another resource. Neither is a change of its own: a pin has
+/// the deployed value, and the other resource is listed too if it really changes.
+///
+/// `cause` is the name of a parameter, or a logical id with or without an attribute.
+pub(super) fn is_pin_or_resource(template: &Value, cause: &str) -> bool {
+    let logical_id = cause.split('.').next().unwrap_or(cause);
+    is_pin(cause) || template["Resources"].get(logical_id).is_some()
 }
 
 /// Returns the value to which a parameter is pinned.
@@ -30,7 +33,12 @@ pub fn value<'t>(template: &'t Value, parameter: &str) -> Option<&'t str> {
 /// Returns a template in which each parameter named in `values` is pinned to its value there. Earlier pins stay as they are.
 pub fn pinned(template: &Value, values: &BTreeMap<String, String>) -> Value {
     let mut pinned = template.clone();
-    for (name, deployed) in values.iter().filter(|(name, _)| value(template, name).is_none()) {
+    for (name, deployed) in values {
+        let is_already_pinned = value(template, name).is_some();
+        if is_already_pinned {
+            continue;
+        }
+
         let is_list =
             template["Parameters"][name]["Type"].as_str().is_some_and(|type_name| type_name.contains("List"));
         let kind = if is_list { "CommaDelimitedList" } else { "String" };
@@ -70,12 +78,7 @@ fn rename_references(value: &mut Value, from: &str, to: &str) {
 
     // A variable of an `Fn::Sub` hides a parameter of the same name.
     let is_shadowed = value["Fn::Sub"][1].get(from).is_some();
-    let sub_argument = if is_shadowed { None } else { value.get_mut("Fn::Sub") };
-    let text = match sub_argument {
-        Some(Value::Array(arguments)) => arguments.first_mut(),
-        text => text,
-    };
-    if let Some(Value::String(text)) = text {
+    if !is_shadowed && let Some(text) = text_of_sub(value) {
         *text = text.replace(&format!("${{{from}}}"), &format!("${{{to}}}"));
     }
 
@@ -83,6 +86,18 @@ fn rename_references(value: &mut Value, from: &str, to: &str) {
         Value::Array(items) => items.iter_mut().for_each(|item| rename_references(item, from, to)),
         Value::Object(members) => members.values_mut().for_each(|member| rename_references(member, from, to)),
         _ => {}
+    }
+}
+
+/// Returns the text of an `Fn::Sub`, which is either its argument or the first item of that.
+fn text_of_sub(expression: &mut Value) -> Option<&mut String> {
+    match expression.get_mut("Fn::Sub")? {
+        Value::String(text) => Some(text),
+        Value::Array(arguments) => match arguments.first_mut()? {
+            Value::String(text) => Some(text),
+            _ => None,
+        },
+        _ => None,
     }
 }
 

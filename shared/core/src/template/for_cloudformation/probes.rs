@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{remove_if_empty, take_metadata};
+use super::{parse_saved_json, remove_if_empty, take_metadata};
 use crate::json;
 
 /// The logical id of the secret. CloudFormation deletes it with the stack, or when the adoption is rolled back.
@@ -39,25 +39,27 @@ impl Probe {
         let attribute = json!({ "Fn::GetAtt": [self.logical_id, self.attribute] });
         if self.is_list { json!({ "Fn::Join": [ITEM_SEPARATOR, attribute] }) } else { attribute }
     }
+
+    /// Converts the field that CloudFormation has written for [`Self::expression`] to the value of the attribute.
+    fn parse_value(&self, field: &str) -> Value {
+        if !self.is_list {
+            return json!(field);
+        }
+        if field.is_empty() { json!([]) } else { field.split(ITEM_SEPARATOR).collect() }
+    }
 }
 
 /// Returns an attribute from the content of the secret.
 pub fn read(content: &str, logical_id: &str, attribute: &str) -> Option<Value> {
     // The first field is the title. The rest are pairs of a probe and its value.
     let mut fields = content.split(FIELD_SEPARATOR).skip(1);
-    loop {
-        let probe: Probe = serde_json::from_str(fields.next()?).ok()?;
-        let probed_value = fields.next()?;
-        if probe.logical_id != logical_id || probe.attribute != attribute {
-            continue;
+    while let (Some(probe_field), Some(value_field)) = (fields.next(), fields.next()) {
+        let probe: Probe = serde_json::from_str(probe_field).ok()?;
+        if probe.logical_id == logical_id && probe.attribute == attribute {
+            return Some(probe.parse_value(value_field));
         }
-
-        return Some(match probed_value {
-            "" if probe.is_list => json!([]),
-            _ if probe.is_list => probed_value.split(ITEM_SEPARATOR).collect(),
-            _ => json!(probed_value),
-        });
     }
+    None
 }
 
 /// Returns the name of the secret, if a template has it.
@@ -107,18 +109,21 @@ pub(super) fn without(template: &Value) -> Value {
     if let Some(resources) = template.get_mut("Resources").and_then(Value::as_object_mut) {
         resources.shift_remove(SECRET);
     }
+    remove_probe_outputs(&mut template);
+    template
+}
 
+/// Removes the outputs that earlier versions have used as probes, and puts back the user's outputs that had to make room for them.
+fn remove_probe_outputs(template: &mut Value) {
     if let Some(outputs) = template.get_mut("Outputs").and_then(Value::as_object_mut) {
         outputs.retain(|name, _| !is_probe(name));
     }
-    for (name, output_json) in
-        take_metadata(&mut template, SET_ASIDE_OUTPUTS).as_object().into_iter().flatten()
-    {
-        template["Outputs"][name] =
-            output_json.as_str().and_then(|output_json| output_json.parse().ok()).unwrap_or_default();
+    if let Value::Object(set_aside_outputs) = take_metadata(template, SET_ASIDE_OUTPUTS) {
+        for (name, output_json) in &set_aside_outputs {
+            template["Outputs"][name] = parse_saved_json(output_json);
+        }
     }
-    remove_if_empty(&mut template, "Outputs");
-    template
+    remove_if_empty(template, "Outputs");
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! Puts letters outside ASCII back into a template that CloudFormation has returned.
 //!
-//! It returns them as question marks (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>), so they
-//! have to come from the app. A change set then shows whether they are those that were deployed.
+//! CloudFormation *garbles* such letters: it returns them as question marks
+//! (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>).
+//! So they have to come from the app. A change set then shows whether they are those that were deployed.
 //!
 //! 1. [`outside_ascii`] collects such texts from the app's template, for example `Grüße`.
-//! 2. [`needed`] shortens that list. A text is listed with its JSON pointer only if another text is *garbled* in the same way.
+//! 2. [`needed`] shortens that list. A text is listed with its JSON pointer only if another text is garbled in the same way.
 //! 3. [`restore`] replaces the garbled text `Gr??e` in the returned template by `Grüße`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,11 +36,13 @@ pub fn needed(texts: &BTreeSet<String>) -> Vec<String> {
         texts.iter().cloned().partition(|text| text.contains(POINTER_SEPARATOR));
 
     let originals_by_garbled = by_garbled(&needed_entries);
-    let is_ambiguous = |entry_with_pointer: &String| {
-        let text = entry_with_pointer.rsplit(POINTER_SEPARATOR).next().unwrap_or_default();
-        originals_by_garbled.get(&garbled(text)).is_some_and(|fitting| fitting.len() > 1)
-    };
-    let ambiguous: Vec<String> = entries_with_pointer.into_iter().filter(is_ambiguous).collect();
+    let mut ambiguous = Vec::new();
+    for entry in entries_with_pointer {
+        let originals = originals_by_garbled.get(&garbled(without_pointer(&entry)));
+        if originals.is_some_and(|originals| originals.len() > 1) {
+            ambiguous.push(entry);
+        }
+    }
     needed_entries.extend(ambiguous);
     needed_entries
 }
@@ -47,22 +50,34 @@ pub fn needed(texts: &BTreeSet<String>) -> Vec<String> {
 /// Replaces each garbled key and value of a template for which exactly one of the `texts` fits, either alone or with its pointer.
 pub fn restore(template: &mut Value, texts: &[String]) {
     let originals_by_garbled = by_garbled(texts);
-
-    // Returns the original of a garbled text, without its pointer, if there is exactly one.
-    let unique_original = |returned: &str| {
-        let fitting = originals_by_garbled.get(returned).filter(|fitting| fitting.len() == 1)?;
-        fitting.first()?.rsplit(POINTER_SEPARATOR).next()
-    };
-
     edit_strings(template, "", &mut |pointer, returned| {
         if !returned.contains('?') {
             return;
         }
         let with_pointer = format!("{}{POINTER_SEPARATOR}{returned}", garbled(pointer));
-        if let Some(text) = unique_original(returned).or_else(|| unique_original(&with_pointer)) {
-            text.clone_into(returned);
+        let original = unique_original(&originals_by_garbled, returned)
+            .or_else(|| unique_original(&originals_by_garbled, &with_pointer));
+        if let Some(original) = original {
+            original.clone_into(returned);
         }
     });
+}
+
+/// Returns the original of a garbled text, without its pointer, if there is exactly one.
+fn unique_original<'t>(
+    originals_by_garbled: &BTreeMap<String, BTreeSet<&'t str>>,
+    garbled_text: &str,
+) -> Option<&'t str> {
+    let originals = originals_by_garbled.get(garbled_text)?;
+    if originals.len() > 1 {
+        return None;
+    }
+    originals.first().copied().map(without_pointer)
+}
+
+/// Returns the text of an entry, which may have a JSON pointer before it.
+fn without_pointer(entry: &str) -> &str {
+    entry.rsplit(POINTER_SEPARATOR).next().unwrap_or_default()
 }
 
 /// Calls `change` with each key and each text of a value, and with its JSON pointer.
