@@ -10,7 +10,6 @@ use super::attempts::{LogReader, is_complete};
 use super::refusal;
 use super::target::{NamedStacks, ReadRun};
 use crate::error::Error;
-use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::references::abridged;
 use crate::revision::log::{BEFORE, Log, LoggedRun, owner_of};
