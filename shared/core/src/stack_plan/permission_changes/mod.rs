@@ -37,7 +37,7 @@ pub(crate) fn widened(
     at_worst: &BTreeMap<ResourceAddress, Value>,
 ) -> Vec<WidenedPermission> {
     let others = Others::from_plan(plan, denying);
-    let of_deleted_holders = managed_policies_of_deleted_holders(plan);
+    let policies_of_deleted_holders = managed_policies_of_deleted_holders(plan);
     let predecessors = predecessors_of_new_policies(plan, at_worst);
     let superseded: BTreeSet<&ResourceAddress> = predecessors.values().map(|old| &old.id).collect();
 
@@ -50,7 +50,7 @@ pub(crate) fn widened(
         }
 
         let mut models = Models::for_step(step, at_worst);
-        if is_deleted_with_holder(step, &models, &of_deleted_holders) {
+        if is_deleted_with_holder(step, &models, &policies_of_deleted_holders) {
             continue;
         }
 
@@ -71,18 +71,21 @@ fn predecessors_of_new_policies<'p>(
     plan: &'p Plan,
     at_worst: &BTreeMap<ResourceAddress, Value>,
 ) -> BTreeMap<&'p ResourceAddress, &'p Step> {
-    let policies = || plan.steps().filter(|step| is_policy(&step.type_name));
-    let mut deleted: Vec<&Step> = policies().filter(|step| step.operation == Operation::Delete).collect();
+    let mut deleted: Vec<&Step> = policy_steps(plan, Operation::Delete).collect();
 
     let mut predecessors = BTreeMap::new();
-    for step in policies().filter(|step| step.operation == Operation::Create) {
+    for step in policy_steps(plan, Operation::Create) {
         let new = Models::for_step(step, at_worst);
-        if let Some(position) = deleted.iter().position(|old| new.succeeds(&Models::for_step(old, at_worst)))
-        {
+        let position = deleted.iter().position(|old| new.succeeds(&Models::for_step(old, at_worst)));
+        if let Some(position) = position {
             predecessors.insert(&step.id, deleted.remove(position));
         }
     }
     predecessors
+}
+
+fn policy_steps(plan: &Plan, operation: Operation) -> impl Iterator<Item = &Step> {
+    plan.steps().filter(move |step| is_policy(&step.type_name) && step.operation == operation)
 }
 
 /// Returns the ARNs of the managed policies that are attached to the identities which the plan deletes.
@@ -93,19 +96,28 @@ fn managed_policies_of_deleted_holders(plan: &Plan) -> Vec<&Value> {
 
 /// Whether a managed policy is deleted together with an identity that lists it. If another identity loses the policy and stays,
 /// the step of that identity shows it.
-fn is_deleted_with_holder(step: &Step, models: &Models<'_>, of_deleted_holders: &[&Value]) -> bool {
-    if !models.after.is_null() || !models.holders(models.before).is_empty() {
+fn is_deleted_with_holder(step: &Step, models: &Models<'_>, policies_of_deleted_holders: &[&Value]) -> bool {
+    let stays = !models.after.is_null();
+    if stays {
+        return false;
+    }
+    // A policy that names its holders itself is compared like any other.
+    if !models.holders(models.before).is_empty() {
         return false;
     }
 
     let arn = step.identifier.as_ref().map(PhysicalId::as_str);
-    of_deleted_holders.iter().any(|listed| listed.as_str() == arn)
+    policies_of_deleted_holders.iter().any(|listed| listed.as_str() == arn)
 }
 
 /// Returns the deletes or the replacements after which a possible holder no longer exists in AWS.
 fn removed_holders(plan: &Plan, operation: Operation) -> impl Iterator<Item = &Step> {
     plan.steps()
         .filter(move |step| step.operation == operation && can_be_holder(&step.type_name) && !step.retains())
+}
+
+fn ids_of_removed_holders(plan: &Plan, operation: Operation) -> BTreeSet<&str> {
+    removed_holders(plan, operation).filter_map(|step| step.identifier.as_deref()).collect()
 }
 
 /// Policies, attachments and custom resources may have the physical id of a holder, and must not be taken for it.
@@ -146,17 +158,16 @@ impl<'p> Others<'p> {
     fn from_plan(plan: &'p Plan, denying: &'p BTreeSet<String>) -> Self {
         let mut roles = Vec::new();
         for step in &plan.applies {
-            if step.desired.get("AssumeRolePolicyDocument").is_some() || step.desired.get("Roles").is_some() {
+            let is_role = step.desired.get("AssumeRolePolicyDocument").is_some();
+            let lists_roles = step.desired.get("Roles").is_some();
+            if is_role || lists_roles {
                 roles.push(step.id.as_str());
             }
         }
 
-        let physical_ids = |operation| {
-            removed_holders(plan, operation).filter_map(|step| step.identifier.as_deref()).collect()
-        };
         Self {
-            deleted: physical_ids(Operation::Delete),
-            replaced: physical_ids(Operation::Replace),
+            deleted: ids_of_removed_holders(plan, Operation::Delete),
+            replaced: ids_of_removed_holders(plan, Operation::Replace),
             denying,
             roles,
         }

@@ -3,14 +3,15 @@
 //! [`Models::widenings`] is the entry point. It covers policy statements, managed policies, roles that a resource begins to use,
 //! public settings and security group rules. The *holders* of a policy are the identities or resources to which it is attached.
 //!
-//! [`Others`] says which holders the same plan deletes or replaces. `properties(a, b)` lists the property names of two models,
-//! and `in_property` returns the policy statements in one property.
+//! [`Others`] says which holders the same plan deletes or replaces. A *model* is the JSON object with the properties of a resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::statements::{denies, in_property, list, properties, uncovered};
+use super::statements::{
+    denies, list, property_names, property_names_of_either, statements_in, uncovered_part,
+};
 use super::{Others, PermissionChange, WidenedPermission};
 use crate::address::ResourceAddress;
 use crate::direct_calls::{EGRESS, matches_no_traffic};
@@ -73,7 +74,7 @@ impl<'v> Policy<'_, 'v> {
 
         // A document inside a resource, such as the trust policy of a role, names no holders.
         let policy_applies = holders.is_empty() || !with_policy.is_empty();
-        if policy_applies && let Some(part) = uncovered(statement, &self.statements) {
+        if policy_applies && let Some(part) = uncovered_part(statement, &self.statements) {
             widenings.push(Widening {
                 change,
                 what: statement.clone(),
@@ -86,6 +87,11 @@ impl<'v> Policy<'_, 'v> {
             widenings.push(Widening { change, what: statement.clone(), part: None, holders: without_policy });
         }
         widenings
+    }
+
+    /// Whether this policy has `old_statement` again, except that it may name resources that do not exist yet.
+    fn repeats_for_new_resources(&self, old_statement: &Value) -> bool {
+        self.statements.iter().any(|statement| is_same_but_for_new_resources(old_statement, statement))
     }
 }
 
@@ -162,15 +168,16 @@ impl<'v> Models<'v> {
         widenings
     }
 
-    /// Returns the holders of a policy. Every property that is neither one of the [`LABEL_PROPERTIES`] nor a policy document names holders.
+    /// Returns the holders of a policy. They are the values of all properties except the [`LABEL_PROPERTIES`] and the policy
+    /// documents.
     pub fn holders(&self, model: &'v Value) -> Vec<Holder<'v>> {
         if !is_policy(self.type_name) {
             return Vec::new();
         }
 
         let mut holders = Vec::new();
-        for property in properties(model, model) {
-            if LABEL_PROPERTIES.contains(&property) || !in_property(model, property).is_empty() {
+        for property in property_names(model) {
+            if LABEL_PROPERTIES.contains(&property) || !statements_in(model, property).is_empty() {
                 continue;
             }
 
@@ -197,48 +204,50 @@ impl<'v> Models<'v> {
         let mut surviving_holders = old_holders.clone();
         surviving_holders.retain(|holder| !holder.is_among(&others.deleted));
 
-        // A `Deny` no longer matters once everything that it protects is deleted.
-        let protects_nothing = if is_policy(self.type_name) {
-            surviving_holders.is_empty() && !old_holders.is_empty()
-        } else {
-            self.after.is_null()
-        };
-
-        // If a bucket is replaced, its policy may have the same `Deny` for the new bucket.
-        let all_are_replaced = !surviving_holders.is_empty()
-            && surviving_holders.iter().all(|holder| holder.is_among(&others.replaced));
-        let has_successors = all_are_replaced && new_holders.len() >= surviving_holders.len();
+        let protects_nothing = self.protects_nothing_afterwards(&old_holders, &surviving_holders);
+        let has_successors = all_have_successors(&surviving_holders, &new_holders, others);
 
         let mut widenings = Vec::new();
-        for property in properties(self.before, self.after) {
-            let old_policy = Policy { statements: in_property(self.before, property), holders: &old_holders };
-            let new_policy = Policy { statements: in_property(self.after, property), holders: &new_holders };
+        for property in property_names_of_either(self.before, self.after) {
+            let old_policy =
+                Policy { statements: statements_in(self.before, property), holders: &old_holders };
+            let new_policy =
+                Policy { statements: statements_in(self.after, property), holders: &new_holders };
 
             for allow in new_policy.statements.iter().filter(|statement| !denies(statement)) {
                 widenings.extend(old_policy.not_covered(allow, &new_holders, PermissionChange::Allow));
             }
 
             for deny in old_policy.statements.iter().filter(|statement| denies(statement)) {
-                let is_passed_on = has_successors
-                    && new_policy
-                        .statements
-                        .iter()
-                        .any(|statement| is_same_but_for_new_resources(deny, statement));
-                if !protects_nothing && !is_passed_on {
-                    widenings.extend(new_policy.not_covered(
-                        deny,
-                        &surviving_holders,
-                        PermissionChange::NoLongerDeny,
-                    ));
+                // If a bucket is replaced, its policy may have the same `Deny` for the new bucket.
+                let is_passed_on = has_successors && new_policy.repeats_for_new_resources(deny);
+                if protects_nothing || is_passed_on {
+                    continue;
                 }
+                let lost = new_policy.not_covered(deny, &surviving_holders, PermissionChange::NoLongerDeny);
+                widenings.extend(lost);
             }
 
             if new_policy.statements.is_empty() && self.gains_unreadable_policy(property) {
-                widenings
-                    .push(Widening::new(PermissionChange::Grant, &json!({ property: self.after[property] })));
+                let unreadable_policy = json!({ property: self.after[property] });
+                widenings.push(Widening::new(PermissionChange::Grant, &unreadable_policy));
             }
         }
         widenings
+    }
+
+    /// Whether the plan deletes everything that the resource's `Deny` statements protect, so that they no longer matter.
+    fn protects_nothing_afterwards(
+        &self,
+        old_holders: &[Holder<'_>],
+        surviving_holders: &[Holder<'_>],
+    ) -> bool {
+        if is_policy(self.type_name) {
+            surviving_holders.is_empty() && !old_holders.is_empty()
+        } else {
+            // The statements are inside of the resource that they protect.
+            self.after.is_null()
+        }
     }
 
     fn gains_unreadable_policy(&self, property: &str) -> bool {
@@ -283,17 +292,13 @@ impl<'v> Models<'v> {
     /// left out, because the plan shows its permissions with the role itself.
     fn newly_used_roles(&self, new_roles: &[&str]) -> Vec<Widening<'v>> {
         let mut widenings = Vec::new();
-        for property in properties(self.after, self.after) {
+        for property in property_names(self.after) {
             if !self.is_role_property(property) {
                 continue;
             }
 
             for role in self.added(property) {
-                let is_new = match unknowns(role).next() {
-                    Some(Reason::Pending { address, .. }) => new_roles.contains(&address.as_str()),
-                    _ => false,
-                };
-                if !is_new {
+                if !is_still_to_be_created(role, new_roles) {
                     widenings.push(Widening::new(PermissionChange::UseRole, role));
                 }
             }
@@ -333,11 +338,10 @@ impl<'v> Models<'v> {
 
     /// Compares a resource whose properties together describe one permission.
     fn widened_whole_resource(&self) -> Option<Widening<'v>> {
-        let mut names = properties(self.before, self.after);
+        let mut names = property_names_of_either(self.before, self.after);
         names.retain(|name| !LABEL_PROPERTIES.contains(name));
 
-        // A property that is removed may have been a restriction.
-        let widens = names.iter().any(|name| !self.added(name).is_empty() || self.after[*name].is_null());
+        let widens = names.iter().any(|name| self.gains_items_or_is_removed(name));
         if !widens {
             return None;
         }
@@ -349,6 +353,11 @@ impl<'v> Models<'v> {
             }
         }
         Some(Widening::new(PermissionChange::Grant, &permission.into()))
+    }
+
+    /// A property that is removed may have been a restriction.
+    fn gains_items_or_is_removed(&self, property: &str) -> bool {
+        !self.added(property).is_empty() || self.after[property].is_null()
     }
 
     /// Finds the settings that open an existing resource to the public.
@@ -406,6 +415,26 @@ pub(super) fn is_policy(type_name: &ResourceType) -> bool {
     type_name.ends_with("Policy")
 }
 
+/// Whether the plan replaces all `surviving_holders` of a policy, and the policy gets at least as many holders again.
+fn all_have_successors(
+    surviving_holders: &[Holder<'_>],
+    new_holders: &[Holder<'_>],
+    others: &Others<'_>,
+) -> bool {
+    if surviving_holders.is_empty() || new_holders.len() < surviving_holders.len() {
+        return false;
+    }
+    surviving_holders.iter().all(|holder| holder.is_among(&others.replaced))
+}
+
+/// Whether `role` is the unknown name or ARN of one of the `new_roles`, which are given by their addresses.
+fn is_still_to_be_created(role: &Value, new_roles: &[&str]) -> bool {
+    match unknowns(role).next() {
+        Some(Reason::Pending { address, .. }) => new_roles.contains(&address.as_str()),
+        _ => false,
+    }
+}
+
 /// Returns the items of one list that another one lacks.
 fn only_in<'v>(first_list: &'v Value, other: &Value) -> Vec<&'v Value> {
     let other_items = list(other);
@@ -419,12 +448,18 @@ fn only_in<'v>(first_list: &'v Value, other: &Value) -> Vec<&'v Value> {
 fn is_same_but_for_new_resources(old: &Value, new: &Value) -> bool {
     let old_resources = list(&old["Resource"]);
     let new_resources = list(&new["Resource"]);
-    let is_kept_or_unknown = |value: &&Value| old_resources.contains(value) || has_unknown(value);
-    old_resources.len() == new_resources.len()
-        && new_resources.iter().all(is_kept_or_unknown)
-        && properties(old, new)
-            .into_iter()
-            .all(|name| name == "Resource" || strictly_equal(&old[name], &new[name]))
+    if old_resources.len() != new_resources.len() {
+        return false;
+    }
+
+    let are_kept_or_unknown =
+        new_resources.iter().all(|resource| old_resources.contains(resource) || has_unknown(resource));
+    if !are_kept_or_unknown {
+        return false;
+    }
+
+    let mut other_fields = property_names_of_either(old, new).into_iter().filter(|name| *name != "Resource");
+    other_fields.all(|name| strictly_equal(&old[name], &new[name]))
 }
 
 /// Returns the new rules of a security group. Another description does not make a rule new.
@@ -444,7 +479,9 @@ fn added_rules<'v>(change: PermissionChange, before: &Value, after: &Value) -> V
 
 fn without_description(rule: &Value) -> Value {
     let mut rule = rule.clone();
-    rule.as_object_mut().map(|fields| fields.shift_remove("Description"));
+    if let Some(fields) = rule.as_object_mut() {
+        fields.shift_remove("Description");
+    }
     rule
 }
 
@@ -452,12 +489,14 @@ fn without_description(rule: &Value) -> Value {
 fn is_unreadable_policy(property: &str, value: &Value) -> bool {
     let is_policy_property =
         ["Policy", "PolicyDocument", "PolicyText"].iter().any(|end| property.ends_with(end));
+    if !is_policy_property {
+        return false;
+    }
+    let Some(text) = value.as_str() else { return false };
 
     // An unknown value begins with `(`, a mask with `*`, and a dynamic reference with `{{`.
-    let is_hidden = |text: &str| {
-        text.starts_with(['(', '*'])
-            || text.starts_with("{{")
-            || text.contains("Statement") && serde_json::from_str::<Value>(text).is_err()
-    };
-    is_policy_property && value.as_str().is_some_and(is_hidden)
+    if text.starts_with(['(', '*']) || text.starts_with("{{") {
+        return true;
+    }
+    text.contains("Statement") && serde_json::from_str::<Value>(text).is_err()
 }

@@ -6,38 +6,58 @@
 
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::value::strictly_equal;
 
+/// Returns the names of the properties of a model. There are none if the model is null.
+pub(super) fn property_names(model: &Value) -> impl Iterator<Item = &str> {
+    model.as_object().into_iter().flat_map(Map::keys).map(String::as_str)
+}
+
 /// Returns the names of the properties that either of two models has.
-pub(super) fn properties<'v>(before: &'v Value, after: &'v Value) -> IndexSet<&'v str> {
-    let models = [after, before].into_iter().filter_map(Value::as_object);
-    models.flat_map(|model| model.keys().map(String::as_str)).collect()
+pub(super) fn property_names_of_either<'v>(before: &'v Value, after: &'v Value) -> IndexSet<&'v str> {
+    property_names(after).chain(property_names(before)).collect()
 }
 
 /// Returns the statements in one property of a model.
-pub(super) fn in_property(model: &Value, property: &str) -> Vec<Value> {
+pub(super) fn statements_in(model: &Value, property: &str) -> Vec<Value> {
     let mut statements = Vec::new();
-    collect(property, &model[property], &mut statements);
+    collect_statements(property, &model[property], &mut statements);
     statements
 }
 
-/// Finds the statements in the member of an object. A policy may be an object or its JSON as text.
-fn collect(name: &str, value: &Value, statements: &mut Vec<Value>) {
-    // The rules of a firewall have statements too, but no effect.
-    let is_statement = |item: &&Value| item.get("Effect").is_some() || item.is_string();
+/// Adds the statements at any depth of `value`. `key` is the key under which an object has the value, or else empty. A policy may
+/// be an object or its JSON as text.
+fn collect_statements(key: &str, value: &Value, statements: &mut Vec<Value>) {
+    if key == "Statement" {
+        statements.extend(list(value).into_iter().filter(|item| is_iam_statement(item)).cloned());
+        return;
+    }
+
     match value {
-        _ if name == "Statement" => statements.extend(list(value).into_iter().filter(is_statement).cloned()),
-        Value::Object(fields) => fields.iter().for_each(|(name, field)| collect(name, field, statements)),
-        Value::Array(items) => items.iter().for_each(|item| collect("", item, statements)),
+        Value::Object(fields) => {
+            for (field_key, field) in fields {
+                collect_statements(field_key, field, statements);
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                collect_statements("", item, statements);
+            }
+        }
         Value::String(text) if text.contains("\"Statement\"") => {
             if let Ok(policy) = serde_json::from_str::<Value>(text) {
-                collect("", &policy, statements);
+                collect_statements("", &policy, statements);
             }
         }
         _ => {}
     }
+}
+
+/// The rules of a firewall have a `Statement` too, but it has no `Effect`. A text may stand for a statement that is not known yet.
+fn is_iam_statement(item: &Value) -> bool {
+    item.get("Effect").is_some() || item.is_string()
 }
 
 pub(super) fn denies(statement: &Value) -> bool {
@@ -46,7 +66,7 @@ pub(super) fn denies(statement: &Value) -> bool {
 
 /// Whether a model has a statement that denies something.
 pub(super) fn has_denials(model: &Value) -> bool {
-    properties(model, model).into_iter().any(|property| in_property(model, property).iter().any(denies))
+    property_names(model).any(|property| statements_in(model, property).iter().any(denies))
 }
 
 /// A statement that an update removes or adds.
@@ -66,9 +86,9 @@ pub struct StatementChange {
 /// Returns the statements that an update removes, and those that it adds.
 pub(crate) fn changed_statements(before: &Value, after: &Value) -> Vec<StatementChange> {
     let mut changes = Vec::new();
-    for property in properties(before, after) {
-        let old = in_property(before, property);
-        let new = in_property(after, property);
+    for property in property_names_of_either(before, after) {
+        let old = statements_in(before, property);
+        let new = statements_in(after, property);
 
         for removed in old.iter().filter(|statement| !contains_statement(&new, statement)) {
             let before = Some(removed.clone());
@@ -87,7 +107,7 @@ fn contains_statement(statements: &[Value], statement: &Value) -> bool {
 }
 
 /// Reduces a statement to the actions and resources that the `others` do not cover. Returns `None` if they cover all of it.
-pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
+pub(super) fn uncovered_part(statement: &Value, others: &[Value]) -> Option<Value> {
     if contains_statement(others, statement) {
         return None;
     }
@@ -95,11 +115,29 @@ pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
         return Some(statement.clone());
     }
 
+    let Uncovered { actions, resources } = uncovered_items(statement, others);
+    if actions.is_empty() {
+        return None;
+    }
+
+    let mut part = statement.clone();
+    keep_only(&mut part, "Action", &actions);
+    keep_only(&mut part, "Resource", &resources);
+    Some(part)
+}
+
+/// The actions and resources of a statement that other statements do not cover.
+#[derive(Default)]
+struct Uncovered {
+    actions: IndexSet<Value>,
+    resources: IndexSet<Value>,
+}
+
+/// Checks each combination of a principal, an action and a resource. A single one of the `others` has to cover all three.
+fn uncovered_items(statement: &Value, others: &[Value]) -> Uncovered {
     let comparable: Vec<&Value> = others.iter().filter(|other| is_comparable(other, statement)).collect();
 
-    // One of the other statements has to cover each combination of a principal, an action and a resource.
-    let mut uncovered_actions = IndexSet::new();
-    let mut uncovered_resources = IndexSet::new();
+    let mut uncovered = Uncovered::default();
     for principal in items(statement, "Principal") {
         for action in items(statement, "Action") {
             let mut candidates = comparable.clone();
@@ -108,23 +146,20 @@ pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
 
             for resource in items(statement, "Resource") {
                 if !candidates.iter().any(|other| covers(other, "Resource", &resource)) {
-                    uncovered_actions.insert(action.clone());
-                    uncovered_resources.insert(resource);
+                    uncovered.actions.insert(action.clone());
+                    uncovered.resources.insert(resource);
                 }
             }
         }
     }
-    if uncovered_actions.is_empty() {
-        return None;
-    }
+    uncovered
+}
 
-    let mut uncovered_part = statement.clone();
-    for (field, uncovered_items) in [("Action", &uncovered_actions), ("Resource", &uncovered_resources)] {
-        if let Some(field_items) = uncovered_part.get_mut(field).and_then(Value::as_array_mut) {
-            field_items.retain(|item| uncovered_items.contains(item));
-        }
+/// Removes all other items from a field of a statement, if the field is a list.
+fn keep_only(statement: &mut Value, field: &str, kept: &IndexSet<Value>) {
+    if let Some(field_items) = statement.get_mut(field).and_then(Value::as_array_mut) {
+        field_items.retain(|item| kept.contains(item));
     }
-    Some(uncovered_part)
 }
 
 /// Whether a statement lists what it applies to. One that lists exceptions cannot be compared item by item.
@@ -134,6 +169,7 @@ fn lists_its_items(statement: &Value) -> bool {
     !has_exceptions && !statement["Action"].is_null()
 }
 
+/// Whether `other` can cover items of `statement`: it lists its items, and has the same effect and condition.
 fn is_comparable(other: &Value, statement: &Value) -> bool {
     lists_its_items(other)
         && other["Effect"] == statement["Effect"]
@@ -152,9 +188,11 @@ fn covers(statement: &Value, field: &str, wanted: &Value) -> bool {
 fn items(statement: &Value, field: &str) -> Vec<Value> {
     match &statement[field] {
         Value::Object(kinds) => {
-            let principals_of_kind =
-                |(kind, names)| list(names).into_iter().map(move |name| json!([kind, name]));
-            kinds.iter().flat_map(principals_of_kind).collect()
+            let mut principals = Vec::new();
+            for (kind, names) in kinds {
+                principals.extend(list(names).into_iter().map(|name| json!([kind, name])));
+            }
+            principals
         }
         Value::Array(items) => items.clone(),
         one => vec![one.clone()],

@@ -10,15 +10,14 @@ use crate::state::{Record, ResourceState};
 
 /// Returns what the delete of a resource state does to the data of another resource.
 pub(crate) fn on_delete(state: &ResourceState) -> OnDelete {
-    companion(state.type_name())
-        .map_or(OnDelete::KeepsData, |companion| (companion.on_delete)(state.properties()))
+    let Some(companion) = companion(state.type_name()) else { return OnDelete::KeepsData };
+    (companion.on_delete)(state.properties())
 }
 
 /// Whether `state` is that of a companion whose handler works on the resource of `target`.
 pub(crate) fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
-    companion(state.type_name()).is_some_and(|companion| {
-        companion.target_type == target.type_name() && state.properties()[companion.target] == target.id()
-    })
+    let Some(companion) = companion(state.type_name()) else { return false };
+    companion.target_type == target.type_name() && state.properties()[companion.target] == target.id()
 }
 
 /// Skips the handler of each companion that would remove the data of a resource that stays in AWS.
@@ -35,22 +34,23 @@ fn would_empty_surviving_target(step: &Step, deletes: &[Step]) -> bool {
         return false;
     }
 
-    let mut target_leaves_stack = false;
+    let mut is_target_retained = false;
     for other in deletes {
-        if other.before.as_ref().is_some_and(|target| works_on(state, target)) {
-            if other.operation == Operation::Delete {
-                return false;
-            }
-            target_leaves_stack = true;
+        let Some(other_state) = &other.before else { continue };
+        if !works_on(state, other_state) {
+            continue;
         }
+        if other.operation == Operation::Delete {
+            return false;
+        }
+        is_target_retained = true;
     }
 
-    // The handler is skipped if the target is retained. If the target stays in the stack, it is skipped only if its job is to
-    // empty the target before a delete.
-    target_leaves_stack || effect == OnDelete::EmptiesForDelete
+    // If the target stays in the stack, the handler is skipped only if its job is to empty the target before a delete.
+    is_target_retained || effect == OnDelete::EmptiesForDelete
 }
 
-/// Lets the deletes that are `spared` change only the record.
+/// Turns deletes into `Note` steps, which change only the record. `spared` says for each of the `deletes` whether to do so.
 fn skip_handlers(deletes: &mut [Step], spared: &[bool]) {
     for (step, is_spared) in deletes.iter_mut().zip(spared) {
         if *is_spared {
@@ -61,9 +61,12 @@ fn skip_handlers(deletes: &mut [Step], spared: &[bool]) {
 
 /// Returns the resource that the handler of a companion deletes as a whole.
 pub(crate) fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
-    let companion =
-        companion(state.type_name()).filter(|companion| companion.deletes_target(state.properties()))?;
-    Some(ResourceState::new(companion.target_type, state.properties()[companion.target].as_str()?))
+    let companion = companion(state.type_name())?;
+    if !companion.deletes_target(state.properties()) {
+        return None;
+    }
+    let target_id = state.properties()[companion.target].as_str()?;
+    Some(ResourceState::new(companion.target_type, target_id))
 }
 
 /// Skips the handler of each companion that would delete a resource that the stack keeps or imports.
@@ -77,16 +80,18 @@ pub(crate) fn spare_kept_targets(plan: &mut Plan, record: &Record) {
 /// removes.
 fn would_delete_kept_target(delete: &Step, plan: &Plan, record: &Record) -> bool {
     let Some(target) = delete.before.as_ref().and_then(deleted_target) else { return false };
-    let is_of_target =
-        |step: &Step| step.type_name == target.type_name() && step.identifier.as_ref() == Some(target.id());
 
-    let is_removed = plan.steps().any(|step| is_of_target(step) && step.removes());
+    let is_removed = plan.steps().any(|step| is_step_of(step, &target) && step.removes());
     if is_removed {
         return false;
     }
 
     let is_on_record = record.resource_states().any(|(_, state)| state.has_same_id(&target));
-    is_on_record || plan.applies.iter().any(is_of_target)
+    is_on_record || plan.applies.iter().any(|step| is_step_of(step, &target))
+}
+
+fn is_step_of(step: &Step, resource: &ResourceState) -> bool {
+    step.type_name == resource.type_name() && step.identifier.as_ref() == Some(resource.id())
 }
 
 #[cfg(test)]

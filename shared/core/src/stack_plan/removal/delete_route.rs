@@ -26,29 +26,25 @@ impl DeleteWithTemplate {
         let facts = facts(&schema.type_name);
         let properties = state.properties();
 
-        // With a certain property, only the resource handler can delete some types. It takes a final snapshot unless a template
-        // says otherwise.
-        let is_set = |name: &str| properties[name].as_str().is_some_and(|value| !value.is_empty());
-        if !takes_snapshot && facts.delete.deleted_by_handler_with.is_some_and(is_set) {
+        // Some resources can only be deleted by the resource handler, such as a Neptune cluster that is part of a global cluster.
+        // The handler takes a final snapshot unless a template says otherwise.
+        let needs_handler =
+            facts.delete.deleted_by_handler_with.is_some_and(|name| has_text(properties, name));
+        if needs_handler && !takes_snapshot {
             return Some(Self { options: vec![DELETION_POLICY.to_owned()] });
         }
-        // For such a type, cdkd passes the options to the service API itself.
+        // For a type with `delete_options`, cdkd passes the options to the service API itself.
         if facts.delete.delete_options.is_some() {
             return None;
         }
 
-        // The resource handler can read other properties from AWS, but not the write-only ones. An option that forces the delete
-        // matters only if it is on.
-        let is_option = |path: &&PropertyPath| {
-            let Some(value) = path.first(properties) else { return false };
-            match delete_use(path.top()) {
-                DeleteUse::Unused => false,
-                DeleteUse::Forcing => !matches!(value, Value::Bool(false)),
-                DeleteUse::Needed => true,
+        // The resource handler can read other properties from AWS, but not the write-only ones.
+        let mut options = Vec::new();
+        for path in &schema.write_only {
+            if affects_delete(path, properties) {
+                options.push(path.top().to_owned());
             }
-        };
-        let options: Vec<String> =
-            schema.write_only.iter().filter(is_option).map(PropertyPath::top).map(str::to_owned).collect();
+        }
         if options.is_empty() {
             return None;
         }
@@ -72,6 +68,21 @@ impl DeleteWithTemplate {
     /// Whether nothing can be lost if Cloud Control deletes the resource after all.
     pub fn has_fallback(&self) -> bool {
         self.options.iter().all(|name| name == DELETION_POLICY || delete_use(name) == DeleteUse::Forcing)
+    }
+}
+
+fn has_text(properties: &Value, name: &str) -> bool {
+    properties[name].as_str().is_some_and(|text| !text.is_empty())
+}
+
+/// Whether the property at `path` is set, and the resource handler uses it in a delete.
+fn affects_delete(path: &PropertyPath, properties: &Value) -> bool {
+    let Some(value) = path.first(properties) else { return false };
+    match delete_use(path.top()) {
+        DeleteUse::Unused => false,
+        // An option that forces the delete matters only if it is on.
+        DeleteUse::Forcing => !matches!(value, Value::Bool(false)),
+        DeleteUse::Needed => true,
     }
 }
 

@@ -26,7 +26,7 @@ use crate::stack_plan::{Operation, Phase, Plan, Step, dependencies_first, is_wan
 use crate::state::{Record, ResourceState};
 use crate::template::{DeletionPolicy, StackTree};
 
-/// Plans the deletes of resource states that are not `is_wanted` any more, and all pending deletes. Dependents go first.
+/// Plans the deletes of the recorded resources that `is_wanted` rejects, and all pending deletes. Dependents go first.
 pub fn deletes(
     key: &RecordKey,
     record: &Record,
@@ -60,6 +60,12 @@ pub struct Retained<'r> {
     pub all: bool,
 }
 
+impl Retained<'_> {
+    fn lists(&self, address: &ResourceAddress) -> bool {
+        self.listed.iter().any(|listed_id| listed_id.as_str() == address.logical_id())
+    }
+}
+
 /// Like [`deletes`], but leaves the `retained` resources in AWS.
 pub(crate) fn deletes_except(
     key: &RecordKey,
@@ -67,60 +73,28 @@ pub(crate) fn deletes_except(
     is_wanted: impl Fn(&ResourceAddress) -> bool,
     retained: &Retained<'_>,
 ) -> Result<Vec<Step>> {
-    // The key is the id of a step. It differs from the address for a pending delete, because an address can have several.
-    let mut leaving: IndexMap<ResourceAddress, (ResourceAddress, ResourceState)> = IndexMap::new();
-    for (address, state) in record.resource_states() {
-        if !is_wanted(address) {
-            leaving.insert(address.clone(), (address.clone(), state.clone()));
-        }
-    }
+    let leaving = LeavingResources::from_record(record, is_wanted);
 
-    let mut in_use_again = HashSet::new();
-    for (number, pending) in record.pending_deletes().into_iter().enumerate() {
-        let id = pending.address().pending_delete(number);
-
-        // If a resource state has the physical resource again, it is in use (requirements P8, P11).
-        if record.resource_states().any(|(address, state)| pending.is_held_by(address, state)) {
-            in_use_again.insert(id.clone());
-        }
-        leaving.insert(id, (pending.address().clone(), pending.state));
-    }
-
-    // If a nested stack is retained, by `retained` or by its policy, so are all resources in it.
-    let is_listed = |address: &ResourceAddress| {
-        retained.listed.iter().any(|listed_id| listed_id.as_str() == address.logical_id())
-    };
-    let is_retained_stack = |stack: ResourceAddress| {
-        leaving.get(&stack).is_some_and(|(_, state)| is_listed(&stack) || !is_deleted(state))
-    };
-    let is_kept = |address: &ResourceAddress| {
-        retained.all || is_listed(address) || address.ancestors().any(is_retained_stack)
-    };
-
-    // For each resource, `needs` has those that are deleted after it, as in the dependency graph of a deploy. The order is
-    // reversed below.
-    //
-    // The recorded dependencies may form a cycle. Then the old resources of replacements are left out of the order. If there is
-    // still a cycle, the resources are deleted in the reverse order of the record.
-    let mut needs = nested::before_delete(record, &leaving, ReplacedResources::Included);
-    if dependencies_first(&needs).is_err() {
-        needs = nested::before_delete(record, &leaving, ReplacedResources::LeftOut);
-    }
-    put_custom_leftovers_last(&mut needs, &leaving);
-    let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
+    // This is the order of a deploy, which the loop below reverses. If the recorded dependencies form a cycle, the order of the
+    // record is used instead.
+    let dependencies = leaving.dependencies(record);
+    let order = dependencies_first(&dependencies).unwrap_or_else(|_| dependencies.keys().cloned().collect());
 
     // All deletes are assumed to take equally long.
-    let weights = weights(&needs, &order, |_| 1);
+    let weights = weights(&dependencies, &order, |_| 1);
 
     let mut steps = Vec::new();
     for id in order.iter().rev() {
-        let Some((address, state)) = leaving.get(id) else { continue };
-        let is_retained = is_kept(address);
+        let Some((address, state)) = leaving.by_step_id.get(id) else { continue };
+        let is_retained = leaving.is_retained(address, retained);
         let policy = if is_retained { DeletionPolicy::Retain } else { policy_of(state) };
 
-        // A resource that has moved to another stack, or is in use again, only leaves the list of pending deletes.
-        let has_moved_away = id != address && state.destination().is_some();
-        let operation = if in_use_again.contains(id) || has_moved_away && !is_retained {
+        let is_pending_delete = id != address;
+        let has_moved_away = is_pending_delete && state.destination().is_some();
+        let belongs_to_other_stack = has_moved_away && !is_retained;
+
+        let operation = if leaving.in_use_again.contains(id) || belongs_to_other_stack {
+            // The resource only leaves the list of pending deletes.
             Operation::Note
         } else if is_retained || !is_deleted(state) {
             Operation::Retain
@@ -128,28 +102,13 @@ pub(crate) fn deletes_except(
             Operation::Delete
         };
 
-        let type_name = state.type_name();
-
-        // A delete has no desired properties.
-        let properties = &Value::Null;
-        schema_of(type_name)
-            .and_then(|_| check_missing_stack(key, address, state, operation, properties))
-            .map_err(|error| error.location(&location(key, address)))?;
-        let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
-
-        let dependents = needs.iter().filter(|(_, deleted_later)| deleted_later.contains(id));
-        let stack = address.stack().record_key(key).stack.to_string();
         steps.push(Step {
             id: id.clone(),
-            phase: Phase::CleanUp,
-            identifier: Some(state.id().to_owned()),
-            before: Some(state.clone()),
             has_data_volume: has_data_volume(state, record),
-            // Dependents go first.
-            needs: dependents.map(|(other, _)| other.clone()).collect(),
+            needs: dependents_of(id, &dependencies),
             weight: weights.get(id).copied().unwrap_or(1),
             policy: Some(policy),
-            ..Step::new(stack, address.clone(), state.type_name().to_owned(), operation, provisioner)
+            ..clean_up_step(key, address, state, operation)?
         });
     }
 
@@ -157,24 +116,127 @@ pub(crate) fn deletes_except(
     Ok(steps)
 }
 
-/// Deletes the custom resources whose delete has failed before (leftovers) after the other custom resources. The handler of a
-/// leftover may delete something that another custom resource has created since, and the delete of that other resource would then
-/// fail forever.
-fn put_custom_leftovers_last(
-    needs: &mut IndexMap<ResourceAddress, Vec<ResourceAddress>>,
-    leaving: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
-) {
-    let custom_resources = leaving.iter().filter(|(_, (_, state))| schema::is_custom(state.type_name()));
-    let (leftovers, other_custom_resources): (Vec<_>, Vec<_>) =
-        custom_resources.partition(|(_, (_, state))| needs_consent(state));
+/// For the id of each delete step, the ids of the resources that it depends on, which are deleted after it.
+type Dependencies = IndexMap<ResourceAddress, Vec<ResourceAddress>>;
 
-    for (leftover, _) in leftovers {
-        let dependencies = reachable([leftover.clone()], |id| needs.get(id).cloned().unwrap_or_default());
+/// The resources that leave the record.
+struct LeavingResources {
+    /// The address and the state of each resource. The id of a step differs from the address for a pending delete, because an
+    /// address can have several.
+    by_step_id: IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
+    /// The ids of the pending deletes whose physical resource the stack uses again (requirements P8, P11).
+    in_use_again: HashSet<ResourceAddress>,
+}
 
-        for (other, _) in other_custom_resources.iter().filter(|(other, _)| !dependencies.contains(*other)) {
-            needs.entry((*other).clone()).or_default().push(leftover.clone());
+impl LeavingResources {
+    fn from_record(record: &Record, is_wanted: impl Fn(&ResourceAddress) -> bool) -> Self {
+        let mut by_step_id = IndexMap::new();
+        for (address, state) in record.resource_states() {
+            if !is_wanted(address) {
+                by_step_id.insert(address.clone(), (address.clone(), state.clone()));
+            }
+        }
+
+        let mut in_use_again = HashSet::new();
+        for (number, pending) in record.pending_deletes().into_iter().enumerate() {
+            let id = pending.address().pending_delete(number);
+            if record.resource_states().any(|(address, state)| pending.is_held_by(address, state)) {
+                in_use_again.insert(id.clone());
+            }
+            by_step_id.insert(id, (pending.address().clone(), pending.state));
+        }
+        Self { by_step_id, in_use_again }
+    }
+
+    /// Whether a resource stays in AWS, whatever its own policy says.
+    fn is_retained(&self, address: &ResourceAddress, retained: &Retained<'_>) -> bool {
+        if retained.all || retained.lists(address) {
+            return true;
+        }
+
+        // If a nested stack is retained, by `retained` or by its policy, so are all resources in it.
+        for stack in address.ancestors() {
+            let Some((_, stack_state)) = self.by_step_id.get(&stack) else { continue };
+            if retained.lists(&stack) || !is_deleted(stack_state) {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn dependencies(&self, record: &Record) -> Dependencies {
+        let mut dependencies = nested::before_delete(record, &self.by_step_id, ReplacedResources::Included);
+
+        // Leaving out the old resources of replacements may break a cycle.
+        let has_cycle = dependencies_first(&dependencies).is_err();
+        if has_cycle {
+            dependencies = nested::before_delete(record, &self.by_step_id, ReplacedResources::LeftOut);
+        }
+
+        self.put_custom_leftovers_last(&mut dependencies);
+        dependencies
+    }
+
+    /// Deletes the custom resources whose delete has failed before (leftovers) after the other custom resources. The handler of a
+    /// leftover may delete something that another custom resource has created since, and the delete of that other resource would
+    /// then fail forever.
+    fn put_custom_leftovers_last(&self, dependencies: &mut Dependencies) {
+        let mut leftovers = Vec::new();
+        let mut other_custom_resources = Vec::new();
+        for (id, (_, state)) in &self.by_step_id {
+            if !schema::is_custom(state.type_name()) {
+                continue;
+            }
+            if needs_consent(state) {
+                leftovers.push(id);
+            } else {
+                other_custom_resources.push(id);
+            }
+        }
+
+        for leftover in leftovers {
+            // The leftover cannot wait for what it depends on, because that would be a cycle.
+            let needed_by_leftover =
+                reachable([leftover.clone()], |id| dependencies.get(id).cloned().unwrap_or_default());
+
+            for &other in &other_custom_resources {
+                if !needed_by_leftover.contains(other) {
+                    dependencies.entry(other.clone()).or_default().push(leftover.clone());
+                }
+            }
         }
     }
+}
+
+/// Returns the ids of the deletes that have to go before the one with `id`.
+fn dependents_of(id: &ResourceAddress, dependencies: &Dependencies) -> Vec<ResourceAddress> {
+    let dependents = dependencies.iter().filter(|(_, deleted_later)| deleted_later.contains(id));
+    dependents.map(|(dependent, _)| dependent.clone()).collect()
+}
+
+/// Checks that cdkd can handle a resource that leaves the record, and returns its step, still without a place in the order.
+fn clean_up_step(
+    key: &RecordKey,
+    address: &ResourceAddress,
+    state: &ResourceState,
+    operation: Operation,
+) -> Result<Step> {
+    let type_name = state.type_name();
+
+    // A delete has no desired properties.
+    let properties = &Value::Null;
+    schema_of(type_name)
+        .and_then(|_| check_missing_stack(key, address, state, operation, properties))
+        .map_err(|error| error.location(&location(key, address)))?;
+    let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
+
+    let stack = address.stack().record_key(key).stack.to_string();
+    Ok(Step {
+        phase: Phase::CleanUp,
+        identifier: Some(state.id().to_owned()),
+        before: Some(state.clone()),
+        ..Step::new(stack, address.clone(), type_name.to_owned(), operation, provisioner)
+    })
 }
 
 /// Returns the deletion policy that applies: `declared_policy`, or else CloudFormation's default for the type
@@ -184,19 +246,24 @@ pub(crate) fn deletion_policy(
     type_name: &ResourceType,
     properties: &Value,
 ) -> DeletionPolicy {
-    let default = || match schema::default_deletion_policy(type_name, properties) {
+    let policy = declared_policy.unwrap_or_else(|| default_policy(type_name, properties));
+    if policy == DeletionPolicy::Snapshot && cannot_have_snapshot(type_name, properties) {
+        return DeletionPolicy::Delete;
+    }
+    policy
+}
+
+fn default_policy(type_name: &ResourceType, properties: &Value) -> DeletionPolicy {
+    match schema::default_deletion_policy(type_name, properties) {
         schema::DefaultDeletion::Snapshot => DeletionPolicy::Snapshot,
         schema::DefaultDeletion::Delete => DeletionPolicy::Delete,
-    };
-    let policy = declared_policy.unwrap_or_else(default);
+    }
+}
 
-    // With certain properties, such as the source of a read replica, a resource has no final snapshot.
-    let cannot_have_snapshot = facts(type_name)
-        .delete
-        .no_snapshot_with
-        .iter()
-        .any(|name| properties.get(name).is_some_and(|source| !source.is_null()));
-    if policy == DeletionPolicy::Snapshot && cannot_have_snapshot { DeletionPolicy::Delete } else { policy }
+/// With certain properties, such as the source of a read replica, a resource has no final snapshot.
+fn cannot_have_snapshot(type_name: &ResourceType, properties: &Value) -> bool {
+    let mut names = facts(type_name).delete.no_snapshot_with.iter();
+    names.any(|name| properties.get(name).is_some_and(|value| !value.is_null()))
 }
 
 /// Returns the deletion policy that applies to a resource state.
@@ -208,9 +275,14 @@ pub(crate) fn policy_of(state: &ResourceState) -> DeletionPolicy {
     deletion_policy(state.deletion_policy(), state.type_name(), state.properties())
 }
 
-/// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (requirement P12).
+/// Whether a policy deletes a resource of this type. The data may stay in a final snapshot (requirement P12).
 pub(crate) fn is_deleting(policy: DeletionPolicy, type_name: &ResourceType) -> bool {
-    policy == DeletionPolicy::Delete || policy == DeletionPolicy::Snapshot && takes_snapshot(type_name)
+    match policy {
+        DeletionPolicy::Delete => true,
+        // If cdkd cannot take the final snapshot, the resource is retained.
+        DeletionPolicy::Snapshot => takes_snapshot(type_name),
+        _ => false,
+    }
 }
 
 /// Whether the policy of a resource state deletes its resource.

@@ -21,6 +21,8 @@ pub(crate) fn after_failed_delete(state: &ResourceState, physical: &PhysicalReso
     }
 
     let Some(schema) = schema::lookup(state.type_name()) else { return after };
+    // Only an update can repair the resource. With an opaque provider, such as the handler of a custom resource, cdkd cannot tell
+    // what that update would do.
     if !schema.mutable() || choose(Subject::Existing(state)).is_opaque() {
         return after;
     }

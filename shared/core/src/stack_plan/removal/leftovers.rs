@@ -55,9 +55,11 @@ impl SparedLeftovers {
         let mut spared = Self::default();
         for step in deletes.iter().filter(|step| !step.has_moved_away()) {
             let Some(state) = &step.before else { continue };
+            let is_leftover = step.is_pending_delete() || deploy.has_left_over(&step.id);
+
             if names.iter().any(|name| is_called(&step.address, state, name)) {
                 spared.given_up.insert(key_of_step(step));
-            } else if step.is_pending_delete() || deploy.has_left_over(&step.id) || stuck.contains(&step.id) {
+            } else if is_leftover || stuck.contains(&step.id) {
                 spared.postponed.insert(key_of_step(step));
             }
         }
@@ -80,55 +82,51 @@ impl SparedLeftovers {
 
     /// Whether a resource is postponed or given up.
     pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
-        [&self.postponed, &self.given_up].iter().any(|keys| keys.contains(&key(address, state)))
+        let key = key(address, state);
+        self.postponed.contains(&key) || self.given_up.contains(&key)
     }
 
     /// Also spares the deletes that [need consent](needs_consent) and are not `allowed`, and the deletes that wait for them.
     pub fn add_those_without_consent(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
-        let deletes = &plan.deletes;
+        self.add_custom_leftovers(plan, record, allowed);
+        self.add_other_leftovers(plan, allowed);
+    }
 
-        // A delete is allowed if the user has named the resource, or if a create needs the name that a tainted resource has. The
-        // consent for a bucket also covers its companion, the custom resource that empties it.
-        let is_allowed = |step: &Step| allowed.contains(&step.address) || plan.needs_name_of_tainted(step);
-        let lacks_consent = |step: &Step, state: &ResourceState| {
-            if step.operation != Operation::Delete || !needs_consent(state) {
-                return false;
+    /// Spares the custom resources that lack consent. The deletes that wait for them go ahead.
+    fn add_custom_leftovers(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
+        for step in &plan.deletes {
+            let Some(state) = &step.before else { continue };
+            if !state.is_custom_leftover() || !plan.lacks_consent(step, state, allowed) {
+                continue;
             }
-            !is_allowed(step) && !deletes_of_target(state, deletes).any(is_allowed)
-        };
 
-        for step in deletes {
-            if let Some(state) = &step.before
-                && state.is_custom_leftover()
-                && lacks_consent(step, state)
-            {
-                self.add_custom_leftover(plan, step, plan.keeps_handler_of(state, record));
+            if plan.keeps_handler_of(state, record) {
+                self.postpone_with_nested_stacks(plan, step);
+            } else {
+                self.given_up.insert(key_of_step(step));
             }
         }
+    }
 
-        // The leftovers that are no custom resources are postponed together with the deletes that wait for them.
+    /// Postpones the other resources that lack consent, together with the deletes that wait for them.
+    fn add_other_leftovers(&mut self, plan: &Plan, allowed: &[ResourceAddress]) {
+        let deletes = &plan.deletes;
         let staying_ids = selected_and_waiting(deletes, |step, state| {
-            !state.is_custom_leftover() && lacks_consent(step, state)
+            !state.is_custom_leftover() && plan.lacks_consent(step, state, allowed)
         });
         if staying_ids.is_empty() {
             return;
         }
 
         // A companion also waits as long as the delete of its bucket does.
-        let stays = |step: &Step| staying_ids.contains(&step.id);
-        let spared = selected_and_waiting(deletes, |step, state| {
-            stays(step) || deletes_of_target(state, deletes).any(stays)
+        let with_companions = selected_and_waiting(deletes, |step, state| {
+            staying_ids.contains(&step.id)
+                || deletes_of_target(state, deletes).any(|target| staying_ids.contains(&target.id))
         });
-        self.postpone(deletes, &spared);
+        self.postpone(deletes, &with_companions);
     }
 
-    /// Spares the leftover of a custom resource, and gives it up if the stack no longer has its handler.
-    fn add_custom_leftover(&mut self, plan: &Plan, leftover: &Step, has_handler: bool) {
-        if !has_handler {
-            self.given_up.insert(key_of_step(leftover));
-            return;
-        }
-
+    fn postpone_with_nested_stacks(&mut self, plan: &Plan, leftover: &Step) {
         // The record lists the leftover under the nested stacks around it, so these have to stay too.
         let ids = leftover.address.ancestors().chain([leftover.id.clone()]).collect();
         self.postpone(&plan.deletes, &ids);
@@ -156,14 +154,21 @@ impl SparedLeftovers {
         });
         self.postpone(&plan.deletes, &spared_ids);
 
-        let replaced =
-            plan.applies.iter().filter(|step| step.may_replace || step.operation == Operation::Replace);
-        self.held.extend(replaced.filter(|step| step.before.as_ref().is_some_and(is_held)).map(key_of_step));
+        for step in &plan.applies {
+            let may_be_replaced = step.may_replace || step.operation == Operation::Replace;
+            if may_be_replaced && step.before.as_ref().is_some_and(is_held) {
+                self.held.insert(key_of_step(step));
+            }
+        }
     }
 
     /// Whether the resource that a step replaces stays, because a leftover of another stack holds it.
     pub fn is_held(&self, step: &Step) -> bool {
         self.held.contains(&key_of_step(step))
+    }
+
+    fn is_postponed(&self, step: &Step) -> bool {
+        self.postponed.contains(&key_of_step(step))
     }
 
     /// Removes the postponed deletes from the steps of a clean-up, and turns the deletes of given-up leftovers into `Retain`
@@ -176,13 +181,13 @@ impl SparedLeftovers {
         let held_ids = selected_and_waiting(deletes, |step, _| {
             step.operation == Operation::Delete && self.is_held(step)
         });
-        let is_postponed = |step: &mut Step| {
-            self.postponed.contains(&key_of_step(step))
-                || step.operation == Operation::Delete && held_ids.contains(&step.id)
+        let stays_on_record = |step: &mut Step| {
+            let is_held = step.operation == Operation::Delete && held_ids.contains(&step.id);
+            is_held || self.is_postponed(step)
         };
 
         let postponed: Vec<ResourceAddress> =
-            deletes.extract_if(.., is_postponed).map(|step| step.id).collect();
+            deletes.extract_if(.., stays_on_record).map(|step| step.id).collect();
         for step in deletes {
             step.needs.retain(|need| !postponed.contains(need));
 
@@ -197,45 +202,69 @@ impl SparedLeftovers {
 impl Plan {
     /// Takes the deletes of some leftovers out of the plan.
     pub(crate) fn spare(&mut self, spared: SparedLeftovers) {
-        let is_postponed = |step: &&Step| spared.postponed.contains(&key_of_step(step));
-
         // An apply step may reuse a postponed resource. A `Note` step remains for it, so that a rollback knows that the run has
         // not created the resource.
-        let mut revivable = Vec::new();
-        for step in self.deletes.iter().filter(is_postponed).filter(|step| self.may_revive(step)) {
-            revivable.push(Step { operation: Operation::Note, needs: Vec::new(), ..step.clone() });
+        let mut notes = Vec::new();
+        for step in &self.deletes {
+            if spared.is_postponed(step) && self.may_reuse_resource_of(step) {
+                notes.push(Step { operation: Operation::Note, needs: Vec::new(), ..step.clone() });
+            }
         }
 
         spared.apply(&mut self.deletes);
-        self.deletes.extend(revivable);
+        self.deletes.extend(notes);
         self.spared_leftovers = spared;
     }
 
     /// Whether an apply step may reuse the resource of a pending delete, because its logical id may need a new resource.
-    fn may_revive(&self, delete: &Step) -> bool {
-        let mut steps = self.applies.iter().filter(|step| step.id == delete.address);
+    fn may_reuse_resource_of(&self, delete: &Step) -> bool {
+        if !delete.is_pending_delete() || !delete.provisioner.can_import() {
+            return false;
+        }
+        self.applies.iter().any(|step| step.id == delete.address && may_need_new_resource(step))
+    }
 
-        delete.id != delete.address && delete.provisioner.can_import() && steps.any(may_need_new_resource)
+    /// Whether a step is a delete that needs the user's consent, and does not have it. `state` is the resource of the step.
+    fn lacks_consent(&self, step: &Step, state: &ResourceState, allowed: &[ResourceAddress]) -> bool {
+        if step.operation != Operation::Delete || !needs_consent(state) {
+            return false;
+        }
+        if self.is_delete_allowed(step, allowed) {
+            return false;
+        }
+
+        // The consent for a bucket also covers its companion, the custom resource that empties it.
+        !deletes_of_target(state, &self.deletes).any(|target| self.is_delete_allowed(target, allowed))
+    }
+
+    /// A delete is allowed if the user has named the resource, or if a create needs the name that a tainted resource has.
+    fn is_delete_allowed(&self, delete: &Step, allowed: &[ResourceAddress]) -> bool {
+        allowed.contains(&delete.address) || self.needs_name_of_tainted(delete)
     }
 
     /// Whether a step deletes a tainted resource (one that a failed create has left) whose name a create of the plan may need.
     /// The app has never used such a resource, and the create cannot succeed while it exists.
     fn needs_name_of_tainted(&self, delete: &Step) -> bool {
         let Some(tainted) = &delete.before else { return false };
-        if delete.id == delete.address
-            || Taint::from_state(tainted).is_none()
-            || is_custom(tainted.type_name())
-        {
+        if !delete.is_pending_delete() || is_custom(tainted.type_name()) {
+            return false;
+        }
+        if Taint::from_state(tainted).is_none() {
             return false;
         }
 
         let taken_identities = identity::identities(&delete.address, tainted);
-        let may_collide = |step: &Step| {
-            let described_resources = identity::described(&step.type_name, &step.desired);
-            described_resources.iter().any(|described| taken_identities.contains(&described.identity))
-                || step.type_name == tainted.type_name() && self.has_unknown_name(&step.id)
-        };
-        self.applies.iter().filter(|step| may_need_new_resource(step)).any(may_collide)
+        for step in self.applies.iter().filter(|step| may_need_new_resource(step)) {
+            let new_resources = identity::described(&step.type_name, &step.desired);
+            if new_resources.iter().any(|resource| taken_identities.contains(&resource.identity)) {
+                return true;
+            }
+            // A name that is not known yet may turn out to be the same.
+            if step.type_name == tainted.type_name() && self.has_unknown_name(&step.id) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether the stack still has the handler of a custom resource after the plan, or another custom resource with the same
@@ -243,11 +272,15 @@ impl Plan {
     pub(crate) fn keeps_handler_of(&self, custom_resource: &ResourceState, record: &Record) -> bool {
         let Some(handler) = custom_resource.properties()["ServiceToken"].as_str() else { return false };
         let uses_handler = |properties: &Value| properties["ServiceToken"] == handler;
-        let is_removed = |address: &ResourceAddress| self.deletes.iter().any(|step| step.id == address);
 
         for (address, state) in record.resource_states() {
             let is_or_uses_handler = state.arn() == Some(handler) || uses_handler(state.properties());
-            if is_or_uses_handler && !state.is_custom_leftover() && !is_removed(address) {
+            if !is_or_uses_handler || state.is_custom_leftover() {
+                continue;
+            }
+
+            let is_removed = self.deletes.iter().any(|step| step.id == *address);
+            if !is_removed {
                 return true;
             }
         }
@@ -266,12 +299,14 @@ impl Plan {
     pub(crate) fn warnings_of_leftovers(&self, spared: &SparedLeftovers) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in &self.deletes {
-            let Some(state) = step.before.as_ref().filter(|state| spared.has(&step.address, state)) else {
+            let Some(state) = &step.before else { continue };
+            if !spared.has(&step.address, state) {
                 continue;
-            };
+            }
             let leftover = describe(state.type_name(), state.id(), &step.address);
 
-            if !spared.postponed.contains(&key_of_step(step)) {
+            let is_given_up = !spared.is_postponed(step);
+            if is_given_up {
                 warnings.push(format!(
                     "{leftover} could not be deleted earlier, and the stack no longer has its handler (the \
                      custom resource's provider). cdkd stops tracking it; delete anything that it \
@@ -369,12 +404,19 @@ fn selected_and_waiting(
     deletes: &[Step],
     is_selected: impl Fn(&Step, &ResourceState) -> bool,
 ) -> BTreeSet<ResourceAddress> {
-    let selected =
-        deletes.iter().filter(|step| step.before.as_ref().is_some_and(|state| is_selected(step, state)));
+    let mut selected_ids = Vec::new();
+    for step in deletes {
+        if let Some(state) = &step.before
+            && is_selected(step, state)
+        {
+            selected_ids.push(step.id.clone());
+        }
+    }
+
     let deletes_waiting_for = |address: &ResourceAddress| {
         deletes.iter().filter(|step| step.needs.contains(address)).map(|step| step.id.clone()).collect()
     };
-    reachable(selected.map(|step| step.id.clone()), deletes_waiting_for).into_iter().collect()
+    reachable(selected_ids, deletes_waiting_for).into_iter().collect()
 }
 
 /// Returns the command with which a stack gives up a leftover.

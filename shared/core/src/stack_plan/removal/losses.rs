@@ -20,8 +20,8 @@ pub(crate) fn loses_data(step: &Step) -> bool {
 
 /// Whether a step may retain a stateful resource, while the app gets an empty one in its place.
 pub(crate) fn abandons_data(step: &Step) -> bool {
-    // Both are set after the step is planned. The first says that an empty resource elsewhere in the stage takes over. The second
-    // names a resource with data that the logical id has retained in an earlier deploy.
+    // `has_empty_successor` says that an empty resource elsewhere in the stage takes over. `leaves_behind` names a resource with
+    // data that the logical id has retained in an earlier deploy. Both are set after the step is planned.
     if step.has_empty_successor || step.leaves_behind.is_some() {
         return true;
     }
@@ -45,7 +45,7 @@ pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
     resource_types::has_data_volume(state.type_name(), state.properties(), resources_of_stack)
 }
 
-/// Whether a step switches a resource without data from a stateful resource of another stack to an empty one.
+/// Whether the resource of a step has no data itself, but stops using a store of another stack and uses an empty one instead.
 pub(crate) fn gives_up_store(step: &Step) -> bool {
     step.has_empty_successor && !holds_data(&step.type_name)
 }
@@ -54,7 +54,10 @@ pub(crate) fn gives_up_store(step: &Step) -> bool {
 pub(crate) fn retyped_store(step: &Step) -> Option<&ResourceState> {
     let old = step.before.as_ref()?;
     let is_retyped = step.operation == Operation::Replace && old.type_name() != step.type_name;
-    (is_retyped && loses_data(step) && !step.has_empty_successor).then_some(old)
+    if !is_retyped || step.has_empty_successor {
+        return None;
+    }
+    loses_data(step).then_some(old)
 }
 
 /// Whether a step may delete a stateful resource, or the data in it. That is a loss even with a final snapshot, because the app
@@ -78,8 +81,7 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
     }
 
     // The app has never written to a resource that a failed create has left.
-    let is_pending_delete = step.is_pending_delete();
-    if is_pending_delete && Taint::from_state(state).is_some() {
+    if step.is_pending_delete() && Taint::from_state(state).is_some() {
         return false;
     }
 
@@ -90,8 +92,7 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
 /// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected).
 pub(crate) fn breaks_protection(step: &Step) -> bool {
     let Some(state) = &step.before else { return false };
-    let is_pending_delete = step.is_pending_delete();
-    if is_pending_delete || !state.is_protected() {
+    if step.is_pending_delete() || !state.is_protected() {
         return false;
     }
 
@@ -101,7 +102,8 @@ pub(crate) fn breaks_protection(step: &Step) -> bool {
     }
 
     // An update without changes only checks a resource that may be gone, and recreates it only if it is.
-    if step.operation == Operation::Update && step.why.is_empty() && state.is_doubtful() {
+    let is_update_without_changes = step.operation == Operation::Update && step.why.is_empty();
+    if is_update_without_changes && state.is_doubtful() {
         return false;
     }
 
@@ -120,9 +122,12 @@ pub(crate) fn is_left_to_aws(step: &Step) -> bool {
     if schema::is_custom(&step.type_name) {
         return false;
     }
-    step.provisioner.is_opaque()
-        || schema::lookup(&step.type_name)
-            .is_some_and(|schema| schema.may_replace(before.properties(), &step.desired))
+    // An opaque provider, such as a CloudFormation stack for the single resource, decides on its own.
+    if step.provisioner.is_opaque() {
+        return true;
+    }
+    let Some(schema) = schema::lookup(&step.type_name) else { return false };
+    schema.may_replace(before.properties(), &step.desired)
 }
 
 /// Whether a resource is a custom resource whose delete may empty another one.
@@ -144,17 +149,21 @@ pub(crate) fn reverses_move(step: &Step, record: &Record) -> bool {
     }
 
     if !schema::is_custom(state.type_name()) {
-        // The resource has an arrival if a move has just brought it here. A pending delete
-        // does not count.
-        return !step.is_pending_delete() && state.arrival().is_some() && destroys_data(step);
-    }
-    if companion(state.type_name()).is_some() && !destroys_data(step) {
-        return false;
+        // The resource has an arrival if a move has just brought it here.
+        let has_just_moved_here = !step.is_pending_delete() && state.arrival().is_some();
+        return has_just_moved_here && destroys_data(step);
     }
 
-    // The custom resource may empty a moved resource if its properties name one that has arrived in this stack, or has left it.
+    // cdkd knows what the handler of a companion does. Any other handler may empty each resource that its properties name.
+    let is_harmless_companion = companion(state.type_name()).is_some() && !destroys_data(step);
+    !is_harmless_companion && names_moved_store(state, record)
+}
+
+/// Whether the properties of a custom resource name a store that has just arrived in this stack, or has left it.
+fn names_moved_store(custom_resource: &ResourceState, record: &Record) -> bool {
     let arrived = record.arrived_resources().filter_map(|id| record.resource(id));
-    let mut moved_resources =
-        arrived.chain(record.departures().into_iter().map(|(departed, _)| departed.state));
-    moved_resources.any(|moved| holds_data(moved.type_name()) && names(state.properties(), moved.id()))
+    let departed = record.departures().into_iter().map(|(departure, _)| departure.state);
+
+    let mut moved_stores = arrived.chain(departed).filter(|moved| holds_data(moved.type_name()));
+    moved_stores.any(|store| names(custom_resource.properties(), store.id()))
 }

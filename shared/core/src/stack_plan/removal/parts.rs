@@ -10,11 +10,13 @@ use crate::state::ResourceState;
 
 /// Whether `part` belongs to `whole`. A part names its parent in a property, by the physical id or by an ARN that ends with it.
 fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
-    let id = whole.id();
     is_deleted_with(part.type_name(), whole.type_name())
-        && strings(part.properties()).any(|text| {
-            text.strip_suffix(id.as_str()).is_some_and(|head| head.is_empty() || head.ends_with(':'))
-        })
+        && strings(part.properties()).any(|text| is_id_or_arn(text, whole.id().as_str()))
+}
+
+fn is_id_or_arn(text: &str, physical_id: &str) -> bool {
+    let Some(prefix) = text.strip_suffix(physical_id) else { return false };
+    prefix.is_empty() || prefix.ends_with(':')
 }
 
 /// Returns pairs of steps. The first step retains a part, and the second step deletes or may delete its parent.
@@ -39,16 +41,18 @@ pub(crate) fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> 
     pairs
 }
 
+/// Returns a warning for each retained part whose parent the steps delete or may delete.
 pub(crate) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
-    let warning = |(part, whole): (&Step, &Step)| {
-        let condition = if whole.may_replace { ", if the latter is replaced" } else { "" };
-        format!(
-            "`{}` is retained, but AWS deletes it together with `{}`{condition}; to keep it, retain \
-             both",
-            part.address, whole.address
-        )
-    };
-    deleted_with_parent(steps).into_iter().map(warning).collect()
+    deleted_with_parent(steps).into_iter().map(|(part, whole)| warning(part, whole)).collect()
+}
+
+fn warning(part: &Step, whole: &Step) -> String {
+    let condition = if whole.may_replace { ", if the latter is replaced" } else { "" };
+    format!(
+        "`{}` is retained, but AWS deletes it together with `{}`{condition}; to keep it, retain \
+         both",
+        part.address, whole.address
+    )
 }
 
 #[cfg(test)]

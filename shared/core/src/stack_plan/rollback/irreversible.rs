@@ -12,21 +12,29 @@ use crate::{json, schema};
 
 /// Whether a patch sets a property that AWS never lowers.
 pub(crate) fn sets_any(type_name: &ResourceType, patch: &[Value]) -> bool {
-    patch
-        .iter()
-        .filter_map(schema::patched)
-        .any(|name| facts(type_name).update.only_grows.contains(&name.as_str()))
+    patch.iter().any(|operation| growing_property(type_name, operation).is_some())
 }
 
 /// Returns the property that an operation of a patch would lower, although AWS refuses that.
 pub(crate) fn lowered(type_name: &ResourceType, live: &Value, operation: &Value) -> Option<String> {
-    let name = schema::patched(operation)
-        .filter(|name| facts(type_name).update.only_grows.contains(&name.as_str()))?;
+    let name = growing_property(type_name, operation)?;
+    is_lower(&operation["value"], &live[&name]).then_some(name)
+}
 
-    // Versions are compared number by number, and the first pair that differs decides.
-    let first_difference =
-        numbers(&operation["value"]).into_iter().zip(numbers(&live[&name])).find(|(new, old)| new != old);
-    first_difference.is_some_and(|(new, old)| new < old).then_some(name)
+/// Returns the property that an operation of a patch sets, if that property can only grow.
+fn growing_property(type_name: &ResourceType, operation: &Value) -> Option<String> {
+    let name = schema::patched(operation)?;
+    facts(type_name).update.only_grows.contains(&name.as_str()).then_some(name)
+}
+
+/// Compares two versions number by number. The first pair that differs decides.
+fn is_lower(new: &Value, old: &Value) -> bool {
+    for (new_number, old_number) in numbers(new).into_iter().zip(numbers(old)) {
+        if new_number != old_number {
+            return new_number < old_number;
+        }
+    }
+    false
 }
 
 /// Returns the numbers in a value: `8.0.35` gives `[8, 0, 35]`.

@@ -21,7 +21,7 @@ use crate::schema;
 use crate::stack_plan::ownership::Taint;
 use crate::stack_plan::removal::companions;
 use crate::stack_plan::values::provenance::fingerprint;
-use crate::stack_plan::{Operation, Phase, Step};
+use crate::stack_plan::{Operation, Phase, Step, is_deleted};
 use crate::state::tree::NESTED;
 use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
@@ -54,25 +54,34 @@ pub(crate) fn resource_identities(
 /// Returns the resources that a stack had at the end of its last successful deploy, or `None` if the record does not tell.
 pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities> {
     let deploy = record.deploy().unwrap_or_default();
-    if deploy.revision.is_none() || !deploy.resources.is_empty() {
-        let listed = deploy.resources.into_iter();
-        return listed
-            .map(|(address, identity)| Some((address.into(), identity.as_str()?.to_owned())))
-            .collect();
+
+    // Earlier versions of cdkd stored a revision, but did not list the resources.
+    let lacks_list = deploy.revision.is_some() && deploy.resources.is_empty();
+    if lacks_list {
+        return infer_published_resources(record, &deploy.left_over);
     }
-    // Earlier versions of cdkd did not list the resources. The current ones can stand in if no failed deploy has changed them
-    // since. Such a deploy would have left pending deletes or unfinished moves.
-    let is_at_rest = record.pending_resources().next().is_none() && !record.has_unfinished_moves();
-    // Only a resource that an earlier version has recorded has no origin. `left_over` lists those that the deploy still had to
-    // delete.
-    let is_from_earlier_version =
-        |address: &ResourceAddress| record.view(address).is_some_and(|state| state.origin().is_none());
-    is_at_rest.then(|| {
-        resource_identities(record, |address| {
-            is_from_earlier_version(address)
-                && !deploy.left_over.iter().any(|left_over_address| left_over_address == address)
-        })
-    })
+
+    let mut published = ResourceIdentities::new();
+    for (address, identity) in deploy.resources {
+        published.insert(address.into(), identity.as_str()?.to_owned());
+    }
+    Some(published)
+}
+
+/// Takes the current resources for those of the last successful deploy, which an earlier version of cdkd has made. `left_over` has
+/// the addresses that this deploy still had to delete.
+fn infer_published_resources(record: &Record, left_over: &[String]) -> Option<ResourceIdentities> {
+    // If a failed deploy has changed the resources since, it has left pending deletes or unfinished moves.
+    if record.pending_resources().next().is_some() || record.has_unfinished_moves() {
+        return None;
+    }
+
+    let was_published = |address: &ResourceAddress| {
+        // Only a resource that an earlier version has recorded has no origin.
+        let is_from_earlier_version = record.view(address).is_some_and(|state| state.origin().is_none());
+        is_from_earlier_version && !left_over.iter().any(|left_over_address| left_over_address == address)
+    };
+    Some(resource_identities(record, was_published))
 }
 
 /// The resources to which one stack is rolled back. Its templates and settings come from its revision.
@@ -130,24 +139,32 @@ impl<'e> Earlier<'e> {
         if schema::is_expanded(self.state().type_name()) {
             return is_known_and_retained;
         }
-        self.can_be_read()
-            && (is_known_and_retained || !facts(self.state().type_name()).identity.is_attachment)
+
+        let is_written_anew =
+            facts(self.state().type_name()).identity.is_attachment && !is_known_and_retained;
+        self.can_be_read() && !is_written_anew
     }
 
-    /// Whether the rollback may go on without the resource if that no longer fits: the app does not need its data, and it stays in AWS.
+    /// Whether the rollback may go on without the resource if it no longer fits the template: the app does not need its data, and
+    /// it stays in AWS.
     pub fn is_dispensable(self) -> bool {
-        !holds_data_of_app(self.state().type_name())
-            && (matches!(self, Self::Retained(_)) || !crate::stack_plan::is_deleted(self.state()))
+        if holds_data_of_app(self.state().type_name()) {
+            return false;
+        }
+        match self {
+            Self::Retained(_) => true,
+            Self::Pending(_, state) => !is_deleted(state),
+        }
     }
 
     /// Whether one read tells if the resource still exists, and what has changed in it.
     pub fn can_be_read(self) -> bool {
         let type_name = self.state().type_name();
         let provider = choose(Subject::Existing(self.state()));
-        provider.can_import()
-            && provider.can_read_type(type_name)
-            && !schema::is_expanded(type_name)
-            && snapshot(type_name).is_none()
+        if !provider.can_import() || !provider.can_read_type(type_name) {
+            return false;
+        }
+        !schema::is_expanded(type_name) && snapshot(type_name).is_none()
     }
 }
 
@@ -169,29 +186,31 @@ impl RollbackResources {
         if record.view(address).is_some_and(|state| self.had_at(address, state)) {
             return None;
         }
-        let is_earlier_resource = |(_, state): &(&ResourceAddress, &ResourceState)| {
-            self.had_at(address, state) && Taint::from_state(state).is_none()
-        };
-        if let Some((pending_address, state)) = record.pending_resources().find(is_earlier_resource) {
-            return Some(Earlier::Pending(pending_address, state));
+
+        for (pending_address, state) in record.pending_resources() {
+            if self.had_at(address, state) && Taint::from_state(state).is_none() {
+                return Some(Earlier::Pending(pending_address, state));
+            }
         }
+
         let retained = self.retained.get(address)?;
         let is_in_use_again = record.view(address).is_some_and(|state| state.has_same_id(retained));
-        (!is_in_use_again).then_some(Earlier::Retained(retained))
+        if is_in_use_again { None } else { Some(Earlier::Retained(retained)) }
     }
 
     /// Whether the rollback may delete a resource. `is_pending` says that it waits for its delete.
     pub fn may_delete(&self, state: &ResourceState, is_pending: bool) -> bool {
         let type_name = state.type_name();
 
-        // Nothing is lost with the entry of a nested stack, with a Lambda version or the like, or with what a failed create has
-        // left.
-        if type_name == NESTED
-            || snapshot(type_name).is_some()
-            || is_pending && Taint::from_state(state).is_some()
-        {
+        // Nothing is lost with the entry of a nested stack, or with a Lambda version or the like.
+        if type_name == NESTED || snapshot(type_name).is_some() {
             return true;
         }
+        // Nor is anything lost with what a failed create has left.
+        if is_pending && Taint::from_state(state).is_some() {
+            return true;
+        }
+
         // The rollback may have to replace even a resource of the earlier deploy, because an import or an SSM parameter has another
         // value today. It may then delete that resource only if it has no data.
         if self.had_anywhere(state) {
@@ -201,16 +220,23 @@ impl RollbackResources {
             Some(Origin::Create { run, .. }) => !holds_data(type_name) || self.rolled_back_runs.contains(run),
             Some(Origin::Import { .. }) => false,
             // An earlier version of cdkd or another tool has recorded the resource.
-            None => self.created.contains(&identity_of(state)) || is_pending && !holds_data(type_name),
+            None => {
+                let is_pending_without_data = is_pending && !holds_data(type_name);
+                is_pending_without_data || self.created.contains(&identity_of(state))
+            }
         }
     }
 
     /// Whether a resource is left over from before the earlier deploy: its delete has failed, and the rollback may not delete it.
     pub(crate) fn is_older_leftover(&self, state: &ResourceState) -> bool {
-        state.failed_delete().is_some()
-            && matches!(state.origin(), Some(Origin::Create { .. }))
-            && !self.had_anywhere(state)
-            && !self.may_delete(state, true)
+        let is_created_by_cdkd = matches!(state.origin(), Some(Origin::Create { .. }));
+        if state.failed_delete().is_none() || !is_created_by_cdkd {
+            return false;
+        }
+
+        // A resource whose delete has failed still waits for that delete.
+        let is_pending = true;
+        !self.had_anywhere(state) && !self.may_delete(state, is_pending)
     }
 
     /// Changes the steps so that they retain each resource that the rollback may not delete. Returns a warning for each resource
@@ -223,7 +249,7 @@ impl RollbackResources {
                 continue;
             }
             if !step.may_replace {
-                warnings.push(self.why_it_stays(&step.address, state));
+                warnings.push(self.warning_of_undeletable(&step.address, state));
             }
             step.policy = Some(DeletionPolicy::Retain);
             if step.phase == Phase::CleanUp {
@@ -242,8 +268,8 @@ impl RollbackResources {
     pub(crate) fn warnings_of_retained<'s>(&self, steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in steps {
-            let is_retained = step.removes() && step.retains() && !step.may_replace && !step.has_moved_away();
-            if !is_retained {
+            let is_certain_to_be_retained = step.removes() && step.retains() && !step.may_replace;
+            if !is_certain_to_be_retained || step.has_moved_away() {
                 continue;
             }
 
@@ -263,7 +289,7 @@ impl RollbackResources {
         warnings
     }
 
-    fn why_it_stays(&self, address: &ResourceAddress, state: &ResourceState) -> String {
+    fn warning_of_undeletable(&self, address: &ResourceAddress, state: &ResourceState) -> String {
         let why = if self.had_anywhere(state) {
             "it already existed in the deploy that you roll back to"
         } else if state.is_imported() {
@@ -280,14 +306,15 @@ impl RollbackResources {
         )
     }
 
-    /// Returns a warning for each resource with data that stays, because the one that the earlier deploy had
-    /// is gone.
+    /// Returns a warning for each resource with data that the rollback keeps, because the resource that its logical id had in the
+    /// earlier deploy is gone.
     pub(crate) fn warnings_of_successors(&self, applies: &[Step], record: &Record) -> Vec<String> {
         let mut warnings = Vec::new();
         for (address, state) in record.resource_states() {
-            let is_successor = holds_data(state.type_name())
-                && self.resources.contains_key(address)
-                && !self.had_at(address, state);
+            if !holds_data(state.type_name()) {
+                continue;
+            }
+            let is_successor = self.resources.contains_key(address) && !self.had_at(address, state);
             if !is_successor {
                 continue;
             }

@@ -23,7 +23,7 @@ use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::preview::{Preview, has_unknown};
 use crate::provider::{Subject, choose};
 use crate::resource_types::{facts, holds_data_of_app};
-use crate::schema::{self, PropertyPath};
+use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::stack_plan::identity;
 use crate::stack_plan::identity::ResourceIdentity;
 use crate::stack_plan::{Operation, Phase, Plan, Step};
@@ -79,9 +79,7 @@ impl Plan {
     pub fn names_possibly_retained(&self, record: &Record) -> Vec<WantedName<'_>> {
         let mut names = self.attachments_possibly_retained(record);
 
-        for step in
-            self.applies.iter().filter(|step| makes_new_resource(step) && is_retained_when_it_leaves(step))
-        {
+        for step in self.creating_steps().filter(|step| is_retained_when_it_leaves(step)) {
             let properties = naming_properties(step);
             // If a name includes a name that this run generates, no earlier resource can have it.
             let has_generated_part =
@@ -93,27 +91,25 @@ impl Plan {
         names
     }
 
+    /// Returns the steps that create a resource, also as a replacement.
+    fn creating_steps(&self) -> impl Iterator<Item = &Step> {
+        self.applies.iter().filter(|step| makes_new_resource(step))
+    }
+
     /// Whether a name refers to a resource that gets a generated name in this run. `preview` is the name with its unknown parts,
     /// each of which mentions the id of its resource in backticks.
     fn generates_part_of(&self, preview: &str) -> bool {
         // The identities of IAM are in lower case.
         let preview = preview.to_lowercase();
 
-        self.applies.iter().any(|source| {
-            // In a preview, the id ends with a backtick for a `Ref`, and with a dot if the name of an attribute follows.
-            ['`', '.'].iter().any(|end| preview.contains(&format!("`{}{end}", source.id.to_lowercase())))
-                && name_property(source).is_some_and(|name| source.desired[name].is_null())
-        })
+        self.applies.iter().any(|source| mentions(&preview, &source.id) && has_generated_name(source))
     }
 
     /// Returns the steps that create an attachment which an earlier deploy may have retained. Several steps may describe the
     /// same attachment, and any of them may run first, so all are returned.
     fn attachments_possibly_retained(&self, record: &Record) -> Vec<WantedName<'_>> {
-        // For a step that creates a resource, `step.id` and `step.address` are the same. They differ only for pending deletes.
-        let creates = || self.applies.iter().filter(|step| makes_new_resource(step));
-
         let mut possibly_retained = BTreeSet::new();
-        for step in creates().filter(|step| is_retained_when_it_leaves(step)) {
+        for step in self.creating_steps().filter(|step| is_retained_when_it_leaves(step)) {
             possibly_retained.extend(attachments(&step.type_name, &step.desired));
         }
         possibly_retained.retain(|identity| !self.generates_part_of(&identity.name));
@@ -123,13 +119,15 @@ impl Plan {
 
         // An attachment that is still in the record is shared with another logical id, and was not retained.
         for (id, state) in record.resource_states().chain(record.pending_resources()) {
-            possibly_retained = &possibly_retained - &identity::identities(id, state);
+            for recorded in identity::identities(id, state) {
+                possibly_retained.remove(&recorded);
+            }
         }
 
         let mut names = Vec::new();
-        for step in creates() {
-            // `&` between two sets is their intersection.
-            let wanted = &attachments(&step.type_name, &step.desired) & &possibly_retained;
+        for step in self.creating_steps() {
+            let mut wanted = attachments(&step.type_name, &step.desired);
+            wanted.retain(|attachment| possibly_retained.contains(attachment));
             if !wanted.is_empty() {
                 names.push(WantedName { step, name: Name::Attachments(wanted) });
             }
@@ -139,9 +137,14 @@ impl Plan {
 
     /// Returns the stores that the plan creates for logical ids which have no resource yet.
     pub fn new_stores(&self) -> Vec<(&ResourceAddress, &ResourceType)> {
-        let is_new = |step: &&Step| step.operation == Operation::Create && step.restores.is_none();
-        let steps = self.applies.iter().filter(is_new).filter(|step| holds_data_of_app(&step.type_name));
-        steps.map(|step| (&step.id, &step.type_name)).collect()
+        let mut stores = Vec::new();
+        for step in &self.applies {
+            let is_new = step.operation == Operation::Create && step.restores.is_none();
+            if is_new && holds_data_of_app(&step.type_name) {
+                stores.push((&step.id, &step.type_name));
+            }
+        }
+        stores
     }
 
     /// Returns the empty stores that a failed deploy has left in the record, and that the app would begin to use after this
@@ -151,22 +154,23 @@ impl Plan {
 
         for address in left_by_failed_deploys(record) {
             let Some(state) = record.resource(&address) else { continue };
-            let removes_this_store = |step: &Step| {
-                step.id == address && (step.phase == Phase::CleanUp || step.operation == Operation::Replace)
-            };
-            if holds_data_of_app(state.type_name()) && !self.steps().any(removes_this_store) {
+            if holds_data_of_app(state.type_name()) && !self.removes_or_replaces(&address) {
                 stores.insert(address, state);
             }
         }
         stores
     }
 
+    fn removes_or_replaces(&self, address: &ResourceAddress) -> bool {
+        let mut steps = self.steps().filter(|step| step.id == address);
+        steps.any(|step| step.phase == Phase::CleanUp || step.operation == Operation::Replace)
+    }
+
     /// Whether the name of the resource of a step has a part that is known only during the deploy.
     pub fn has_unknown_name(&self, address: &ResourceAddress) -> bool {
-        self.step(address).is_ok_and(|step| {
-            naming_properties(step).iter().any(|name| has_unknown(&step.desired[name]))
-                || has_unknown_part(&attachments(&step.type_name, &step.desired))
-        })
+        let Ok(step) = self.step(address) else { return false };
+        naming_properties(step).iter().any(|name| has_unknown(&step.desired[name]))
+            || has_unknown_part(&attachments(&step.type_name, &step.desired))
     }
 
     /// Notes that a logical id gets an empty resource although the `retained` one still exists, and warns of it. `unused` is the
@@ -177,7 +181,9 @@ impl Plan {
         retained: &ResourceState,
         unused: Option<&ResourceState>,
     ) {
-        if let Some(unused) = unused.filter(|_| self.step(address).is_err()) {
+        if let Some(unused) = unused
+            && self.step(address).is_err()
+        {
             self.applies.push(note_step(&self.key, address, unused));
             self.unchanged = self.unchanged.saturating_sub(1);
         }
@@ -222,10 +228,6 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
         return BTreeSet::new();
     }
 
-    let is_retained = |address: &ResourceAddress| {
-        record.view(address).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
-    };
-
     let mut left_addresses = BTreeSet::new();
     for (address, state) in record.resource_states() {
         // A resource with an arrival was moved here from another logical id or stack.
@@ -235,12 +237,17 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
             continue;
         }
 
-        let stays = is_retained(address) || address.ancestors().any(|stack| is_retained(&stack));
+        let stays = has_retain_policy(record, address)
+            || address.ancestors().any(|stack| has_retain_policy(record, &stack));
         if stays && Earlier::Retained(state).can_be_read() {
             left_addresses.insert(address.clone());
         }
     }
     left_addresses
+}
+
+fn has_retain_policy(record: &Record, address: &ResourceAddress) -> bool {
+    record.view(address).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
 }
 
 /// Returns a step that changes nothing, so that the plan can say something about a resource.
@@ -330,35 +337,66 @@ pub fn is_on_record(record: &Record, retained: &ResourceState) -> bool {
     recorded.any(|(_, state)| state.has_same_id(retained))
 }
 
-/// Returns the property that names a resource of this type, such as `BucketName`.
-fn name_property(step: &Step) -> Option<String> {
-    Some(schema::lookup(&step.type_name)?.name.as_ref()?.property.clone())
+/// Whether a preview in lower case has an unknown part that comes from the resource with this id.
+fn mentions(preview: &str, id: &ResourceAddress) -> bool {
+    let id = id.to_lowercase();
+    // The id ends with a backtick for a `Ref`, and with a dot if the name of an attribute follows.
+    preview.contains(&format!("`{id}`")) || preview.contains(&format!("`{id}."))
 }
 
-/// Returns the properties that give a resource a fixed name. There are none if its name is generated, or if it is an attachment.
+/// Whether the type of a step has a property for the name, such as `BucketName`, and the template does not set it.
+fn has_generated_name(step: &Step) -> bool {
+    let Some(schema) = schema::lookup(&step.type_name) else { return false };
+    let Some(naming) = &schema.name else { return false };
+    step.desired[naming.property.as_str()].is_null()
+}
+
+/// Returns the properties that give a resource a fixed name: the name itself, and the parents within which it is unique. There are
+/// none if its name is generated, or if it is an attachment.
 fn naming_properties(step: &Step) -> BTreeSet<String> {
     let Some(schema) = schema::lookup(&step.type_name) else { return BTreeSet::new() };
-    let facts = facts(&step.type_name);
-    let identifier_properties: Vec<&str> = schema.primary_identifier.iter().map(PropertyPath::top).collect();
+    let Some(Naming { name_property, scope }) = Naming::from_schema(&schema) else { return BTreeSet::new() };
 
-    let (naming_property, scope_properties) = match (&schema.name, identifier_properties.as_slice()) {
-        (Some(naming), _) => (naming.property.as_str(), &schema.primary_identifier),
-        (None, [only]) if only.ends_with("Name") => (*only, &schema.primary_identifier),
-        // The identifier of such a type is an ARN, as for a secret or the alias of a function.
-        (None, _) if schema.is_create_only(&PropertyPath::new(["Name"])) => ("Name", &schema.create_only),
-        (None, _) => return BTreeSet::new(),
-    };
-    if facts.identity.is_attachment || step.desired[naming_property].is_null() {
+    let facts = facts(&step.type_name);
+    if facts.identity.is_attachment || step.desired[name_property].is_null() {
         return BTreeSet::new();
     }
 
-    let scope_properties =
-        scope_properties.iter().filter(|path| !schema.is_read_only(path)).map(PropertyPath::top);
-    scope_properties
-        .chain(facts.identity.name_scope.iter().copied())
-        .chain([naming_property])
-        .map(str::to_owned)
-        .collect()
+    let mut properties = BTreeSet::from([name_property.to_owned()]);
+    for path in scope {
+        if !schema.is_read_only(path) {
+            properties.insert(path.top().to_owned());
+        }
+    }
+    properties.extend(facts.identity.name_scope.iter().copied().map(str::to_owned));
+    properties
+}
+
+/// How the resources of a type are named.
+struct Naming<'s> {
+    name_property: &'s str,
+    /// The properties that tell resources of the same name apart.
+    scope: &'s [PropertyPath],
+}
+
+impl<'s> Naming<'s> {
+    fn from_schema(schema: &'s TypeSchema) -> Option<Self> {
+        let identifier: &[PropertyPath] = &schema.primary_identifier;
+
+        if let Some(naming) = &schema.name {
+            return Some(Self { name_property: naming.property.as_str(), scope: identifier });
+        }
+        if let [only] = identifier
+            && only.top().ends_with("Name")
+        {
+            return Some(Self { name_property: only.top(), scope: identifier });
+        }
+        // The identifier of such a type is an ARN, as for a secret or the alias of a function.
+        if schema.is_create_only(&PropertyPath::new(["Name"])) {
+            return Some(Self { name_property: "Name", scope: &schema.create_only });
+        }
+        None
+    }
 }
 
 /// Returns the retained resources that have one of the `names` and can be reused. `retained` is ordered from oldest to newest.
@@ -391,21 +429,24 @@ fn find_by_name<'r>(
     properties: &BTreeSet<String>,
     mut retained: impl Iterator<Item = &'r Retained<'r>>,
 ) -> Option<ResourceState> {
-    let Retained { state, .. } = retained.find(|earlier| {
-        properties.iter().all(|name| {
-            // If the name is not known yet, the logical id has to match instead.
-            if has_unknown(&step.desired[name]) {
-                earlier.id == Some(&step.id)
-            } else {
-                earlier.state.properties()[name] == step.desired[name]
-            }
-        })
-    })?;
+    let Retained { state, .. } =
+        retained.find(|earlier| properties.iter().all(|name| has_same_value(earlier, step, name)))?;
 
     let schema = schema::lookup(&step.type_name)?;
     let changed = schema.changed_create_only(state.properties(), &step.desired);
     let may_fit = changed.iter().all(|path| has_unknown(&step.desired[path.top()]));
     may_fit.then(|| (*state).clone())
+}
+
+/// Whether a retained resource has the value that a step wants for a property. If that value is not known yet, the logical id has
+/// to match instead.
+fn has_same_value(earlier: &Retained<'_>, step: &Step, property: &str) -> bool {
+    let desired = &step.desired[property];
+    if has_unknown(desired) {
+        earlier.id == Some(&step.id)
+    } else {
+        earlier.state.properties()[property] == *desired
+    }
 }
 
 /// Finds a retained resource with one of the `wanted` attachments. Its other parts are left out of the returned state, because

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 
 use crate::address::ResourceAddress;
 use crate::graph::reachable;
@@ -46,38 +46,48 @@ impl RollbackStep {
 pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddress]) -> Vec<RollbackStep> {
     let outdated = outdated_responses(before, now);
 
-    // A resource that uses a secret from an outdated response may have the same recorded properties, but another value in AWS.
-    let uses_outdated =
-        |state: &ResourceState| !outdated.is_empty() && !state.used_responses().is_disjoint(&outdated);
-
     let mut steps = Vec::new();
     for address in resources {
-        let step = match (before.resource(address), now.resource(address)) {
-            (None, Some(state)) => RollbackStep::Delete { address: address.clone(), state },
-            // An import under another type has changed only the record.
-            (Some(before), Some(now))
-                if now.is_imported() && is_other_type_of(&before, now.type_name(), now.id()) =>
-            {
-                RollbackStep::Note { address: address.clone(), before }
-            }
-            (Some(before), Some(now)) if !before.is_same_resource(&now) => {
-                RollbackStep::Return { address: address.clone(), before, replacement: now }
-            }
-            (Some(before), Some(now)) if has_changed(&before, &now) || uses_outdated(&before) => {
-                RollbackStep::Restore { address: address.clone(), before }
-            }
-            (Some(before), Some(now)) if before != now => {
-                RollbackStep::Note { address: address.clone(), before }
-            }
+        let address = address.clone();
+        match (before.resource(&address), now.resource(&address)) {
+            (None, Some(state)) => steps.push(RollbackStep::Delete { address, state }),
+            (Some(before), Some(now)) => steps.extend(step_for_existing(address, before, now, &outdated)),
+            // A doubtful resource may have been gone before the run, so it is not created again.
             (Some(before), None) if !before.is_doubtful() => {
-                RollbackStep::Recreate { address: address.clone(), before }
+                steps.push(RollbackStep::Recreate { address, before });
             }
-            _ => continue,
-        };
-        steps.push(step);
+            _ => {}
+        }
     }
-
     steps
+}
+
+/// Returns the step for an address that has a resource in both records, or `None` if the run has left it as it was.
+fn step_for_existing(
+    address: ResourceAddress,
+    before: ResourceState,
+    now: ResourceState,
+    outdated: &BTreeSet<String>,
+) -> Option<RollbackStep> {
+    // An import under another type has changed only the record.
+    if now.is_imported() && is_other_type_of(&before, now.type_name(), now.id()) {
+        return Some(RollbackStep::Note { address, before });
+    }
+    if !before.is_same_resource(&now) {
+        return Some(RollbackStep::Return { address, before, replacement: now });
+    }
+    if has_changed(&before, &now) || uses_outdated_response(&before, outdated) {
+        return Some(RollbackStep::Restore { address, before });
+    }
+    if before == now {
+        return None;
+    }
+    Some(RollbackStep::Note { address, before })
+}
+
+/// A resource that uses a secret from an outdated response may have the same recorded properties, but another value in AWS.
+fn uses_outdated_response(state: &ResourceState, outdated: &BTreeSet<String>) -> bool {
+    !outdated.is_empty() && !state.used_responses().is_disjoint(outdated)
 }
 
 /// Returns the responses that custom resources had given before the run, and that a newer response has replaced or will replace.
@@ -86,9 +96,8 @@ fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
     let mut outdated = BTreeSet::new();
 
     for (address, state_before) in before.resource_states() {
-        let (Some(response), Some(state_now)) = (state_before.response(), now.view(address)) else {
-            continue;
-        };
+        let Some(response) = state_before.response() else { continue };
+        let Some(state_now) = now.view(address) else { continue };
         if state_now.response() != Some(response) || has_changed(state_before, state_now) {
             outdated.insert(response.to_owned());
         }
@@ -113,6 +122,7 @@ pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
     if is_expanded(now.type_name()) && identities_of_parts(before) != identities_of_parts(now) {
         return true;
     }
+    // The last write of an incomplete resource may have stopped halfway, so any difference counts.
     if now.is_incomplete() && before != now {
         return true;
     }
@@ -141,33 +151,60 @@ pub fn needs(
         .map(RollbackStep::logical_id)
         .collect();
 
-    // The resources of a nested stack get its parameters, and give it its outputs.
-    let direct_needs = |address: &ResourceAddress| {
-        let mut needs = Vec::new();
-        for own_or_parent in address.ancestors().chain([address.clone()]) {
-            if let Some(state) = before.view(&own_or_parent).or_else(|| now.view(&own_or_parent)) {
-                needs.extend(state.depends_on().cloned());
-            }
-        }
-        needs.extend(restored_addresses.iter().copied().filter(|other| other.is_inside(address)).cloned());
-        needs
-    };
-    let transitive_needs: IndexMap<&ResourceAddress, _> = restored_addresses
-        .iter()
-        .map(|&address| (address, reachable([address.clone()], direct_needs)))
-        .collect();
+    // The dependencies of each of these addresses, at any depth and including the address itself.
+    let mut all_dependencies = IndexMap::new();
+    for &address in &restored_addresses {
+        let dependencies =
+            reachable([address.clone()], |from| direct_dependencies(from, before, now, &restored_addresses));
+        all_dependencies.insert(address, dependencies);
+    }
 
     let mut needs = IndexMap::new();
     for address in steps.iter().map(RollbackStep::logical_id) {
-        // A half-deployed record mixes the dependencies of two templates, and so may have a cycle. Steps in a cycle do not wait
-        // for each other.
-        let comes_before = |other: &&ResourceAddress| {
-            transitive_needs.get(other).is_some_and(|needs_of_other| !needs_of_other.contains(address))
-        };
-        let awaited_steps = transitive_needs.get(address).into_iter().flatten().filter(comes_before);
-        needs.insert(address.clone(), awaited_steps.cloned().collect());
+        needs.insert(address.clone(), awaited_steps(address, &all_dependencies));
     }
     needs
+}
+
+/// Returns what a resource depends on. Nested stacks add to that in two ways: a resource gets the parameters of the stacks around
+/// it, and a nested stack gets its outputs from the resources inside of it.
+fn direct_dependencies(
+    address: &ResourceAddress,
+    before: &Record,
+    now: &Record,
+    restored_addresses: &[&ResourceAddress],
+) -> Vec<ResourceAddress> {
+    let mut dependencies = Vec::new();
+    for own_or_parent in address.ancestors().chain([address.clone()]) {
+        if let Some(state) = before.view(&own_or_parent).or_else(|| now.view(&own_or_parent)) {
+            dependencies.extend(state.depends_on().cloned());
+        }
+    }
+
+    let inner_addresses = restored_addresses.iter().copied().filter(|other| other.is_inside(address));
+    dependencies.extend(inner_addresses.cloned());
+    dependencies
+}
+
+/// Returns the dependencies of `address` for which its step waits. `all_dependencies` has an entry for each step except the deletes.
+fn awaited_steps(
+    address: &ResourceAddress,
+    all_dependencies: &IndexMap<&ResourceAddress, IndexSet<ResourceAddress>>,
+) -> Vec<ResourceAddress> {
+    let Some(dependencies) = all_dependencies.get(address) else { return Vec::new() };
+
+    let mut awaited = Vec::new();
+    for dependency in dependencies {
+        let Some(its_dependencies) = all_dependencies.get(dependency) else { continue };
+
+        // A half-deployed record mixes the dependencies of two templates, and so may have a cycle. Steps in a cycle do not wait
+        // for each other.
+        let is_in_cycle = its_dependencies.contains(address);
+        if !is_in_cycle {
+            awaited.push(dependency.clone());
+        }
+    }
+    awaited
 }
 
 /// Returns the entry with which a replaced resource waits for its delete. The rollback uses the same value to remove that entry.

@@ -49,15 +49,20 @@ impl Exposure {
 
     /// Whether a resource is exposed. One that has moved here may still be used through the exports of its former stack.
     pub fn covers(&self, state: &ResourceState) -> bool {
-        self.is_unknown
-            || state.former_stack().is_some() && Safeguard::ProtectMovedResources.is_on()
-            || !self.fingerprints.is_empty() && self.fingerprints.contains(&fingerprint(state))
+        if self.is_unknown {
+            return true;
+        }
+        if state.former_stack().is_some() && Safeguard::ProtectMovedResources.is_on() {
+            return true;
+        }
+        // Computing a fingerprint is not worth it for a stack without exports.
+        !self.fingerprints.is_empty() && self.fingerprints.contains(&fingerprint(state))
     }
 
     /// Sets [`Step::is_exposed`].
     pub fn mark<'s>(&self, steps: impl IntoIterator<Item = &'s mut Step>) {
         for step in steps {
-            let may_delete = certainly_deletes(step) || step.may_replace && !step.retains();
+            let may_delete = certainly_deletes(step) || possibly_deletes(step);
             step.is_exposed = may_delete && step.before.as_ref().is_some_and(|state| self.covers(state));
         }
     }
@@ -80,7 +85,31 @@ pub(crate) fn fingerprints(record: &Record) -> impl Iterator<Item = String> {
 /// Whether a step is certain to delete its existing resource. A retained resource is not deleted, so values that name it stay
 /// valid.
 fn certainly_deletes(step: &Step) -> bool {
-    step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
+    match step.operation {
+        Operation::Delete => true,
+        Operation::Replace => !step.retains(),
+        _ => false,
+    }
+}
+
+/// Whether a step may turn out to be a replacement that deletes the old resource.
+fn possibly_deletes(step: &Step) -> bool {
+    step.may_replace && !step.retains()
+}
+
+/// Returns the fingerprints of the recorded resources of the given `types`, except those at the `losing_addresses`.
+fn staying_fingerprints(
+    record: &Record,
+    losing_addresses: &BTreeSet<ResourceAddress>,
+    types: &BTreeSet<&ResourceType>,
+) -> BTreeSet<String> {
+    let mut staying = BTreeSet::new();
+    for (address, state) in record.resource_states() {
+        if !losing_addresses.contains(address) && types.contains(state.type_name()) {
+            staying.insert(fingerprint(state));
+        }
+    }
+    staying
 }
 
 impl DeletedResources {
@@ -96,26 +125,26 @@ impl DeletedResources {
 
     /// Collects the existing resource of each step, as if the step deleted it.
     pub fn from_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
+        // These addresses lose the resource that they have now.
         let mut losing_addresses = BTreeSet::new();
+        let mut deleted_types = BTreeSet::new();
         let mut deleted = Vec::new();
         for step in steps {
             let Some(state) = &step.before else { continue };
-            // `losing_addresses` gets the addresses that lose their present resource. If the step deletes the old resource of an earlier
-            // replacement, its address belongs to a newer resource, which stays.
-            if record.view(&step.address).is_some_and(|current| !state.is_replaced_by(current)) {
+
+            // If the step deletes the old resource of an earlier replacement, its address belongs to a newer resource, which stays.
+            if let Some(current) = record.view(&step.address)
+                && !state.is_replaced_by(current)
+            {
                 losing_addresses.insert(step.address.clone());
             }
+            deleted_types.insert(state.type_name());
             deleted.push((&step.address, fingerprint(state), state));
         }
+
         // If another entry of the record stands for the same physical resource, that resource is not deleted.
-        let deleted_types: BTreeSet<&ResourceType> =
-            deleted.iter().map(|(.., state)| state.type_name()).collect();
-        let staying_resources = record.resource_states().filter(|(id, state)| {
-            !losing_addresses.contains(*id) && deleted_types.contains(state.type_name())
-        });
-        let staying_fingerprints: BTreeSet<String> =
-            staying_resources.map(|(_, state)| fingerprint(state)).collect();
-        deleted.retain(|(_, fingerprint, _)| !staying_fingerprints.contains(fingerprint));
+        let staying = staying_fingerprints(record, &losing_addresses, &deleted_types);
+        deleted.retain(|(_, fingerprint, _)| !staying.contains(fingerprint));
         Self::new(record, losing_addresses, &deleted)
     }
 
@@ -134,7 +163,7 @@ impl DeletedResources {
         let Some(state) = step.before.as_ref() else {
             return Vec::new();
         };
-        if !step.may_replace || step.retains() {
+        if !possibly_deletes(step) {
             return Vec::new();
         }
 
@@ -145,10 +174,13 @@ impl DeletedResources {
         // An export is at risk if its value names the replaced resource, by its recorded origin or by its expression in the
         // template.
         let provenances = record.origins();
-        let at_risk = record.importable().into_iter().filter(|(name, value)| {
-            let provenance = origins::find(provenances, ExportName::borrowed(name), value);
-            replaced.referred_to_by(value, provenance, references.named_by(name)).is_some()
-        });
-        at_risk.map(|(name, _)| name.into()).collect()
+        let mut at_risk = Vec::new();
+        for (name, value) in record.importable() {
+            let provenance = origins::find(provenances, ExportName::borrowed(&name), &value);
+            if replaced.referred_to_by(&value, provenance, references.named_by(&name)).is_some() {
+                at_risk.push(name.into());
+            }
+        }
+        at_risk
     }
 }

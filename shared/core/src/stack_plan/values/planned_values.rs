@@ -77,21 +77,23 @@ impl<'a> PlannedResources<'a> {
 
     /// Notes what a step does. `likelihood` says how likely the step's least stable input is to change.
     pub(crate) fn add_step(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
-        self.creations
-            .borrow_mut()
-            .extend(Creation::from_step(step, likelihood).map(|creation| (step.address.clone(), creation)));
+        if let Some(creation) = Creation::from_step(step, likelihood) {
+            self.creations.borrow_mut().insert(step.address.clone(), creation);
+        }
+
         let update = Update::from_step(step, likelihood);
+        let changes_arn = update.as_ref().is_some_and(|update| update.changes_arn);
+        if let Some(update) = update {
+            self.updates.borrow_mut().insert(step.address.clone(), update);
+        }
 
         let planned_change = match step.operation {
             Operation::Create | Operation::Adopt | Operation::Replace => PlannedChange::New,
-            _ if step.may_replace || update.as_ref().is_some_and(|update| update.changes_arn) => {
-                PlannedChange::MayBeReplaced
-            }
+            _ if step.may_replace || changes_arn => PlannedChange::MayBeReplaced,
             Operation::Update | Operation::Check => PlannedChange::MayChange,
             _ => PlannedChange::Stays,
         };
         self.planned_changes.borrow_mut().insert(step.address.clone(), planned_change);
-        self.updates.borrow_mut().extend(update.map(|update| (step.address.clone(), update)));
     }
 
     pub(crate) fn planned_change(&self, address: &ResourceAddress) -> PlannedChange {
@@ -122,7 +124,8 @@ impl<'a> PlannedResources<'a> {
         let creations = self.creations.borrow();
         let creation = creations.get(address)?;
         let value = creation.attribute(name)?;
-        (!self.note_use_and_check_unknown(creation.likelihood)).then_some(value)
+        let is_unknown = self.note_use_and_check_unknown(creation.likelihood);
+        if is_unknown { None } else { Some(value) }
     }
 
     /// Returns the `Ref` of a resource that is recreated under its former name. The use is noted as a possible change, so that
@@ -130,16 +133,67 @@ impl<'a> PlannedResources<'a> {
     fn former_reference(&self, address: &ResourceAddress) -> Option<Node> {
         let former_names = self.former_names.get(address.as_str())?;
         let name = self.creations.borrow().get(address)?.former_reference(former_names)?;
-        (!self.note_use_and_check_unknown([ChangeLikelihood::Unexpected])).then_some(name)
+        let is_unknown = self.note_use_and_check_unknown(Some(ChangeLikelihood::Unexpected));
+        if is_unknown { None } else { Some(name) }
     }
 
-    /// Notes that the evaluation uses a value which may change. Returns whether the value has to be treated as unknown.
-    fn note_use_and_check_unknown(&self, likelihoods: impl IntoIterator<Item = ChangeLikelihood>) -> bool {
-        // The most likely change sorts first.
-        let Some(most_likely) = likelihoods.into_iter().min() else { return false };
-        self.note_use(most_likely);
+    /// Returns how likely an update in place is to change the `Ref` of a resource. For most types it cannot.
+    fn likelihood_of_new_reference(
+        &self,
+        address: &ResourceAddress,
+        type_name: &ResourceType,
+    ) -> Option<ChangeLikelihood> {
+        let updates = self.updates.borrow();
+        let update = updates.get(address)?;
 
-        self.unknown_threshold.get().is_some_and(|threshold| most_likely <= threshold)
+        let is_reference_a_version = facts(type_name).attributes.versions.contains(&"Ref");
+        if is_reference_a_version {
+            return Some(update.renewal_likelihood());
+        }
+        // An update may give a policy another name.
+        schema::is_expanded(type_name).then_some(ChangeLikelihood::Unexpected)
+    }
+
+    /// Returns an attribute of a resource that has a state on record, and that the plan does not create anew.
+    fn attribute_of_existing(
+        &self,
+        address: &ResourceAddress,
+        state: &ResourceState,
+        name: &str,
+    ) -> Result<Node> {
+        let planned_change = self.planned_change(address);
+        let recorded_value = attribute(address, state, name);
+
+        // A missing attribute is unknown instead of an error if the update may add it, or if cdkd can still read it from AWS.
+        if recorded_value.is_err() {
+            let may_be_added =
+                planned_change != PlannedChange::Stays && may_come_with_update(address, state, name);
+            if may_be_added || can_be_read(state, name) {
+                self.note_use(ChangeLikelihood::OnUpdate);
+                return Ok(pending(address, Some(name)));
+            }
+        }
+
+        let outlook = self.updates.borrow().get(address).map(|update| update.attribute(state, name));
+        let (expected_value, likelihood_in_place) = match outlook {
+            Some(Outlook::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
+            Some(Outlook::MayChange(likelihood)) => (recorded_value, Some(likelihood)),
+            Some(Outlook::Stays) | None => (recorded_value, None),
+        };
+        if self.note_use_and_check_unknown(planned_change.likelihood_of_new_value(likelihood_in_place)) {
+            return Ok(pending(address, Some(name)));
+        }
+        expected_value
+    }
+
+    /// Notes that the evaluation uses a value, and returns whether the value has to be treated as unknown. `likelihood` is `None`
+    /// for a value that cannot change.
+    fn note_use_and_check_unknown(&self, likelihood: Option<ChangeLikelihood>) -> bool {
+        let Some(likelihood) = likelihood else { return false };
+        self.note_use(likelihood);
+
+        // The most likely change sorts first.
+        self.unknown_threshold.get().is_some_and(|threshold| likelihood <= threshold)
     }
 
     fn note_use(&self, likelihood: ChangeLikelihood) {
@@ -149,9 +203,14 @@ impl<'a> PlannedResources<'a> {
 }
 
 impl PlannedChange {
-    /// Returns how likely even the identity of the resource is to change.
-    fn likelihood_of_new_identity(self) -> Option<ChangeLikelihood> {
-        (self == Self::MayBeReplaced).then_some(ChangeLikelihood::OnReplacement)
+    /// Returns how likely a value of the resource is to change, either by an update (`in_place`) or by a replacement.
+    fn likelihood_of_new_value(self, in_place: Option<ChangeLikelihood>) -> Option<ChangeLikelihood> {
+        if self != Self::MayBeReplaced {
+            return in_place;
+        }
+        // The more likely of the two counts.
+        let by_replacement = ChangeLikelihood::OnReplacement;
+        Some(in_place.unwrap_or(by_replacement).min(by_replacement))
     }
 }
 
@@ -165,60 +224,22 @@ impl Resources for PlannedResources<'_> {
             return pending(address, None);
         }
 
-        let type_name = state.type_name();
-        let likelihood_in_place = match self.updates.borrow().get(address) {
-            Some(update) if facts(type_name).attributes.versions.contains(&"Ref") => {
-                Some(update.renewal_likelihood())
-            }
-            // An update may give a policy another name.
-            Some(_) if schema::is_expanded(type_name) => Some(ChangeLikelihood::Unexpected),
-            _ => None,
-        };
-        if self.note_use_and_check_unknown(
-            likelihood_in_place.into_iter().chain(planned_change.likelihood_of_new_identity()),
-        ) {
+        let likelihood_in_place = self.likelihood_of_new_reference(address, state.type_name());
+        if self.note_use_and_check_unknown(planned_change.likelihood_of_new_value(likelihood_in_place)) {
             return pending(address, None);
         }
         reference(state)
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
-        let planned_change = self.planned_change(address);
-        let Some(state) = self.record.view(address) else {
-            return Ok(self
-                .attribute_from_properties(address, name)
-                .unwrap_or_else(|| pending(address, Some(name))));
-        };
-        if planned_change == PlannedChange::New {
-            return Ok(self
-                .attribute_from_properties(address, name)
-                .unwrap_or_else(|| pending(address, Some(name))));
+        if let Some(state) = self.record.view(address)
+            && self.planned_change(address) != PlannedChange::New
+        {
+            return self.attribute_of_existing(address, state, name);
         }
 
-        let expected_value = attribute(address, state, name);
-
-        // A missing attribute is unknown instead of an error if the update may add it, or if cdkd can still read it from AWS.
-        if expected_value.is_err() {
-            let may_be_added =
-                planned_change != PlannedChange::Stays && may_come_with_update(address, state, name);
-            if may_be_added || can_be_read(state, name) {
-                self.note_use(ChangeLikelihood::OnUpdate);
-                return Ok(pending(address, Some(name)));
-            }
-        }
-
-        let outlook = self.updates.borrow().get(address).map(|update| update.attribute(state, name));
-        let (expected_value, likelihood_in_place) = match outlook {
-            Some(Outlook::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
-            Some(Outlook::MayChange(likelihood)) => (expected_value, Some(likelihood)),
-            Some(Outlook::Stays) | None => (expected_value, None),
-        };
-        if self.note_use_and_check_unknown(
-            likelihood_in_place.into_iter().chain(planned_change.likelihood_of_new_identity()),
-        ) {
-            return Ok(pending(address, Some(name)));
-        }
-        expected_value
+        let known_value = self.attribute_from_properties(address, name);
+        Ok(known_value.unwrap_or_else(|| pending(address, Some(name))))
     }
 }
 
@@ -264,12 +285,14 @@ fn may_come_with_update(address: &ResourceAddress, state: &ResourceState, name: 
 
     let Some(schema) = schema::lookup(type_name) else { return false };
     // The read-only properties are the attributes. If the schema lists none, cdkd cannot rule out any name.
-    if schema.read_only.is_empty() || schema.read_only.iter().any(|path| path.segments().join(".") == name) {
+    let is_listed = schema.read_only.iter().any(|path| path.segments().join(".") == name);
+    if is_listed || schema.read_only.is_empty() {
         return true;
     }
 
-    // If the resource has `Endpoint` already, a part of it that the schema does not list is probably misspelt.
+    // A name such as `Endpoint.Port` may come with a listed `Endpoint`. But if the resource has `Endpoint` already, the rest of
+    // the name is probably misspelt.
     let top_level_name = name.split('.').next().unwrap_or_default();
-    schema.read_only.iter().any(|path| path.top() == top_level_name)
-        && attribute(address, state, top_level_name).is_err()
+    let is_top_level_listed = schema.read_only.iter().any(|path| path.top() == top_level_name);
+    is_top_level_listed && attribute(address, state, top_level_name).is_err()
 }

@@ -47,6 +47,20 @@ enum ValueOrigin {
     Import(ExportName),
 }
 
+/// A value that an expression has asked for.
+#[derive(PartialEq)]
+struct UsedValue {
+    source: ValueOrigin,
+    value: Value,
+}
+
+/// An evaluation of an expression, with the values that it has asked for.
+struct Evaluation {
+    used_values: Vec<UsedValue>,
+    /// `None` if the evaluation has failed.
+    result: Option<Node>,
+}
+
 /// Traces values in a stack tree whose resources exist.
 #[derive(Clone, Copy)]
 pub(crate) struct Tracer<'d> {
@@ -64,36 +78,36 @@ impl Tracer<'_> {
             let Ok(stored) = entry.value.stored() else { continue };
 
             let mut provenance = Provenance { value: Some(digest(&stored)), ..Provenance::default() };
-            for (source, value) in
-                self.sources_of(|value_sources| self.tree.output_value(path, &entry.output, value_sources))
-            {
-                self.add_to_provenance(&source, &value, &mut provenance);
+            let used_values = self
+                .values_used_by(|value_sources| self.tree.output_value(path, &entry.output, value_sources));
+            for used in &used_values {
+                self.add_to_provenance(used, &mut provenance);
             }
             origins.insert(name.clone(), vec![provenance]);
         }
         origins
     }
 
-    /// Returns the resources and imports on which the result of an expression depends, with their values.
-    fn sources_of(self, evaluate: impl Fn(ValueSources<'_>) -> Result<Node>) -> Vec<(ValueOrigin, Value)> {
-        let (mut sources, result) = self.evaluate_watching(None, &evaluate);
+    /// Returns the values of resources and imports on which the result of an expression depends.
+    fn values_used_by(self, evaluate: impl Fn(ValueSources<'_>) -> Result<Node>) -> Vec<UsedValue> {
+        let Evaluation { mut used_values, result } = self.evaluate_watching(None, &evaluate);
 
-        // A nested stack evaluates all of its parameters, even those that the expression does not use. So a source is kept only
-        // if hiding it changes the result.
+        // A nested stack evaluates all of its parameters, even those that the expression does not use. So a value is kept only
+        // if hiding its source changes the result.
         let has_nested_stacks = self.tree.stacks().nth(1).is_some();
         if has_nested_stacks {
-            sources.retain(|(source, _)| {
-                let (_, result_without_source) = self.evaluate_watching(Some(source), &evaluate);
-                result_without_source != result
+            used_values.retain(|used| {
+                let without_source = self.evaluate_watching(Some(&used.source), &evaluate);
+                without_source.result != result
             });
         }
-        sources
+        used_values
     }
 
-    /// Adds the source of `value` to a provenance. If an attribute repeats an input of its resource, the source of that input is
+    /// Adds the source of a value to a provenance. If an attribute repeats an input of its resource, the source of that input is
     /// added too.
-    fn add_to_provenance(self, source: &ValueOrigin, value: &Value, provenance: &mut Provenance) {
-        match source {
+    fn add_to_provenance(self, used: &UsedValue, provenance: &mut Provenance) {
+        match &used.source {
             ValueOrigin::Import(_) if !Safeguard::TraceImports.is_on() => {}
 
             // An import passes on the resources that its producer has recorded for the export.
@@ -110,27 +124,26 @@ impl Tracer<'_> {
                 provenance.resources.insert(fingerprint(state), Vec::new());
 
                 // The recursion ends, because resources do not depend on each other in a cycle.
-                let (used_inputs, _) =
+                let properties =
                     self.evaluate_watching(None, |value_sources| self.tree.properties(id, value_sources));
-                for (source, input) in
-                    used_inputs.iter().filter(|(_, input)| repeats_input(state, value, input))
-                {
-                    self.add_to_provenance(source, input, provenance);
+                for input in &properties.used_values {
+                    if repeats_input(state, &used.value, &input.value) {
+                        self.add_to_provenance(input, provenance);
+                    }
                 }
             }
         }
     }
 
-    /// Runs `evaluate`, with the `hidden` source as unknown. Returns the sources that were used with their values, and the
-    /// result.
+    /// Runs `evaluate`, and notes which values it asks for. The values of the `hidden` source, if any, are given as unknown.
     fn evaluate_watching(
         self,
         hidden: Option<&ValueOrigin>,
         evaluate: impl FnOnce(ValueSources<'_>) -> Result<Node>,
-    ) -> (Vec<(ValueOrigin, Value)>, Option<Node>) {
+    ) -> Evaluation {
         let watcher = Watcher { tracer: self, hidden, used: RefCell::default() };
         let result = evaluate(ValueSources { resources: &watcher, imports: &watcher }).ok();
-        (watcher.used.into_inner(), result)
+        Evaluation { used_values: watcher.used.into_inner(), result }
     }
 }
 
@@ -147,14 +160,18 @@ fn repeats_input(state: &ResourceState, attribute: &Value, input: &Value) -> boo
 
 /// Returns a text, or the texts in a list.
 fn texts(value: &Value) -> impl Iterator<Item = &str> {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
+    let items = match value {
+        Value::Array(items) => items.as_slice(),
+        one => std::slice::from_ref(one),
+    };
+    items.iter().filter_map(Value::as_str)
 }
 
 /// Gives an expression the recorded values, and notes which of them it asks for. The `hidden` one is given as unknown.
 struct Watcher<'w> {
     tracer: Tracer<'w>,
     hidden: Option<&'w ValueOrigin>,
-    used: RefCell<Vec<(ValueOrigin, Value)>>,
+    used: RefCell<Vec<UsedValue>>,
 }
 
 impl Watcher<'_> {
@@ -163,10 +180,10 @@ impl Watcher<'_> {
         if self.hidden == Some(&source) {
             return pending(ResourceAddress::detached(), None);
         }
-        let source_and_value = (source, value.preview());
+        let used = UsedValue { source, value: value.preview() };
         let mut used_so_far = self.used.borrow_mut();
-        if !used_so_far.contains(&source_and_value) {
-            used_so_far.push(source_and_value);
+        if !used_so_far.contains(&used) {
+            used_so_far.push(used);
         }
         value
     }

@@ -54,8 +54,7 @@ pub(crate) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Nod
     Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: attribute.map(str::to_owned) })
 }
 
-/// Returns the value of `Ref`. If the resource was not created through Cloud Control, the physical id on record is that value
-/// already, unless the command line tool has another form of it.
+/// Returns the value of `Ref`.
 pub(crate) fn reference(state: &ResourceState) -> Node {
     let type_name = state.type_name();
 
@@ -63,23 +62,31 @@ pub(crate) fn reference(state: &ResourceState) -> Node {
     if schema::is_expanded(type_name) {
         return Node::text(state.id());
     }
-    // For some types, `Ref` returns an attribute that is a secret which AWS has generated (minted). It then stays a secret.
-    if let Some(name) =
-        facts(type_name).attributes.reference.filter(|name| schema::minted_secrets(type_name).contains(name))
-        && let Ok(secret) = attribute(ResourceAddress::detached(), state, name)
-    {
+    if let Some(secret) = secret_reference(state) {
         return secret;
     }
 
     if state.is_by_cloud_control() {
         return Node::text(schema::reference(type_name, state.id(), &model_for_reference(state)));
     }
+    // Otherwise the physical id on record is the `Ref` already, unless the command line tool has recorded it in another form.
     match tool_identifier(state) {
         Some(identifier) => {
             Node::text(schema::reference(type_name, &identifier, &model_for_reference(state)))
         }
         None => Node::text(state.id()),
     }
+}
+
+/// For some types, `Ref` returns an attribute that is a secret which AWS has generated (minted). Returns that attribute, so that
+/// it stays a secret.
+fn secret_reference(state: &ResourceState) -> Option<Node> {
+    let type_name = state.type_name();
+    let name = facts(type_name).attributes.reference?;
+    if !schema::minted_secrets(type_name).contains(&name) {
+        return None;
+    }
+    attribute(ResourceAddress::detached(), state, name).ok()
 }
 
 /// Returns the properties and attributes from which `Ref` is computed, or null if the identifier is enough for that.
@@ -105,9 +112,7 @@ fn model_for_reference(state: &ResourceState) -> Value {
 /// the template keeps its references to secrets.
 pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: &str) -> Result<Node> {
     if let Some(secret) = single_resource_stack::secret_attribute(state, name) {
-        let mut text = Text::default();
-        text.push(Piece::Secret(secret));
-        return Ok(Node::Text(text));
+        return Ok(secret_to_node(secret));
     }
 
     let type_name = state.type_name();
@@ -121,15 +126,7 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     if let Some(returned) = returned
         && sent != Some(returned)
     {
-        // A masked value has to be fetched again later. For a custom resource it is identified by the token of the call that
-        // returned it, and otherwise by the resource's identifier.
-        let response_token = state.cdkd_metadata().answered.as_str().unwrap_or_default();
-        let identifier = if is_custom {
-            response_token
-        } else {
-            state.cloud_control_id().unwrap_or(PhysicalId::unknown())
-        };
-        return Ok(returned_value_to_node(returned, type_name, identifier, name));
+        return Ok(returned_value_to_node(returned, type_name, identifier_for_secrets(state), name));
     }
     if let Some(sent) = sent {
         // `lift_part` parses the references to secrets, with the record's notes on which parts of a text are secret.
@@ -144,44 +141,63 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     Err(missing_attribute(address, state, name))
 }
 
-/// Returns the error for an `Fn::GetAtt` of an attribute that is not recorded. A later hint replaces an earlier one.
+/// Returns the identifier with which a masked value of a resource is fetched again later. For a custom resource that is the token
+/// of the call that returned the value.
+fn identifier_for_secrets(state: &ResourceState) -> &str {
+    if schema::is_custom(state.type_name()) {
+        return state.cdkd_metadata().answered.as_str().unwrap_or_default();
+    }
+    state.cloud_control_id().unwrap_or(PhysicalId::unknown()).as_str()
+}
+
+/// Returns the error for an `Fn::GetAtt` of an attribute that is not recorded.
 fn missing_attribute(address: &ResourceAddress, state: &ResourceState, name: &str) -> Error {
     let type_name = state.type_name();
-    let is_custom = schema::is_custom(type_name);
-
-    let model =
-        if is_custom { state.stored_attributes().cloned().unwrap_or_default() } else { state.model() };
-    let attribute_names: Vec<&str> =
-        model.as_object().into_iter().flat_map(|map| map.keys()).map(String::as_str).collect();
-    let mut error =
+    let error =
         Error::new(Code::UnresolvedReference, format!("{type_name} `{address}` has no attribute `{name}`"))
             .detail("logicalId", address)
             .detail("attribute", name);
-    if let Some(similar_name) = nearest(name, attribute_names) {
-        error = error.hint(format!("did you mean `{similar_name}`?"));
+
+    match missing_attribute_hint(address, state, name) {
+        Some(hint) => error.hint(hint),
+        None => error,
     }
+}
 
-    // Cloud Control cannot tell the attributes of a custom resource, or of a resource that CloudFormation manages.
-    let is_in_cloudformation = state.stack().is_some();
-    let has_only_used_attributes = if is_custom {
-        state.is_imported() || is_in_cloudformation
-    } else {
-        state.is_imported() && is_in_cloudformation
-    };
-
+fn missing_attribute_hint(address: &ResourceAddress, state: &ResourceState, name: &str) -> Option<String> {
     if state.is_imported() && state.changed_by_hand().next().is_some() {
-        error = error.hint(format!(
+        return Some(format!(
             "the imported `{address}` does not match the template yet. Deploy once without using this \
              attribute, and then add the reference again"
         ));
-    } else if has_only_used_attributes {
-        error = error.hint(format!(
+    }
+    if has_only_used_attributes(state) {
+        return Some(format!(
             "when the stack was adopted from CloudFormation, cdkd stored only the attributes that were in \
              use. Change a property of `{address}` in the same deploy, so that it returns this attribute \
              too"
         ));
     }
-    error
+
+    let model = if schema::is_custom(state.type_name()) {
+        state.stored_attributes().cloned().unwrap_or_default()
+    } else {
+        state.model()
+    };
+    let attribute_names: Vec<&str> = model.as_object()?.keys().map(String::as_str).collect();
+    let similar_name = nearest(name, attribute_names)?;
+    Some(format!("did you mean `{similar_name}`?"))
+}
+
+/// Whether an adoption has recorded only the attributes that were in use. Cloud Control cannot tell the attributes of a custom
+/// resource, or of a resource that CloudFormation manages.
+fn has_only_used_attributes(state: &ResourceState) -> bool {
+    let is_in_cloudformation = state.stack().is_some();
+    if schema::is_custom(state.type_name()) {
+        state.is_imported() || is_in_cloudformation
+    } else {
+        state.is_imported() && is_in_cloudformation
+    }
 }
 
 /// Whether an attribute that is not recorded can be read from AWS. The command line tool does not record all attributes. And cdkd
@@ -209,14 +225,21 @@ pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
 
 /// Returns the attributes that `error` reports as missing and that can be read from AWS, each with the address of its resource.
 pub(crate) fn unread_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
-    let unread = error.each().iter().filter(|error| error.code() == Code::UnresolvedReference);
-    let unread = unread.filter_map(|error| {
-        let detail = |name: &str| error.details().get(name)?.as_str();
-        let id = detail("logicalId")?;
-        let name = detail("attribute")?;
-        can_be_read(record.view(id)?, name).then(|| (id.into(), name.to_owned()))
-    });
-    unread.collect()
+    error.each().iter().filter_map(|single_error| unread_attribute(record, single_error)).collect()
+}
+
+fn unread_attribute(record: &Record, error: &Error) -> Option<(ResourceAddress, String)> {
+    if error.code() != Code::UnresolvedReference {
+        return None;
+    }
+    let address = error.details().get("logicalId")?.as_str()?;
+    let name = error.details().get("attribute")?.as_str()?;
+
+    let state = record.view(address)?;
+    if !can_be_read(state, name) {
+        return None;
+    }
+    Some((address.into(), name.to_owned()))
 }
 
 /// Converts a value that AWS returned. A masked text becomes a secret that is read from its resource.
@@ -239,10 +262,7 @@ fn returned_value_to_node(
                 identifier: identifier.to_owned(),
                 attribute: attribute.to_owned(),
             };
-            let secret = Secret { token: text.clone(), minted: Some(minted), ..Secret::default() };
-            let mut text = Text::default();
-            text.push(Piece::Secret(secret));
-            Node::Text(text)
+            secret_to_node(Secret { token: text.clone(), minted: Some(minted), ..Secret::default() })
         }
         Value::Array(items) => {
             let items = items.iter().enumerate();
@@ -253,6 +273,12 @@ fn returned_value_to_node(
         }
         plain => Node::literal(plain),
     }
+}
+
+fn secret_to_node(secret: Secret) -> Node {
+    let mut text = Text::default();
+    text.push(Piece::Secret(secret));
+    Node::Text(text)
 }
 
 #[cfg(test)]

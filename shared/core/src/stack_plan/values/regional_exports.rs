@@ -7,6 +7,7 @@
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
+use crate::name::ResourceType;
 use crate::references::deleted::DeletedResources;
 use crate::resource_types::facts;
 use crate::stack_plan::{Operation, Plan, Step};
@@ -14,11 +15,15 @@ use crate::state::Record;
 
 /// Returns the names and values that the resource of a step has published so far.
 pub fn published(step: &Step) -> impl Iterator<Item = (&String, &Value)> {
-    let exports = match (&step.before, facts(&step.type_name).update.regional_exports) {
-        (Some(state), Some(pointer)) => state.properties().pointer(pointer).and_then(Value::as_object),
-        _ => None,
-    };
-    exports.into_iter().flatten()
+    let state = step.before.as_ref();
+    let exports = state.and_then(|state| exports_in(&step.type_name, state.properties()));
+    exports.and_then(Value::as_object).into_iter().flatten()
+}
+
+/// Returns the object with the names and values in the properties of a writer. Returns `None` for any other type.
+fn exports_in<'v>(type_name: &ResourceType, properties: &'v Value) -> Option<&'v Value> {
+    let pointer = facts(type_name).update.regional_exports?;
+    properties.pointer(pointer)
 }
 
 /// A name that stays published with its present value, whatever the template wants.
@@ -31,22 +36,25 @@ struct KeptExport<'p> {
     template_value: &'p Value,
 }
 
+impl KeptExport<'_> {
+    fn has_new_value(&self) -> bool {
+        self.template_value != self.published_value
+    }
+
+    fn names_any(&self, deleted: &DeletedResources) -> bool {
+        deleted.found_in(self.published_value).next().is_some()
+    }
+}
+
 /// Returns the published names that the template still has.
 fn kept_exports(plan: &Plan) -> Vec<KeptExport<'_>> {
     let mut kept = Vec::new();
     for writer in &plan.applies {
-        let template_exports = facts(&writer.type_name)
-            .update
-            .regional_exports
-            .and_then(|pointer| writer.desired.pointer(pointer));
-        let Some(template_exports) = template_exports else { continue };
+        let Some(template_exports) = exports_in(&writer.type_name, &writer.desired) else { continue };
         for (name, published_value) in published(writer) {
-            kept.extend(template_exports.get(name).map(|template_value| KeptExport {
-                writer,
-                name,
-                published_value,
-                template_value,
-            }));
+            if let Some(template_value) = template_exports.get(name) {
+                kept.push(KeptExport { writer, name, published_value, template_value });
+            }
         }
     }
     kept
@@ -60,17 +68,13 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
     let mut exports = kept_exports(plan);
 
     // Only an export whose value changes, or whose writer depends on this step, can come from the step's resource.
-    exports.retain(|export| {
-        export.template_value != export.published_value || export.writer.needs.contains(&step.id)
-    });
+    exports.retain(|export| export.has_new_value() || export.writer.needs.contains(&step.id));
     if exports.is_empty() || step.retains() {
         return Ok(());
     }
 
     let deleted = DeletedResources::from_steps([step], record);
-    let Some(export) =
-        exports.iter().find(|export| deleted.found_in(export.published_value).next().is_some())
-    else {
+    let Some(export) = exports.iter().find(|export| export.names_any(&deleted)) else {
         return Ok(());
     };
     let message = format!(
@@ -99,13 +103,12 @@ pub fn refusals(plan: &Plan, record: &Record) -> Vec<Error> {
 
 /// Returns a warning for each new value that will not reach the other region.
 pub fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
-    kept_exports(plan).into_iter().filter(|export| export.template_value != export.published_value).map(
-        |export| {
-            format!(
-                "a new value of `{}` does not reach the other region, because CDK never updates a \
+    let changed_exports = kept_exports(plan).into_iter().filter(KeptExport::has_new_value);
+    changed_exports.map(|export| {
+        format!(
+            "a new value of `{}` does not reach the other region, because CDK never updates a \
              cross-region export; give the exported construct another id to get a new export",
-                export.name
-            )
-        },
-    )
+            export.name
+        )
+    })
 }
