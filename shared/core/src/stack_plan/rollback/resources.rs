@@ -324,8 +324,8 @@ impl RollbackResources {
             if !is_replaced {
                 warnings.push(format!(
                     "`{address}` was replaced after the deploy that you roll back to, and the resource \
-                     of that time is gone. The rollback keeps the current resource `{}` and its data. \
-                     No action is needed, unless you want the earlier data: restore that from a backup",
+                     of that time was deleted, or retained by a destroy. The rollback keeps the current resource `{}` and its data. \
+                     No action is needed, unless you want the earlier data: take that from a backup or the retained resource",
                     state.id()
                 ));
             }
