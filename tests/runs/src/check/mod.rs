@@ -203,6 +203,8 @@ pub struct Checker {
     may_stay: BTreeSet<u64>,
     /// The serials of the queues that deploys have retained, by the stacks and paths that have had no resource since.
     retained: BTreeMap<(StackName, String), u64>,
+    /// The serials of the resources that a destroy has retained, and that no stack has had since.
+    retained_by_destroy: BTreeSet<u64>,
     failed_updates: Vec<FailedUpdate>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
@@ -402,6 +404,7 @@ impl Checker {
         self.note_imported(runs, &after);
         self.note_updated_imports(runs, &after, &changes);
         self.note_retained(runs, &after);
+        self.note_retained_by_destroy(runs, &after);
         self.has_used_cdk_storage |=
             runs.iter().any(|run| run.intent.options.use_cdk_bootstrap_assets == Some(true));
         self.early_outcomes.extend(early_outcomes);

@@ -196,6 +196,22 @@ impl Checker {
         }
     }
 
+    /// Notes the resources that a destroy has taken out of their stacks and left in AWS.
+    pub(super) fn note_retained_by_destroy(&mut self, runs: &[Run], after: &View) {
+        for (id, resource) in &after.resources {
+            if STACKS.iter().any(|stack| after.stack(*stack).lists(id)) {
+                self.retained_by_destroy.remove(&resource.serial);
+                continue;
+            }
+
+            let destroys = runs.iter().filter(|run| run.intent.command == Command::Destroy);
+            let mut destroyed_stacks = destroys.flat_map(|run| &run.intent.stacks);
+            if destroyed_stacks.any(|stack| self.view.stack(*stack).lists(id)) {
+                self.retained_by_destroy.insert(resource.serial);
+            }
+        }
+    }
+
     /// Whether a resource was on no record, and still exists.
     fn is_of_nobody_before(&self, id: &str, after: &View) -> bool {
         let serial = |view: &View| view.resources.get(id).map(|resource| resource.serial);

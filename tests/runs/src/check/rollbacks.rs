@@ -142,12 +142,17 @@ impl Scene<'_> {
     }
 
     /// Whether a rollback has to reuse the resource `was`: it is a queue that still exists. A queue that a stack
-    /// outside of the rollback has retained is excused, because only that stack's history knows it.
+    /// outside of the rollback has retained is excused, because only that stack's history knows it. So is one that a
+    /// destroy has retained, because a rollback does not undo a destroy.
     fn can_return(&self, run: &Run, was: &Resource) -> bool {
         let Some((id, _)) = self.before.resources.iter().find(|(_, resource)| resource.serial == was.serial)
         else {
             return false;
         };
+
+        if self.checker.retained_by_destroy.contains(&was.serial) {
+            return false;
+        }
 
         let members = &run.intent.stacks | &run.intent.former;
         let was_of_others =
