@@ -14,7 +14,7 @@ use futures::StreamExt as _;
 use futures::stream::{self, LocalBoxStream};
 
 use crate::Publishing;
-use crate::source::SourceFile;
+use crate::source::{SourceFile, skip_bytes};
 use crate::transcoder::broken;
 use crate::work::split_into_reads;
 
@@ -30,10 +30,15 @@ pub(crate) struct ArchiveReader<'a> {
     publishing: &'a Publishing<'a>,
     file: &'a SourceFile,
     access: Access<'a>,
-    /// The offset of the window in the content of the file.
-    window_start: u64,
-    /// The *window*: the bytes that were fetched or decompressed last.
-    window: Vec<u8>,
+    window: Window,
+}
+
+/// The part of the file's content that was fetched or decompressed last.
+#[derive(Default)]
+struct Window {
+    /// The offset of the first byte in the content.
+    start: u64,
+    bytes: Vec<u8>,
 }
 
 /// How the bytes of the file are obtained.
@@ -47,8 +52,10 @@ enum Access<'a> {
 struct CompressedStream<'a> {
     /// The compressed bytes, fetched from S3 piece by piece.
     remaining_pieces: LocalBoxStream<'a, Result<Vec<u8>>>,
-    /// The piece that is being decompressed, and how many of its bytes are done.
-    current_piece: (Vec<u8>, usize),
+    /// The piece that is being decompressed.
+    current_piece: Vec<u8>,
+    /// How many bytes of that piece are done.
+    decoded_len: usize,
     decoder: Decoder,
 }
 
@@ -72,42 +79,21 @@ enum Compression {
 impl<'a> ArchiveReader<'a> {
     /// Opens a file. Its first bytes show whether it is compressed, which decides how it is read.
     pub async fn open(publishing: &'a Publishing<'a>, file: &'a SourceFile) -> Result<Self> {
-        let fetch = |len| publishing.source.fetch(publishing.invocation, file, file.offset, len);
-        let first_bytes = fetch(MIN_RANGE_REQUEST_BYTES.min(file.len)).await?;
+        let first_len = MIN_RANGE_REQUEST_BYTES.min(file.len);
+        let first_bytes =
+            publishing.source.fetch(publishing.invocation, file, file.offset, first_len).await?;
         // In a zip, the entry's header comes before the content.
-        let header_len = file.entry.as_ref().map_or(Ok(0), |entry| content_start(entry, &first_bytes))?;
-        let is_deflated = file.entry.as_ref().is_some_and(|entry| entry.method == Method::Deflated);
-        let first_content_bytes =
-            first_bytes.get(usize::try_from(header_len).unwrap_or(usize::MAX)..).unwrap_or_default();
-        let access = if is_deflated || is_gzip(first_content_bytes) {
-            let fetches = split_into_reads(0, file).into_iter().map(move |piece| {
-                publishing.source.fetch(publishing.invocation, file, piece.offset, piece.len)
-            });
+        let header_len = match &file.entry {
+            Some(entry) => content_start(entry, &first_bytes)?,
+            None => 0,
+        };
 
-            let decoder = Decoder {
-                zip_inflater: is_deflated.then(|| DeflateDecoder::new(Vec::new())),
-                archive_compression: Compression::Unknown,
-                entry_bytes_left: file.entry.as_ref().map_or(file.len, |entry| entry.compressed_size),
-            };
-
-            // Drop the header of the zip entry from the start of the stream.
-            let mut left_to_skip = header_len;
-            let pieces = stream::iter(fetches).buffered(CONCURRENT_READS).map(move |piece| {
-                let mut piece = piece?;
-                let skip = left_to_skip.min(piece.len() as u64);
-                left_to_skip -= skip;
-                piece.drain(..usize::try_from(skip).unwrap_or(0));
-                Ok(piece)
-            });
-            Access::Stream(Box::new(CompressedStream {
-                remaining_pieces: pieces.boxed_local(),
-                current_piece: (Vec::new(), 0),
-                decoder,
-            }))
+        let access = if is_deflated(file) || is_gzip(skip_bytes(&first_bytes, header_len)) {
+            Access::Stream(Box::new(CompressedStream::new(publishing, file, header_len)))
         } else {
             Access::Ranges(file.offset + header_len)
         };
-        Ok(Self { publishing, file, access, window_start: 0, window: Vec::new() })
+        Ok(Self { publishing, file, access, window: Window::default() })
     }
 
     /// Whether ranges can be read in any order, and by several readers at once.
@@ -117,35 +103,18 @@ impl<'a> ArchiveReader<'a> {
 
     /// Returns the bytes of a range, or fewer if the file ends earlier. The range must not begin before the last one.
     pub async fn read(&mut self, range: Range<u64>) -> Result<Vec<u8>> {
-        let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
         match &mut self.access {
             Access::Ranges(content_offset) => {
-                let window_end = self.window_start + self.window.len() as u64;
-                if range.start < self.window_start || range.end > window_end {
-                    let bytes_to_file_end = self.file.size().saturating_sub(range.start);
-                    let fetch_len =
-                        (range.end - range.start).max(MIN_RANGE_REQUEST_BYTES).min(bytes_to_file_end);
-                    let source = self.publishing.source;
-                    let invocation = self.publishing.invocation;
-                    self.window = match fetch_len {
-                        0 => Vec::new(),
-                        _ => {
-                            source
-                                .fetch(invocation, self.file, *content_offset + range.start, fetch_len)
-                                .await?
-                        }
-                    };
-                    self.window_start = range.start;
+                let content_offset = *content_offset;
+                if !self.window.covers(&range) {
+                    self.window = self.fetch_window(content_offset, &range).await?;
                 }
             }
             Access::Stream(stream) => {
-                while self.window_start + (self.window.len() as u64) < range.end {
-                    // Earlier bytes are not needed any more.
-                    let obsolete_len =
-                        range.start.saturating_sub(self.window_start).min(self.window.len() as u64);
-                    self.window.drain(..usize::try_from(obsolete_len).unwrap_or(0));
-                    self.window_start += obsolete_len;
-                    if !stream.inflate(self.file, &mut self.window).await? {
+                while self.window.end() < range.end {
+                    self.window.discard_before(range.start);
+                    let has_more = stream.decompress_next(self.file, &mut self.window.bytes).await?;
+                    if !has_more {
                         break;
                     }
                 }
@@ -153,28 +122,77 @@ impl<'a> ArchiveReader<'a> {
         }
 
         // The window now has the range, or as much of it as the file has.
-        let offset_in_window =
-            usize::try_from(range.start.saturating_sub(self.window_start)).unwrap_or(usize::MAX);
-        let rest = self.window.get(offset_in_window..).unwrap_or_default();
+        let rest = skip_bytes(&self.window.bytes, range.start.saturating_sub(self.window.start));
+        let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
         Ok(rest.get(..length).unwrap_or(rest).to_vec())
+    }
+
+    /// Fetches a window that begins with `range`. The uncompressed content begins at `content_offset` of the S3 object.
+    async fn fetch_window(&self, content_offset: u64, range: &Range<u64>) -> Result<Window> {
+        let bytes_to_file_end = self.file.size().saturating_sub(range.start);
+        let len = (range.end - range.start).max(MIN_RANGE_REQUEST_BYTES).min(bytes_to_file_end);
+        if len == 0 {
+            return Ok(Window { start: range.start, bytes: Vec::new() });
+        }
+
+        let offset = content_offset + range.start;
+        let bytes = self.publishing.source.fetch(self.publishing.invocation, self.file, offset, len).await?;
+        Ok(Window { start: range.start, bytes })
     }
 }
 
-impl CompressedStream<'_> {
-    /// Appends the next bytes. Returns false at the end of the file.
-    async fn inflate(&mut self, file: &SourceFile, content: &mut Vec<u8>) -> Result<bool> {
-        let (piece, decoded_len) = &mut self.current_piece;
-        if *decoded_len == piece.len() {
+impl Window {
+    fn end(&self) -> u64 {
+        self.start + self.bytes.len() as u64
+    }
+
+    fn covers(&self, range: &Range<u64>) -> bool {
+        self.start <= range.start && range.end <= self.end()
+    }
+
+    fn discard_before(&mut self, offset: u64) {
+        let obsolete_len = offset.saturating_sub(self.start).min(self.bytes.len() as u64);
+        self.bytes.drain(..usize::try_from(obsolete_len).unwrap_or(0));
+        self.start += obsolete_len;
+    }
+}
+
+impl<'a> CompressedStream<'a> {
+    /// The first `header_len` bytes of the file are the header of its zip entry, and are dropped.
+    fn new(publishing: &'a Publishing<'a>, file: &'a SourceFile, header_len: u64) -> Self {
+        let fetches = split_into_reads(0, file)
+            .into_iter()
+            .map(move |piece| publishing.source.fetch(publishing.invocation, file, piece.offset, piece.len));
+        let mut left_to_skip = header_len;
+        let pieces = stream::iter(fetches).buffered(CONCURRENT_READS).map(move |piece| {
+            let mut piece = piece?;
+            let skip = left_to_skip.min(piece.len() as u64);
+            left_to_skip -= skip;
+            piece.drain(..usize::try_from(skip).unwrap_or(0));
+            Ok(piece)
+        });
+
+        let decoder = Decoder {
+            zip_inflater: is_deflated(file).then(|| DeflateDecoder::new(Vec::new())),
+            archive_compression: Compression::Unknown,
+            entry_bytes_left: file.stored_size(),
+        };
+        Self { remaining_pieces: pieces.boxed_local(), current_piece: Vec::new(), decoded_len: 0, decoder }
+    }
+
+    /// Appends the next bytes to `content`. Returns false at the end of the file.
+    async fn decompress_next(&mut self, file: &SourceFile, content: &mut Vec<u8>) -> Result<bool> {
+        if self.decoded_len == self.current_piece.len() {
             let Some(next) = self.remaining_pieces.next().await else { return Ok(false) };
-            *piece = next?;
-            *decoded_len = 0;
+            self.current_piece = next?;
+            self.decoded_len = 0;
             tokio::task::yield_now().await;
         }
 
-        let rest = piece.get(*decoded_len..).unwrap_or_default();
+        let rest = self.current_piece.get(self.decoded_len..).unwrap_or_default();
         let step_bytes = rest.get(..DECODE_STEP_BYTES).unwrap_or(rest);
         self.decoder.decode(step_bytes, content).map_err(|_| broken(file, "cannot be decompressed"))?;
-        *decoded_len += step_bytes.len();
+        self.decoded_len += step_bytes.len();
         Ok(true)
     }
 }
@@ -202,8 +220,7 @@ impl Decoder {
             return Ok(());
         }
         if let Compression::Unknown = self.archive_compression {
-            let is_gzip = is_gzip(archive_bytes);
-            self.archive_compression = if is_gzip {
+            self.archive_compression = if is_gzip(archive_bytes) {
                 Compression::Gzip(Box::new(GzDecoder::new(Vec::new())))
             } else {
                 Compression::None
@@ -219,6 +236,11 @@ impl Decoder {
         }
         Ok(())
     }
+}
+
+/// Whether the file is compressed in the uploaded zip.
+fn is_deflated(file: &SourceFile) -> bool {
+    file.entry.as_ref().is_some_and(|entry| entry.method == Method::Deflated)
 }
 
 fn is_gzip(bytes: &[u8]) -> bool {

@@ -57,16 +57,31 @@ impl<'a> Builds<'a> {
         let host = registry_host(account, &image.region);
         let reference = format!("{host}/{}:{}", name.repository, name.tag);
         let earlier_builds = self.existing_at_start.get_or_try_init(|| builder.latest()).await?;
-        let reusable_build = earlier_builds.iter().find(|build| {
-            // Another run may have started it. A build of this run that has ended is not repeated.
-            build.reference == reference
-                && (build.status == BuildStatus::Running || build.execution == self.execution)
-        });
+        let reusable_build = earlier_builds.iter().find(|build| self.can_reuse(build, &reference));
 
-        let mut build = match reusable_build {
+        let build = match reusable_build {
             Some(build) => build.clone(),
             None => self.start(builder, image, source, &reference, host).await?,
         };
+        self.wait_for_build(builder, image, build).await
+    }
+
+    /// Whether an earlier build makes a new one unnecessary. `reference` is the full name of the image.
+    fn can_reuse(&self, build: &Build, reference: &str) -> bool {
+        if build.reference != reference {
+            return false;
+        }
+        // A running build counts even if another run has started it. A build of this run is never repeated.
+        build.status == BuildStatus::Running || build.execution == self.execution
+    }
+
+    /// Polls a build until it ends, or until the invocation is out of time.
+    async fn wait_for_build(
+        &self,
+        builder: &ImageBuilder,
+        image: &Image,
+        mut build: Build,
+    ) -> Result<(), Stop> {
         loop {
             match &build.status {
                 BuildStatus::Succeeded => return Ok(()),
@@ -99,24 +114,8 @@ impl<'a> Builds<'a> {
         let own_host = registry_host(settings.account.as_str(), &settings.region);
         let input = build_input(image, source, reference, &format!("{own_host}/{CACHE_REPOSITORY}"))?;
 
-        // The build context is uploaded like a zipped file asset.
-        let folder = File {
-            id: image.id.clone(),
-            name: image.title.clone(),
-            path: source.folder.clone(),
-            packaging: Packaging::Zip,
-            bucket: settings.runs_bucket.clone(),
-            key: build_context_key(self.publishing.invocation, image),
-            role_account: None,
-        };
+        let folder = self.upload_context(image, source).await?;
 
-        let job = plan::job(self.publishing.source, &folder, self.execution, |tree, folder| {
-            Ok(tree.context_below(folder))
-        })?;
-        // The semaphore is never closed.
-        let permit = self.context_uploads.acquire().await;
-        self.publishing.stream(&job).await?;
-        drop(permit);
         let mut registries = vec![own_host, host];
         registries.dedup();
         let image_to_build = ImageToBuild {
@@ -126,9 +125,39 @@ impl<'a> Builds<'a> {
             registries: &registries,
             input: &input,
         };
+        self.start_when_queue_has_room(builder, &image_to_build).await
+    }
 
+    /// Zips the folder of the Dockerfile into the runs bucket, and returns where it is.
+    async fn upload_context(&self, image: &Image, source: &ImageBuild) -> Result<File, Stop> {
+        // The build context is uploaded like a zipped file asset.
+        let folder = File {
+            id: image.id.clone(),
+            name: image.title.clone(),
+            path: source.folder.clone(),
+            packaging: Packaging::Zip,
+            bucket: self.publishing.invocation.settings.runs_bucket.clone(),
+            key: build_context_key(self.publishing.invocation, image),
+            role_account: None,
+        };
+
+        let job = plan::plan_job(self.publishing.source, &folder, self.execution, |tree, folder| {
+            Ok(tree.context_below(folder))
+        })?;
+        // The semaphore is never closed.
+        let permit = self.context_uploads.acquire().await;
+        self.publishing.stream(&job).await?;
+        drop(permit);
+        Ok(folder)
+    }
+
+    async fn start_when_queue_has_room(
+        &self,
+        builder: &ImageBuilder,
+        image_to_build: &ImageToBuild<'_>,
+    ) -> Result<Build, Stop> {
         loop {
-            match builder.start(&image_to_build).await {
+            match builder.start(image_to_build).await {
                 // The queue of CodeBuild has room for five times as many builds as may run at the same time.
                 Err(error) if is_queue_full(&error) => {}
                 started => return Ok(started?),

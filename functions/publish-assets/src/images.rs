@@ -59,7 +59,7 @@ pub(crate) struct Images<'a> {
     upload_permits: Semaphore,
     pub builds: Builds<'a>,
     /// How many layers this invocation has uploaded that the next one can reuse. They count as progress.
-    pub uploaded: Cell<usize>,
+    pub uploaded_layers: Cell<usize>,
 }
 
 impl<'a> Images<'a> {
@@ -79,7 +79,7 @@ impl<'a> Images<'a> {
             share_permits: Semaphore::new(MAX_CONCURRENT_SHARES),
             upload_permits: Semaphore::new(MAX_CONCURRENT_UPLOADS),
             builds: Builds::new(publishing, execution),
-            uploaded: Cell::new(0),
+            uploaded_layers: Cell::new(0),
         }
     }
 
@@ -99,29 +99,31 @@ impl<'a> Images<'a> {
         for image in images {
             images_by_repository.entry(self.address(image).storage).or_default().push(image);
         }
-        let checks = images_by_repository.values().map(|images| async move {
-            let Some(first_image) = images.first() else { return Vec::new() };
-            let tags: Vec<&str> = images.iter().map(|image| image.name.tag.as_str()).collect();
-            let manifests_by_tag = match self.registry(first_image) {
-                Ok(registry) => registry.manifests(&first_image.name.repository, &tags).await,
-                Err(error) => Err(Refusal::Other(error)),
-            };
+        let checks = images_by_repository.values().map(|images| self.missing_in_repository(images));
+        concurrently(UNLIMITED, checks).await.into_iter().flatten().collect()
+    }
 
-            match manifests_by_tag {
-                Ok(manifests_by_tag) => {
-                    let checks = images.iter().map(|image| async {
-                        (!self.is_published(image, manifests_by_tag.get(&image.name.tag)).await)
-                            .then_some(*image)
-                    });
-                    concurrently(UNLIMITED, checks).await.into_iter().flatten().collect()
-                }
-                Err(refusal) => {
-                    let error = Rc::new(self.publishing.explain(first_image.destination(), refusal));
-                    let failed = images.iter().map(|image| (self.address(image), Rc::clone(&error)));
-                    self.publishing.failed.borrow_mut().extend(failed);
-                    Vec::new()
-                }
+    /// Does the work of [`Self::missing`] for images that all belong in one repository.
+    async fn missing_in_repository<'i>(&self, images: &[&'i Image]) -> Vec<&'i Image> {
+        let Some(first_image) = images.first() else { return Vec::new() };
+        let tags: Vec<&str> = images.iter().map(|image| image.name.tag.as_str()).collect();
+        let response = match self.registry(first_image) {
+            Ok(registry) => registry.manifests(&first_image.name.repository, &tags).await,
+            Err(error) => Err(Refusal::Other(error)),
+        };
+        let manifests_by_tag = match response {
+            Ok(manifests_by_tag) => manifests_by_tag,
+            Err(refusal) => {
+                let error = Rc::new(self.publishing.refusal_error(first_image.destination(), refusal));
+                let failed = images.iter().map(|image| (self.address(image), Rc::clone(&error)));
+                self.publishing.failed.borrow_mut().extend(failed);
+                return Vec::new();
             }
+        };
+
+        let checks = images.iter().map(|&image| {
+            let stored_manifest = manifests_by_tag.get(&image.name.tag);
+            async move { if self.is_published(image, stored_manifest).await { None } else { Some(image) } }
         });
         concurrently(UNLIMITED, checks).await.into_iter().flatten().collect()
     }
@@ -139,7 +141,9 @@ impl<'a> Images<'a> {
             return false;
         }
 
-        if let Some(published) = index.published_to(&storage).filter(|published| published.knows(tag)) {
+        if let Some(published) = index.published_to(&storage)
+            && published.knows(tag)
+        {
             return published.has(tag, &stored_manifest.digest, &asset);
         }
         // The index does not know the tag. A built image is accepted and added to the index, because every build gives
@@ -182,24 +186,8 @@ impl<'a> Images<'a> {
     /// Publishes an image, and returns its digest.
     async fn publish_one(&self, image: &Image) -> Result<String, Stop> {
         let registry = self.registry(image)?;
-        for other_name in &image.other_names {
-            let manifests_by_tag = match registry.manifests(&other_name.repository, &[&other_name.tag]).await
-            {
-                Ok(manifests_by_tag) => manifests_by_tag,
-                // A repository that cannot be read, or that does not exist, has no image for cdkd.
-                Err(Refusal::NoStorage | Refusal::Denied { .. }) => continue,
-                Err(refusal) => return Err(refusal.into()),
-            };
-
-            if let Some(manifest) = manifests_by_tag.get(&other_name.tag) {
-                let copy = ImageCopy {
-                    images: self,
-                    registry,
-                    from: &other_name.repository,
-                    to: &image.name.repository,
-                };
-                return copy.copy_manifest(manifest, Some(&image.name.tag)).await;
-            }
+        if let Some(digest) = self.copy_from_other_repository(image, registry).await? {
+            return Ok(digest);
         }
 
         match &image.source {
@@ -222,6 +210,35 @@ impl<'a> Images<'a> {
             )
             .into()),
         }
+    }
+
+    /// If the registry has the image under one of its other names, copies it from there and returns its digest.
+    async fn copy_from_other_repository(
+        &self,
+        image: &Image,
+        registry: &ImageRegistry,
+    ) -> Result<Option<String>, Stop> {
+        for other_name in &image.other_names {
+            let manifests_by_tag = match registry.manifests(&other_name.repository, &[&other_name.tag]).await
+            {
+                Ok(manifests_by_tag) => manifests_by_tag,
+                // A repository that cannot be read, or that does not exist, has no image for cdkd.
+                Err(Refusal::NoStorage | Refusal::Denied { .. }) => continue,
+                Err(refusal) => return Err(refusal.into()),
+            };
+
+            if let Some(manifest) = manifests_by_tag.get(&other_name.tag) {
+                let copy = ImageCopy {
+                    images: self,
+                    registry,
+                    from: &other_name.repository,
+                    to: &image.name.repository,
+                };
+                let digest = copy.copy_manifest(manifest, Some(&image.name.tag)).await?;
+                return Ok(Some(digest));
+            }
+        }
+        Ok(None)
     }
 
     /// Publishes an image from the archive at `path` in the assembly, and returns its digest.
@@ -300,28 +317,22 @@ impl ImageCopy<'_> {
         Box::pin(async move {
             let document: Value = serde_json::from_str(&manifest.text)
                 .map_err(|_| Failure::unreadable().into_error("read the manifest of an image"))?;
-            let children = document["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
-            let children: Vec<&str> = children.iter().filter_map(|child| child["digest"].as_str()).collect();
+            let children = child_digests(&document);
             if !children.is_empty() {
                 for child in self.registry.manifests(self.from, &children).await?.values() {
                     self.copy_manifest(child, None).await?;
                 }
             }
 
-            let layers = document["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
-            let blobs: BTreeMap<&str, u64> = std::iter::once(&document["config"])
-                .chain(layers)
-                // The base layers of Windows images are not in the registry, but at the given URLs.
-                .filter(|blob| blob["urls"].is_null())
-                .filter_map(|blob| Some((blob["digest"].as_str()?, blob["size"].as_u64()?)))
-                .collect();
+            let blobs = blob_sizes_by_digest(&document);
             let work = blobs.into_iter().map(|(digest, size)| self.copy_blob(digest, size));
             stream::iter(work).buffer_unordered(MAX_CONCURRENT_SHARES).try_collect::<()>().await?;
             Ok(self.registry.put_manifest(self.to, tag, &manifest.media_type, &manifest.text).await?)
         })
     }
 
-    /// Makes a layer available in the target repository: by sharing it if ECR allows that, and otherwise by copying it.
+    /// Makes a layer available in the target repository: by *sharing* it, which transfers no bytes, if ECR allows
+    /// that, and otherwise by copying it.
     async fn copy_blob(&self, digest: &str, size: u64) -> Result<(), Stop> {
         // The semaphores are never closed.
         {
@@ -332,7 +343,8 @@ impl ImageCopy<'_> {
         }
 
         let _permit = self.images.upload_permits.acquire().await;
-        if !self.registry.existing_layers(self.to, &[digest]).await?.is_empty() {
+        let is_in_target = !self.registry.existing_layers(self.to, &[digest]).await?.is_empty();
+        if is_in_target {
             return Ok(());
         }
         let layer = self.registry.layer(self.from, digest).await?;
@@ -348,9 +360,31 @@ impl ImageCopy<'_> {
             position = end;
         }
         upload.finish().await?;
-        self.images.uploaded.set(self.images.uploaded.get() + 1);
+        self.images.uploaded_layers.set(self.images.uploaded_layers.get() + 1);
         Ok(())
     }
+}
+
+/// Returns the digests of the manifests that a manifest lists, such as one for each platform.
+fn child_digests(manifest: &Value) -> Vec<&str> {
+    let children = manifest["manifests"].as_array().map(Vec::as_slice).unwrap_or_default();
+    children.iter().filter_map(|child| child["digest"].as_str()).collect()
+}
+
+/// Returns the blobs of a manifest that are stored in the registry.
+fn blob_sizes_by_digest(manifest: &Value) -> BTreeMap<&str, u64> {
+    let layers = manifest["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let mut sizes = BTreeMap::new();
+    for blob in std::iter::once(&manifest["config"]).chain(layers) {
+        // The base layers of Windows images are not in the registry, but at the given URLs.
+        if blob["urls"].is_null()
+            && let Some(digest) = blob["digest"].as_str()
+            && let Some(size) = blob["size"].as_u64()
+        {
+            sizes.insert(digest, size);
+        }
+    }
+    sizes
 }
 
 /// An image that is published from an archive.
@@ -369,27 +403,30 @@ impl Archive<'_> {
         collect_blobs(manifest, &mut blobs);
         let known_digests: Vec<&str> = blobs.values().filter_map(|blob| blob.digest.as_deref()).collect();
         let digests_in_repository = self.registry.existing_layers(self.repository, &known_digests).await?;
-        let (present, missing): (Vec<&Blob>, Vec<&Blob>) = blobs.values().partition(|blob| {
-            blob.digest.as_ref().is_some_and(|digest| digests_in_repository.contains(digest))
-        });
-        let mut published: BTreeMap<u64, Published> = present
-            .into_iter()
-            .filter_map(|blob| {
+
+        let mut published = BTreeMap::new();
+        let mut missing = Vec::new();
+        for blob in blobs.into_values() {
+            if let Some(digest) = &blob.digest
+                && digests_in_repository.contains(digest)
+            {
                 let size = blob.content.end - blob.content.start;
-                Some((blob.content.start, Published { digest: blob.digest.clone()?, size }))
-            })
-            .collect();
-        let reader = ArchiveReader::open(self.images.publishing, self.file).await?;
+                published.insert(blob.content.start, Published { digest: digest.clone(), size });
+            } else {
+                missing.push(blob);
+            }
+        }
+
+        let mut reader = ArchiveReader::open(self.images.publishing, self.file).await?;
         if reader.has_random_access() {
             let work = missing.into_iter().map(|blob| async move {
                 let mut reader = ArchiveReader::open(self.images.publishing, self.file).await?;
                 Ok::<_, Stop>((blob.content.start, self.upload_blob(&mut reader, blob).await?))
             });
-            published.extend(
-                stream::iter(work).buffer_unordered(MAX_CONCURRENT_UPLOADS).try_collect::<Vec<_>>().await?,
-            );
+            let uploads = stream::iter(work).buffer_unordered(MAX_CONCURRENT_UPLOADS);
+            published.extend(uploads.try_collect::<Vec<_>>().await?);
         } else {
-            let mut reader = reader;
+            // A compressed archive can only be read from front to back.
             for blob in missing {
                 published.insert(blob.content.start, self.upload_blob(&mut reader, blob).await?);
             }
@@ -429,7 +466,7 @@ impl Archive<'_> {
             if *expected_digest != published.digest {
                 return Err(broken(self.file, "has a layer that does not match its digest").into());
             }
-            self.images.uploaded.set(self.images.uploaded.get() + 1);
+            self.images.uploaded_layers.set(self.images.uploaded_layers.get() + 1);
         }
         Ok(published)
     }

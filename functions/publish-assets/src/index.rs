@@ -15,7 +15,7 @@ use cdkd_core::timestamp::Timestamp;
 
 /// How often the index is saved while assets are being published. If the invocation dies, the next one publishes the
 /// unsaved assets again.
-const INTERVAL: Duration = Duration::from_secs(20);
+const SAVE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The published assets of all buckets and repositories to which this invocation publishes.
 pub(crate) struct PublishedIndex<'a> {
@@ -32,20 +32,23 @@ pub(crate) struct PublishedIndex<'a> {
 impl<'a> PublishedIndex<'a> {
     /// Reads the documents of these buckets and repositories.
     pub async fn read(invocation: &'a Invocation, storages: BTreeSet<String>) -> Result<Self> {
-        let read = |storage: String| async move {
+        let reads = storages.into_iter().map(|storage| async move {
             let object_key = PublishedAssets::object_key(&storage);
-            let found = invocation.aws.store.get(&invocation.settings.runs_bucket, &object_key).await?;
-            Ok::<_, cdkd_core::Error>(found.map(|object| (storage, object)))
-        };
+            let object = invocation.aws.store.get(&invocation.settings.runs_bucket, &object_key).await?;
+            Ok::<_, cdkd_core::Error>((storage, object))
+        });
 
-        let found = try_concurrently(UNLIMITED, storages.into_iter().map(read)).await?;
-        let read: BTreeMap<_, _> = found.into_iter().flatten().collect();
-        let at_start =
-            read.iter().map(|(name, object)| (name.clone(), PublishedAssets::parse(&object.body))).collect();
+        let mut at_start = BTreeMap::new();
+        let mut objects = BTreeMap::new();
+        for (storage, object) in try_concurrently(UNLIMITED, reads).await? {
+            let Some(object) = object else { continue };
+            at_start.insert(storage.clone(), PublishedAssets::parse(&object.body));
+            objects.insert(storage, object);
+        }
         Ok(Self {
             invocation,
             at_start,
-            objects_at_start: read.into(),
+            objects_at_start: RefCell::new(objects),
             unwritten: RefCell::default(),
             last_write: Cell::new(system::now()),
         })
@@ -59,7 +62,7 @@ impl<'a> PublishedIndex<'a> {
     /// Adds an asset with the `ETag` or digest that it has now.
     pub async fn insert(&self, storage: &str, name: &str, tag: &str, asset: &AssetToPublish) {
         self.unwritten.borrow_mut().entry(storage.to_owned()).or_default().insert(name, tag, asset);
-        if system::since(self.last_write.get()) > INTERVAL {
+        if system::since(self.last_write.get()) > SAVE_INTERVAL {
             // The last write of the invocation tries again, and reports the error.
             let _ = self.write().await;
         }
@@ -69,30 +72,38 @@ impl<'a> PublishedIndex<'a> {
     pub async fn write(&self) -> Result<()> {
         self.last_write.set(system::now());
         let unwritten = self.unwritten.take();
-        let writes = unwritten.iter().map(|(storage, new)| async move {
-            let object_key = PublishedAssets::object_key(storage);
-            let known = self.objects_at_start.borrow_mut().remove(storage);
-            let written = self.invocation.aws.store.change_known(
-                &self.invocation.settings.runs_bucket,
-                &object_key,
-                known,
-                async |body| {
-                    let mut all = body.map(PublishedAssets::parse).unwrap_or_default();
-                    let before = all.clone();
-                    all.extend(new);
-                    Ok((all != before).then(|| all.to_bytes()))
-                },
-            );
-            if let Err(error) = written.await {
-                // Other tasks may have added more in the meantime.
-                let mut unwritten = self.unwritten.borrow_mut();
-                let newer = unwritten.remove(storage).unwrap_or_default();
-                let entry = unwritten.entry(storage.clone()).or_insert_with(|| new.clone());
-                entry.extend(&newer);
-                return Err(error);
-            }
-            Ok(())
-        });
+        let writes = unwritten.iter().map(|(storage, entries)| self.write_document(storage, entries));
         concurrently(UNLIMITED, writes).await.into_iter().collect()
+    }
+
+    /// Merges entries into the document of one storage. If that fails, they count as unwritten again.
+    async fn write_document(&self, storage: &str, entries: &PublishedAssets) -> Result<()> {
+        let object_key = PublishedAssets::object_key(storage);
+        let earlier_read = self.objects_at_start.borrow_mut().remove(storage);
+        let write = self.invocation.aws.store.change_known(
+            &self.invocation.settings.runs_bucket,
+            &object_key,
+            earlier_read,
+            async |body| {
+                let stored = body.map(PublishedAssets::parse).unwrap_or_default();
+                let mut merged = stored.clone();
+                merged.extend(entries);
+                // `None` leaves the document as it is.
+                if merged == stored { Ok(None) } else { Ok(Some(merged.to_bytes())) }
+            },
+        );
+        if let Err(error) = write.await {
+            self.keep_for_next_write(storage, entries.clone());
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    fn keep_for_next_write(&self, storage: &str, mut entries: PublishedAssets) {
+        let mut unwritten = self.unwritten.borrow_mut();
+        // Other tasks may have added more in the meantime.
+        let newer_entries = unwritten.remove(storage).unwrap_or_default();
+        entries.extend(&newer_entries);
+        unwritten.insert(storage.to_owned(), entries);
     }
 }

@@ -7,8 +7,9 @@
 //!
 //! An asset that cannot be published stops only the stacks that need it.
 //!
-//! Files pass through three modules, each of which adds a method to `Publishing`: `plan` (`plan`), `probe` (`missing`) and `work`
-//! (`publish`). The module `images` does the same for container images.
+//! Files pass through three modules, each of which adds a method to `Publishing`: `plan` has `plan_files`, `probe` has
+//! `missing_files`, and `work` has `publish_files`. The module `images` does the same for container images. A *storage*
+//! is a bucket or a repository.
 
 mod archive;
 mod builds;
@@ -68,16 +69,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "publish-assets")?;
     let run = &payload.run;
-    if run.dry_run {
-        return Err(Error::new(
-            Code::InvalidInput,
-            "the function that publishes assets was invoked by a dry run, which must not publish any",
-        )
-        .hint(
-            "start the state machine `cdkd-deploy` \
-            without `dryRun` to publish them",
-        ));
-    }
+    check_not_dry_run(run)?;
 
     // Several stacks may need one asset. `together` merges their lists, so that it is published once.
     let documents = &invocation.runs.documents(run);
@@ -99,7 +91,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let publishing = Publishing::new(&invocation, &source, index, being_deleted);
 
     // A publish-only run stops here if an asset is already known to fail, for example because the assembly lacks it.
-    let jobs = publishing.plan(&assets.files, &run.execution);
+    let jobs = publishing.plan_files(&assets.files, &run.execution);
     if payload.publish_only {
         publishing.check_no_failures()?;
     }
@@ -107,15 +99,15 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     // Find out which assets are missing, and publish them.
     let images = Images::new(&publishing, &assets.images, &run.execution);
     let (missing_files, missing_images) =
-        futures::join!(publishing.missing(jobs), images.missing(&assets.images));
+        futures::join!(publishing.missing_files(jobs), images.missing(&assets.images));
     let missing_count = missing_files.len() + missing_images.len();
     let failed_before_publishing = publishing.failed.borrow().len();
 
     publishing.wait_for_deletions().await;
-    futures::join!(publishing.publish(missing_files), images.publish(missing_images));
+    futures::join!(publishing.publish_files(missing_files), images.publish(missing_images));
     let index_write_result = publishing.index.write().await;
 
-    publishing.check_retryable()?;
+    publishing.check_no_retryable_failure()?;
     if payload.publish_only {
         publishing.check_no_failures()?;
     }
@@ -129,9 +121,10 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         // Without the index, the next invocation would publish the same assets again.
         index_write_result?;
 
-        let has_made_progress = published > 0 || images.uploaded.get() > 0 || images.builds.running.get();
+        let has_made_progress =
+            published > 0 || images.uploaded_layers.get() > 0 || images.builds.running.get();
         if !has_made_progress {
-            return Err(publishing.too_slow());
+            return Err(publishing.too_slow_error());
         }
         return respond(&Response { published, skipped, left, ..Response::default() });
     }
@@ -139,12 +132,26 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     // The error is stored for each affected stack, which then fails when it is its turn to deploy.
     let mut writes = Vec::new();
     for (stack, needed) in payload.stacks.iter().zip(&needed_by_stack) {
-        let Err(error) = publishing.check_assets(needed) else { continue };
+        let Err(error) = publishing.check_no_failures_among(needed) else { continue };
         let unpublished = UnpublishedAssets { execution: run.execution.clone(), error: error.cause() };
         writes.push(async move { documents.write_of(stack, &unpublished).await });
     }
     let stacks = try_concurrently(UNLIMITED, writes).await?;
     respond(&Response { done: true, published, skipped, left, stacks })
+}
+
+fn check_not_dry_run(run: &Run) -> Result<()> {
+    if run.dry_run {
+        return Err(Error::new(
+            Code::InvalidInput,
+            "the function that publishes assets was invoked by a dry run, which must not publish any",
+        )
+        .hint(
+            "start the state machine `cdkd-deploy` \
+            without `dryRun` to publish them",
+        ));
+    }
+    Ok(())
 }
 
 /// The numbers of objects and images that were published, skipped, and left to the next invocation.
@@ -183,7 +190,7 @@ async fn protect_from_garbage_collection(
         match invocation.garbage.keep_published(region, &names).await {
             // An account in which cdkd only publishes assets has no state bucket, and nothing is marked there.
             Err(error) if error.code() == Code::BucketUnavailable => Ok(PublishAgain::default()),
-            other => other,
+            response => response,
         }
     });
 
@@ -293,7 +300,7 @@ impl<'a> Publishing<'a> {
     /// Records that a bucket or repository has refused an asset.
     fn note_refusal(&self, address: Address, destination: Destination<'_>, refusal: Refusal) {
         let refuses_all = matches!(refusal, Refusal::Denied { .. } | Refusal::NoStorage);
-        let error = Rc::new(self.explain(destination, refusal));
+        let error = Rc::new(self.refusal_error(destination, refusal));
         if refuses_all {
             self.unusable_storages.borrow_mut().insert(address.storage.clone(), Rc::clone(&error));
         }
@@ -307,20 +314,22 @@ impl<'a> Publishing<'a> {
     }
 
     /// Fails if any error is retryable, so that the state machine retries the whole step.
-    fn check_retryable(&self) -> Result<()> {
+    fn check_no_retryable_failure(&self) -> Result<()> {
         let failed = self.failed.borrow();
-        let error = failed.values().find(|error| error.kind() == Kind::Retryable);
-        error.map_or(Ok(()), |error| Err(Error::clone(error)))
+        match failed.values().find(|error| error.kind() == Kind::Retryable) {
+            Some(error) => Err(Error::clone(error)),
+            None => Ok(()),
+        }
     }
 
     /// Fails if any of the given assets could not be published.
-    fn check_assets(&self, assets: &BTreeSet<Address>) -> Result<()> {
+    fn check_no_failures_among(&self, assets: &BTreeSet<Address>) -> Result<()> {
         let failed = self.failed.borrow();
         Error::all(distinct_errors(assets.iter().filter_map(|address| failed.get(address))))
     }
 
     /// Returns the error for a call that a destination has refused.
-    fn explain(&self, destination: Destination<'_>, refusal: Refusal) -> Error {
+    fn refusal_error(&self, destination: Destination<'_>, refusal: Refusal) -> Error {
         let account = self.invocation.settings.account.as_str();
         match refusal {
             Refusal::Denied { permission, said } => denied(destination, permission, &said, account),
@@ -330,7 +339,7 @@ impl<'a> Publishing<'a> {
     }
 
     /// Returns the error for an invocation that has published nothing. The next one would not get further.
-    fn too_slow(&self) -> Error {
+    fn too_slow_error(&self) -> Error {
         let name = self.first_too_slow.borrow().clone().unwrap_or_default();
         Error::new(
             Code::AssetTooLarge,
@@ -345,7 +354,7 @@ impl<'a> Publishing<'a> {
 fn distinct_errors<'e>(errors: impl Iterator<Item = &'e Rc<Error>>) -> Vec<Error> {
     let mut unique: Vec<&Rc<Error>> = Vec::new();
     for error in errors {
-        if !unique.iter().any(|known| Rc::ptr_eq(known, error)) {
+        if !unique.iter().any(|earlier| Rc::ptr_eq(earlier, error)) {
             unique.push(error);
         }
     }

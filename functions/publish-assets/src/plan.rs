@@ -36,10 +36,10 @@ pub(crate) enum Body<'a> {
 
 impl Publishing<'_> {
     /// Plans all file assets. One that is missing from the assembly, or too large, is recorded as failed.
-    pub(crate) fn plan<'f>(&'f self, files: &'f [File], execution: &str) -> Vec<Job<'f>> {
+    pub(crate) fn plan_files<'f>(&'f self, files: &'f [File], execution: &str) -> Vec<Job<'f>> {
         let mut jobs = Vec::new();
         for file in files {
-            match job(self.source, file, execution, FileTree::files_below) {
+            match plan_job(self.source, file, execution, FileTree::files_below) {
                 Ok(job) => jobs.push(job),
                 Err(error) => self.note_failure(address(file), error.detail("asset", file.name.as_str())),
             }
@@ -54,32 +54,20 @@ pub(crate) fn address(file: &File) -> Address {
 }
 
 /// Plans one file asset. If it is to be a zip, `list_folder_files` lists the files of its folder.
-pub(crate) fn job<'a>(
+pub(crate) fn plan_job<'a>(
     source: &'a OpenAssembly,
     file: &'a File,
     execution: &str,
     list_folder_files: impl FnOnce(&'a FileTree<SourceFile>, &str) -> Result<Vec<(String, &'a SourceFile)>>,
 ) -> Result<Job<'a>> {
-    let invalid_asset = |problem: &str| {
-        Error::new(
-            Code::InvalidAssembly,
-            format!(
-                "asset `{}` cannot be published: `{}` in the uploaded cloud assembly {problem}",
-                file.name, file.path
-            ),
-        )
-        .hint("run `cdk synth` again, and deploy all of `cdk.out` without changing its files")
-        .detail("path", file.path.as_str())
-    };
-
     let mut wanted = AssetToPublish::default();
     let (body, max_size) = match (source.tree.find(&file.path)?, file.packaging) {
-        (FileTreeEntry::Nothing, _) => return Err(invalid_asset("is missing")),
+        (FileTreeEntry::Nothing, _) => return Err(invalid_asset(file, "is missing")),
         (FileTreeEntry::Folder(_), Packaging::File) => {
-            return Err(invalid_asset("is a folder, but is to be published as a file"));
+            return Err(invalid_asset(file, "is a folder, but is to be published as a file"));
         }
         (FileTreeEntry::File(_), Packaging::Zip) => {
-            return Err(invalid_asset("is a file, but is to be published as a folder"));
+            return Err(invalid_asset(file, "is a file, but is to be published as a folder"));
         }
         (FileTreeEntry::File(source_file), Packaging::File) => {
             if let Some(entry) = &source_file.entry {
@@ -100,7 +88,6 @@ pub(crate) fn job<'a>(
             wanted.size = archive::size(&items)?;
             if wanted.size.is_none() {
                 wanted.source =
-                    // `most` is the largest size that the archive can have.
                     Some(archive::fingerprint(&items, |source_file| source_file.object.etag.as_str()));
             }
             let max_size = archive::most(&items)?;
@@ -146,4 +133,17 @@ fn zip_item(name: String, source_file: &SourceFile) -> Result<Item<&SourceFile>>
         None => (UNKNOWN_MODE, Content::Deflate { size: source_file.len }),
     };
     Ok(Item { name, mode, content, source: source_file })
+}
+
+/// `problem` completes a sentence about the path of the asset, such as "is missing".
+fn invalid_asset(file: &File, problem: &str) -> Error {
+    Error::new(
+        Code::InvalidAssembly,
+        format!(
+            "asset `{}` cannot be published: `{}` in the uploaded cloud assembly {problem}",
+            file.name, file.path
+        ),
+    )
+    .hint("run `cdk synth` again, and deploy all of `cdk.out` without changing its files")
+    .detail("path", file.path.as_str())
 }

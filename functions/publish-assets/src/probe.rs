@@ -21,41 +21,48 @@ const OBJECTS_PER_EXTRA_PAGE: usize = 100;
 
 impl Publishing<'_> {
     /// Returns the jobs whose objects have to be written, in their original order. Jobs that have failed are left out.
-    pub(crate) async fn missing<'j>(&self, jobs: Vec<Job<'j>>) -> Vec<Job<'j>> {
+    pub(crate) async fn missing_files<'j>(&self, jobs: Vec<Job<'j>>) -> Vec<Job<'j>> {
+        let listings = self.list_buckets(&jobs).await;
+        let lookups = jobs.into_iter().map(|job| {
+            let listing = listings.get(&job.file.bucket);
+            async move { if self.is_published(&job, listing).await { None } else { Some(job) } }
+        });
+        let unpublished_jobs = concurrently(LOOKUPS_AT_ONCE, lookups).await.into_iter().flatten();
+
+        let failed = self.failed.borrow();
+        unpublished_jobs.filter(|job| !failed.contains_key(&address(job.file))).collect()
+    }
+
+    /// Lists the buckets for which that is cheaper than single requests, and returns the listings by bucket.
+    async fn list_buckets<'j>(&self, jobs: &[Job<'j>]) -> BTreeMap<String, Listing> {
         let mut jobs_by_bucket: BTreeMap<&str, Vec<&Job<'j>>> = BTreeMap::new();
-        for job in &jobs {
+        for job in jobs {
             jobs_by_bucket.entry(&job.file.bucket).or_default().push(job);
         }
+
         let mut listings = BTreeMap::new();
         for (bucket, bucket_jobs) in jobs_by_bucket {
             // If nothing was published there before, there is nothing to find.
             let has_published_objects =
                 self.index.published_to(bucket).is_some_and(|published| !published.is_empty());
-            if has_published_objects && bucket_jobs.len() >= MIN_OBJECTS_FOR_LISTING {
-                match self.list_around_keys(bucket, &bucket_jobs).await {
-                    Ok(listing) => drop(listings.insert(bucket.to_owned(), listing)),
-                    // The requests for single objects below may still be allowed, or else tell what is wrong.
-                    Err(Refusal::Denied { .. } | Refusal::NoStorage) => {}
-                    Err(Refusal::Other(error)) => {
-                        for job in &bucket_jobs {
-                            self.note_failure(address(job.file), error.clone());
-                        }
+            if !has_published_objects || bucket_jobs.len() < MIN_OBJECTS_FOR_LISTING {
+                continue;
+            }
+
+            match self.list_around_keys(bucket, &bucket_jobs).await {
+                Ok(listing) => {
+                    listings.insert(bucket.to_owned(), listing);
+                }
+                // The later requests for single objects may still be allowed, or else tell what is wrong.
+                Err(Refusal::Denied { .. } | Refusal::NoStorage) => {}
+                Err(Refusal::Other(error)) => {
+                    for job in &bucket_jobs {
+                        self.note_failure(address(job.file), error.clone());
                     }
                 }
             }
         }
-
-        let lookups = jobs.into_iter().map(|job| {
-            let listing = listings.get(&job.file.bucket);
-            async move { (!self.is_published(&job, listing).await).then_some(job) }
-        });
-        let unpublished_jobs = concurrently(LOOKUPS_AT_ONCE, lookups).await;
-        let failed = self.failed.borrow();
-        unpublished_jobs
-            .into_iter()
-            .flatten()
-            .filter(|job| !failed.contains_key(&address(job.file)))
-            .collect()
+        listings
     }
 
     /// Whether the job's object exists as cdkd published it. If S3 refuses the lookup, that is recorded as a
@@ -63,18 +70,14 @@ impl Publishing<'_> {
     async fn is_published(&self, job: &Job<'_>, listing: Option<&Listing>) -> bool {
         let bucket = &job.file.bucket;
         let key = &job.file.key;
-        let Some(bucket_index) =
-            self.index.published_to(bucket).filter(|bucket_index| bucket_index.knows(key))
-        else {
-            return false;
-        };
-
-        if self.being_deleted.assets.contains(key) {
+        let Some(bucket_index) = self.index.published_to(bucket) else { return false };
+        if !bucket_index.knows(key) || self.being_deleted.assets.contains(key) {
             return false;
         }
-        let etag = match listing.filter(|listing| listing.covers(key)) {
-            Some(listing) => listing.etags.get(key).cloned(),
-            None => match self.invocation.aws.store.etag_of(bucket, key).await {
+
+        let etag = match listing {
+            Some(listing) if listing.covers(key) => listing.etags.get(key).cloned(),
+            _ => match self.invocation.aws.store.etag_of(bucket, key).await {
                 Ok(etag) => etag,
                 Err(refusal) => {
                     self.note_refusal(address(job.file), job.file.destination(), refusal);
@@ -92,7 +95,8 @@ impl Publishing<'_> {
         let mut listing =
             Listing { starts_after: key_before(wanted_keys.first().copied()), ..Listing::default() };
         let mut page_starts_after = listing.starts_after.clone();
-        for _ in 0..=jobs.len() / OBJECTS_PER_EXTRA_PAGE {
+        let max_extra_pages = jobs.len() / OBJECTS_PER_EXTRA_PAGE;
+        for _ in 0..=max_extra_pages {
             let (page, has_more_pages) =
                 self.invocation.aws.store.list_page(bucket, &page_starts_after).await?;
             let last_key_of_page = page.last().map(|object| object.key.clone());

@@ -21,7 +21,7 @@ use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
 /// How many reads for one streamed object are under way at once.
-pub(crate) const AHEAD: usize = 32;
+pub(crate) const READS_AHEAD: usize = 32;
 /// The length of the longest path on Linux, in bytes.
 const MAX_LINK_TARGET_BYTES: u64 = 4096;
 
@@ -54,7 +54,7 @@ pub(crate) struct Object {
 
 impl SourceFile {
     /// Whether both files are entries of the same zip.
-    pub fn is_beside(&self, other: &Self) -> bool {
+    pub fn is_in_same_zip(&self, other: &Self) -> bool {
         self.entry.is_some() && Rc::ptr_eq(&self.object, &other.object)
     }
 
@@ -62,18 +62,22 @@ impl SourceFile {
     pub fn size(&self) -> u64 {
         self.entry.as_ref().map_or(self.len, |entry| entry.size)
     }
+
+    /// The number of bytes that the content takes in the upload, where it may be compressed.
+    pub fn stored_size(&self) -> u64 {
+        self.entry.as_ref().map_or(self.len, |entry| entry.compressed_size)
+    }
+}
+
+/// Returns what follows the first `count` bytes, which is nothing if there are fewer.
+pub(crate) fn skip_bytes(bytes: &[u8], count: u64) -> &[u8] {
+    bytes.get(usize::try_from(count).unwrap_or(usize::MAX)..).unwrap_or_default()
 }
 
 impl OpenAssembly {
     /// Opens the assembly. Fails with `RunDocumentChanged` if it is not the upload with which the run began.
     pub async fn open(invocation: &Invocation, upload: &Upload, assets: &Assets) -> Result<Self> {
-        let location = Location::parse(&upload.address).ok_or_else(|| {
-            Error::new(
-                Code::InvalidState,
-                format!("this deploy has saved `{}` as the S3 location of its cloud assembly, which is not a valid \
-                    location", upload.address),
-).hint("start a new deploy")
-        })?;
+        let location = Location::parse(&upload.address).ok_or_else(|| invalid_location(upload))?;
         let tree = match &location {
             Location::Zip { bucket, key } => tree_of_zips(invocation, upload, assets, bucket, key).await?,
             Location::Prefix { bucket, prefix } => {
@@ -92,8 +96,8 @@ impl OpenAssembly {
         len: u64,
     ) -> Result<Vec<u8>> {
         if let Some(content) = &file.object.content {
-            let [offset, len] = [offset, len].map(|number| usize::try_from(number).unwrap_or(usize::MAX));
-            return Ok(content.iter().skip(offset).take(len).copied().collect());
+            let len = usize::try_from(len).unwrap_or(usize::MAX);
+            return Ok(skip_bytes(content, offset).iter().take(len).copied().collect());
         }
         let store = &invocation.aws.store;
         store.range_of_upload(&self.bucket, &file.object.key, &file.object.etag, offset, len).await
@@ -115,8 +119,10 @@ async fn tree_of_zips(
     let mut tree = FileTree::default();
     let mut parts = main_zip.parts().await?.parts;
 
-    // The empty path selects all files of the main zip. Of its parts, only those that the assets need are opened.
+    // The empty path selects all files of the main zip.
     add_zip(invocation, bucket, main_zip, "", &mut tree).await?;
+
+    // A part is needed if its folder contains an asset, or lies within one.
     parts.retain(|asset_path, _| {
         assets.paths().any(|path| is_within(path, asset_path) || is_within(asset_path, path))
     });
@@ -124,7 +130,7 @@ async fn tree_of_zips(
         Ok::<_, Error>((UploadedZip::open(invocation, bucket, part).await?, asset_path))
     });
 
-    let mut opened = stream::iter(opened).buffer_unordered(AHEAD);
+    let mut opened = stream::iter(opened).buffer_unordered(READS_AHEAD);
     while let Some((part, asset_path)) = opened.try_next().await? {
         add_zip(invocation, bucket, part, &asset_path, &mut tree).await?;
         check_file_count(&tree)?;
@@ -156,7 +162,7 @@ async fn add_zip(
             if entry.size > MAX_LINK_TARGET_BYTES {
                 return Err(damaged(entry, "is a symbolic link whose target is too long to be a path"));
             }
-            links.push((entry, (offset, len)));
+            links.push(Link { entry, offset, len });
         }
 
         if entry.link || entry.path.ends_with('/') {
@@ -165,11 +171,26 @@ async fn add_zip(
             tree.file(entry.path.clone(), file);
         }
     }
+    add_link_targets(invocation, bucket, &zip_object, links, tree).await
+}
 
-    // Read the targets of the symbolic links. Links that lie close together share one request.
-    links.sort_by_key(|(_, (offset, _))| *offset);
-    let ranges: Vec<(u64, u64)> = links.iter().map(|(_, range)| *range).collect();
-    let zip_object = &*zip_object;
+/// A symbolic link in a zip, with the range of the zip that contains its entry.
+struct Link<'z> {
+    entry: &'z ZipEntry,
+    offset: u64,
+    len: u64,
+}
+
+/// Reads the targets of symbolic links, and adds them to `tree`. Links that lie close together share one request.
+async fn add_link_targets(
+    invocation: &Invocation,
+    bucket: &str,
+    zip_object: &Object,
+    mut links: Vec<Link<'_>>,
+    tree: &mut FileTree<SourceFile>,
+) -> Result<()> {
+    links.sort_by_key(|link| link.offset);
+    let ranges: Vec<(u64, u64)> = links.iter().map(|link| (link.offset, link.len)).collect();
     let reads = spans(&ranges).into_iter().map(|span| async move {
         let bytes = invocation
             .aws
@@ -181,10 +202,9 @@ async fn add_zip(
 
     let mut reads = stream::iter(reads).buffer_unordered(2);
     while let Some((span, bytes)) = reads.try_next().await? {
-        for (entry, (offset, _)) in links.get(span.items).unwrap_or_default() {
-            let start = usize::try_from(offset - span.offset).unwrap_or(usize::MAX);
-            let content = inflate(entry, bytes.get(start..).unwrap_or_default())?;
-            tree.link(entry.path.clone(), content);
+        for link in links.get(span.items).unwrap_or_default() {
+            let target = inflate(link.entry, skip_bytes(&bytes, link.offset - span.offset))?;
+            tree.link(link.entry.path.clone(), target);
         }
     }
     Ok(())
@@ -206,7 +226,8 @@ async fn tree_of_objects(
         let path = object.key.get(prefix.len()..).unwrap_or_default();
 
         // The console of S3 creates such empty objects for folders.
-        if path.is_empty() || path.ends_with('/') && object.size == 0 {
+        let is_folder_marker = path.ends_with('/') && object.size == 0;
+        if path.is_empty() || is_folder_marker {
             continue;
         }
         let path = canonical(path.as_bytes())?;
@@ -226,4 +247,13 @@ fn check_file_count(tree: &FileTree<SourceFile>) -> Result<()> {
     Err(Error::new(Code::AssemblyTooLarge, format!("the assembly has more than {MAX_ENTRIES} files")).hint(
         "upload only the folder `cdk.out`; if its assets have that many files, bundle them or exclude files",
     ))
+}
+
+fn invalid_location(upload: &Upload) -> Error {
+    let message = format!(
+        "this deploy has saved `{}` as the S3 location of its cloud assembly, which is not a valid \
+        location",
+        upload.address
+    );
+    Error::new(Code::InvalidState, message).hint("start a new deploy")
 }

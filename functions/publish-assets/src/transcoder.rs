@@ -2,17 +2,21 @@
 //! checksum. `work` uses it while it streams an asset. A file is inflated if it leaves a zip, deflated if it enters
 //! one, and otherwise copied.
 //!
-//! `source.entry` is the file's entry in the uploaded zip, and `Transcoder::entry` is its entry in the zip that is published (the
-//! *archive*). The caller passes each piece through `take_own_bytes` to `push`, empties `out`, and calls `finish` at the end.
+//! The caller passes each piece through `take_own_bytes` to `push`, empties `output`, and calls `finish` at the end.
+//!
+//! Two zips can be involved: the uploaded one, in which the file is `source.entry`, and the published one (the
+//! *archive*), in which it is `archive_entry`.
 
-use crate::plan::Body;
-use crate::source::SourceFile;
+use std::io::Write as _;
+
 use cdkd_core::assembly::archive::zip::{Method, damaged};
-use cdkd_core::assets::archive::{self};
+use cdkd_core::assets::archive;
 use cdkd_core::{Code, Error, Result};
 use flate2::write::{DeflateDecoder, DeflateEncoder};
 use flate2::{Compression, Crc};
-use std::io::Write as _;
+
+use crate::plan::Body;
+use crate::source::SourceFile;
 
 /// A converter from the bytes of a file in the assembly to those in the published object.
 pub(crate) struct Transcoder {
@@ -23,12 +27,12 @@ pub(crate) struct Transcoder {
     crc: Crc,
     /// How many bytes of the file's content have been seen.
     content_size: u64,
-    /// How many bytes have been put into `out`. For a file in an archive, this is its compressed size.
+    /// How many bytes have been put into `output`. For a file in an archive, this is its compressed size.
     output_size: u64,
     /// The bytes that are ready to be written. The caller must clear them after each `push`, or they are counted again.
-    pub out: Vec<u8>,
+    pub output: Vec<u8>,
     /// The entry of the file in the published archive. The caller sets it after it has written the entry's header.
-    pub entry: Option<archive::OpenFile>,
+    pub archive_entry: Option<archive::OpenFile>,
 }
 
 enum Mode {
@@ -39,7 +43,7 @@ enum Mode {
 }
 
 /// What the archive has to know about a file after its last byte.
-pub(crate) struct Ended {
+pub(crate) struct FinishedEntry {
     pub entry: archive::OpenFile,
     pub compressed: u64,
     pub crc32: u32,
@@ -48,39 +52,41 @@ pub(crate) struct Ended {
 impl Transcoder {
     pub fn new(body: &Body<'_>, source: &SourceFile) -> Self {
         let mode = match (body, &source.entry) {
+            // The file leaves a zip in which it is compressed.
             (Body::File(_), Some(entry)) if entry.method == Method::Deflated => {
                 Mode::Inflate(DeflateDecoder::new(Vec::new()))
             }
+            // A plain S3 object enters an archive.
             (Body::Archive(_), None) => {
                 Mode::Deflate(DeflateEncoder::new(Vec::new(), Compression::default()))
             }
             _ => Mode::Copy,
         };
-        let source_bytes_left = source.entry.as_ref().map_or(source.len, |entry| entry.compressed_size);
+        let source_bytes_left = source.stored_size();
         Self {
             mode,
             source_bytes_left,
             crc: Crc::new(),
             content_size: 0,
             output_size: 0,
-            out: Vec::new(),
-            entry: None,
+            output: Vec::new(),
+            archive_entry: None,
         }
     }
 
     /// Returns the start of `bytes` that still belongs to this file. A read may extend into the next file of the zip.
     pub fn take_own_bytes<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
-        let own_bytes = usize::try_from(self.source_bytes_left)
-            .map_or(bytes, |limit| bytes.get(..limit).unwrap_or(bytes));
+        let limit = usize::try_from(self.source_bytes_left).unwrap_or(usize::MAX);
+        let own_bytes = bytes.get(..limit).unwrap_or(bytes);
         self.source_bytes_left -= own_bytes.len() as u64;
         own_bytes
     }
 
-    /// Converts the next bytes of the file, and adds the result to `out`.
+    /// Converts the next bytes of the file, and adds the result to `output`.
     pub fn push(&mut self, source: &SourceFile, bytes: &[u8]) -> Result<()> {
         match &mut self.mode {
             Mode::Copy => {
-                self.out.extend_from_slice(bytes);
+                self.output.extend_from_slice(bytes);
                 // If compressed bytes are copied into an archive, this is not the checksum of the file, and
                 // it is not used.
                 self.crc.update(bytes);
@@ -88,9 +94,9 @@ impl Transcoder {
             }
             Mode::Inflate(decoder) => {
                 decoder.write_all(bytes).map_err(|_| broken(source, "cannot be decompressed"))?;
-                self.out.append(decoder.get_mut());
-                self.crc.update(&self.out);
-                self.content_size += self.out.len() as u64;
+                self.output.append(decoder.get_mut());
+                self.crc.update(&self.output);
+                self.content_size += self.output.len() as u64;
                 if self.content_size > source.size() {
                     return Err(broken(source, "is larger than its zip entry states"));
                 }
@@ -100,19 +106,19 @@ impl Transcoder {
                 self.content_size += bytes.len() as u64;
                 // Writing to memory does not fail.
                 encoder.write_all(bytes).map_err(|_| broken(source, "cannot be compressed"))?;
-                self.out.append(encoder.get_mut());
+                self.output.append(encoder.get_mut());
             }
         }
 
-        self.output_size += self.out.len() as u64;
+        self.output_size += self.output.len() as u64;
         Ok(())
     }
 
     /// Returns the last bytes. For a file in an archive, also returns the entry with its compressed size and
     /// CRC-32.
-    pub fn finish(mut self, source: &SourceFile) -> Result<(Vec<u8>, Option<Ended>)> {
+    pub fn finish(mut self, source: &SourceFile) -> Result<(Vec<u8>, Option<FinishedEntry>)> {
         // Compressed bytes that go from one zip into another keep their checksum, and cannot be checked.
-        let is_zip_to_zip_copy = self.entry.is_some() && matches!(self.mode, Mode::Copy);
+        let is_zip_to_zip_copy = self.archive_entry.is_some() && matches!(self.mode, Mode::Copy);
 
         let last_bytes = match self.mode {
             Mode::Copy => Vec::new(),
@@ -125,7 +131,7 @@ impl Transcoder {
         self.output_size += last_bytes.len() as u64;
 
         // The file leaves a zip, so the last bytes are content that has not been counted yet.
-        if source.entry.is_some() && self.entry.is_none() {
+        if source.entry.is_some() && self.archive_entry.is_none() {
             self.crc.update(&last_bytes);
             self.content_size += last_bytes.len() as u64;
         }
@@ -144,7 +150,7 @@ impl Transcoder {
         }
 
         let compressed = self.output_size;
-        Ok((last_bytes, self.entry.map(|entry| Ended { entry, compressed, crc32 })))
+        Ok((last_bytes, self.archive_entry.map(|entry| FinishedEntry { entry, compressed, crc32 })))
     }
 }
 

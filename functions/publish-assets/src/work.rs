@@ -1,7 +1,8 @@
 //! Uploads the file assets that are missing from S3, in one of three ways:
 //!
-//! A file that is already an S3 object of its own is copied by S3. A small asset is built in memory, and several of
-//! them share one read of the uploaded zip. A large asset is streamed, so that memory stays bounded.
+//! - A file that is already an S3 object of its own is copied by S3.
+//! - A small asset is built in memory. Several of them form a *group*, which shares one read of the uploaded zip.
+//! - A large asset is streamed, so that memory stays bounded.
 //!
 //! A `Job` is one object to write. Its `Body` is a single file, or the files of a zip to build. A `Span` is one
 //! range request that covers several neighbouring files, and `WINDOW` is its largest size.
@@ -17,8 +18,8 @@ use tokio::sync::Semaphore;
 
 use crate::plan::{Body, Job, address};
 use crate::sink::Sink;
-use crate::source::{AHEAD, SourceFile};
-use crate::transcoder::{Ended, Transcoder};
+use crate::source::{READS_AHEAD, SourceFile, skip_bytes};
+use crate::transcoder::{FinishedEntry, Transcoder};
 use crate::{Publishing, Stop};
 
 /// How many copies are under way at once.
@@ -43,47 +44,40 @@ const BYTES_PER_STEP: usize = 8 << 10;
 impl<'a> Publishing<'a> {
     /// Writes the objects. No further object is started once time is short, or once its bucket has turned out to refuse
     /// all assets.
-    pub(crate) async fn publish(&self, jobs: Vec<Job<'a>>) {
+    pub(crate) async fn publish_files(&self, jobs: Vec<Job<'a>>) {
         let mut copies = Vec::new();
         let mut small_jobs = Vec::new();
         let mut large_jobs = Vec::new();
         for job in jobs {
-            // An extent is the offset and the length of the asset's files in the zip.
-            match (as_single_object(&job.body), extent_in_zip(&job.body)) {
-                (Some(source), _) if source.len <= MAX_COPY_BYTES => copies.push((job, source)),
-                (_, Some(extent @ (_, len))) if len <= WINDOW && job.max_size <= WINDOW => {
-                    small_jobs.push((extent, job));
-                }
-                _ => large_jobs.push(job),
+            if let Some(source) = as_single_object(&job.body)
+                && source.len <= MAX_COPY_BYTES
+            {
+                copies.push((job, source));
+            } else if let Some(extent) = extent_in_zip(&job.body)
+                && extent.len <= WINDOW
+                && job.max_size <= WINDOW
+            {
+                small_jobs.push(SmallJob { job, extent });
+            } else {
+                large_jobs.push(job);
             }
         }
 
         let copies = copies.iter().map(|(job, source)| self.copy(job, source));
         concurrently(MAX_CONCURRENT_COPIES, copies).await;
 
-        // Small objects whose files lie close together in one zip form a group, which takes one read.
-        let zip_of = |job: &Job<'a>| source_files(&job.body).next().map(|source| &source.object.key);
-        small_jobs.sort_by_key(|(extent, job)| (zip_of(job), *extent));
-        let (extents, small_jobs): (Vec<_>, Vec<_>) = small_jobs.into_iter().unzip();
-        let mut extents = extents.into_iter();
-        let mut groups = Vec::new();
-        for jobs in small_jobs.chunk_by(|one, other| zip_of(one) == zip_of(other)) {
-            let extents: Vec<_> = extents.by_ref().take(jobs.len()).collect();
-            groups.extend(spans(&extents).into_iter().map(|span| (span, jobs)));
-        }
-
+        small_jobs.sort_by_key(|small_job| (small_job.zip_key(), small_job.extent));
+        let groups = group_neighbours(&small_jobs);
         let memory = Semaphore::new(MEMORY_KILOBYTES as usize);
-        let groups = groups.iter().map(|(span, jobs)| {
-            self.write_group(span, jobs.get(span.items.clone()).unwrap_or_default(), &memory)
-        });
-        concurrently(MAX_CONCURRENT_GROUPS, groups).await;
+        let group_writes = groups.iter().map(|group| self.write_group(group, &memory));
+        concurrently(MAX_CONCURRENT_GROUPS, group_writes).await;
 
         let streams = large_jobs.iter().map(|job| self.write_streamed(job));
         concurrently(MAX_CONCURRENT_STREAMS, streams).await;
     }
 
     /// Records the result of a write: the `ETag` in the index, or the error.
-    async fn note_outcome(&self, job: &Job<'a>, outcome: Result<String, Refusal>) {
+    async fn note_outcome(&self, job: &Job<'_>, outcome: Result<String, Refusal>) {
         let file = job.file;
         match outcome {
             Ok(etag) => {
@@ -94,7 +88,7 @@ impl<'a> Publishing<'a> {
         }
     }
 
-    /// Lets S3 copy a file below a prefix, without reading it.
+    /// Lets S3 copy a file that is an object of its own, so that this function does not have to read it.
     async fn copy(&self, job: &Job<'a>, source: &SourceFile) {
         if self.must_not_start(&job.file.name, &address(job.file)) {
             return;
@@ -114,44 +108,48 @@ impl<'a> Publishing<'a> {
     }
 
     /// Writes several objects whose files are side by side in the zip.
-    async fn write_group(&self, span: &Span, jobs: &[Job<'a>], memory: &Semaphore) {
-        let Some((first, source)) = jobs.first().and_then(|job| Some((job, source_files(&job.body).next()?)))
-        else {
-            return;
-        };
-
+    async fn write_group(&self, group: &Group<'_>, memory: &Semaphore) {
+        let Group { span, jobs } = group;
+        let Some(SmallJob { job: first_job, .. }) = jobs.first() else { return };
+        // All files of the group are in the same zip, so any of them says which S3 object to read.
+        let Some(source) = source_files(&first_job.body).next() else { return };
         if self.is_out_of_time() {
-            return self.note_out_of_time(&first.file.name);
+            self.note_out_of_time(&first_job.file.name);
+            return;
         }
-        let bytes = match self.source.fetch(self.invocation, source, span.offset, span.len).await {
-            Ok(bytes) => bytes,
+
+        match self.source.fetch(self.invocation, source, span.offset, span.len).await {
+            Ok(span_bytes) => {
+                let writes = jobs
+                    .iter()
+                    .map(|small_job| self.write_from_memory(&small_job.job, span, &span_bytes, memory));
+                concurrently(WRITES_PER_GROUP, writes).await;
+            }
             Err(error) => {
-                return jobs.iter().for_each(|job| self.note_failure(address(job.file), error.clone()));
-            }
-        };
-
-        let bytes = &bytes;
-        let writes = jobs.iter().map(|job| async move {
-            if self.must_not_start(&job.file.name, &address(job.file)) {
-                return;
-            }
-
-            // The semaphore is never closed.
-            let Ok(_permit) = memory.acquire_many(kilobytes(job.max_size)).await else { return };
-
-            match build_in_memory(job, span, bytes) {
-                Ok(body) => {
-                    let bucket = &job.file.bucket;
-                    let key = &job.file.key;
-                    let written = self.invocation.aws.store.write(bucket, key, &job.content_type, body);
-                    self.note_outcome(job, written.await).await;
-                }
-                Err(error) => {
-                    self.note_failure(address(job.file), error.detail("asset", job.file.name.as_str()));
+                for small_job in *jobs {
+                    self.note_failure(address(small_job.job.file), error.clone());
                 }
             }
-        });
-        concurrently(WRITES_PER_GROUP, writes).await;
+        }
+    }
+
+    /// Builds one object from the bytes that were read for its group, writes it, and records the outcome.
+    async fn write_from_memory(&self, job: &Job<'_>, span: &Span, span_bytes: &[u8], memory: &Semaphore) {
+        let file = job.file;
+        if self.must_not_start(&file.name, &address(file)) {
+            return;
+        }
+
+        // The semaphore is never closed.
+        let Ok(_permit) = memory.acquire_many(kilobytes(job.max_size)).await else { return };
+        match build_in_memory(job, span, span_bytes) {
+            Ok(body) => {
+                let written =
+                    self.invocation.aws.store.write(&file.bucket, &file.key, &job.content_type, body);
+                self.note_outcome(job, written.await).await;
+            }
+            Err(error) => self.note_failure(address(file), error.detail("asset", file.name.as_str())),
+        }
     }
 
     /// Streams one large object, and records the outcome.
@@ -180,11 +178,10 @@ impl<'a> Publishing<'a> {
         }
     }
 
-    /// Reads the files of an object in order, and writes them to the sink as they come. An archive gets a header and a trailer around
-    /// each file.
+    /// Reads the files of an object in order, and writes them to the sink as they come.
     async fn write_body(&self, job: &Job<'_>, sink: &mut Sink<'_>) -> Result<(), Stop> {
         let files: Vec<&SourceFile> = source_files(&job.body).collect();
-        let mut archive = Writer::default();
+        let mut writer = BodyWriter { publishing: self, job, sink, archive: Writer::default() };
 
         // Reads run ahead of the writes, as far as the memory allows.
         let read_ahead_memory = Semaphore::new(MEMORY_KILOBYTES as usize);
@@ -198,11 +195,10 @@ impl<'a> Publishing<'a> {
                 Ok::<_, Error>((range, bytes, permit))
             }
         });
-        let mut reads = stream::iter(reads).buffered(AHEAD);
+        let mut reads = stream::iter(reads).buffered(READS_AHEAD);
 
         // A transcoder converts one file from its form in the upload to its form in the published object.
         let mut current_file: Option<Transcoder> = None;
-        let refusal_to_stop = |refusal| Stop::from(self.explain(job.file.destination(), refusal));
         while let Some(read) = reads.next().await {
             let (range, bytes, _permit) = read?;
             if self.is_out_of_time() {
@@ -211,54 +207,135 @@ impl<'a> Publishing<'a> {
 
             for file_index in range.items.clone() {
                 let Some(source) = files.get(file_index).copied() else { continue };
-                let start = usize::try_from(source.offset.saturating_sub(range.offset)).unwrap_or(usize::MAX);
-                let mut content =
-                    bytes.get(if range.has_file_start { start } else { 0 }..).unwrap_or_default();
-
-                // A file begins. Its header in the uploaded zip is skipped, and the published archive gets a header of its own.
+                let mut content = bytes.as_slice();
                 if range.has_file_start {
-                    let mut transcoder = Transcoder::new(&job.body, source);
+                    // Skip the files before this one, and then its header in the uploaded zip.
+                    content = skip_bytes(content, source.offset.saturating_sub(range.offset));
                     if let Some(entry) = &source.entry {
-                        let start = usize::try_from(content_start(entry, content)?).unwrap_or(usize::MAX);
-                        content = content.get(start..).unwrap_or_default();
+                        content = skip_bytes(content, content_start(entry, content)?);
                     }
-                    if let Body::Archive(items) = &job.body
-                        && let Some(item) = items.get(file_index)
-                    {
-                        let (header, entry) = archive.header(&item.name, item.mode, item.content)?;
-                        sink.write(&header).await.map_err(refusal_to_stop)?;
-                        transcoder.entry = Some(entry);
-                    }
-                    current_file = Some(transcoder);
+                    current_file = Some(writer.begin_file(file_index, source).await?);
                 }
 
                 let Some(transcoder) = &mut current_file else { continue };
-                for step in transcoder.take_own_bytes(content).chunks(BYTES_PER_STEP) {
-                    transcoder.push(source, step)?;
-                    sink.write(&transcoder.out).await.map_err(refusal_to_stop)?;
-                    transcoder.out.clear();
-                    tokio::task::yield_now().await;
-                }
+                writer.write_content(transcoder, source, content).await?;
 
-                // The file ends. In an archive, a trailer follows it.
                 if range.has_file_end
                     && let Some(transcoder) = current_file.take()
                 {
-                    let (rest, ended) = transcoder.finish(source)?;
-                    sink.write(&rest).await.map_err(refusal_to_stop)?;
-                    if let Some(Ended { entry, compressed, crc32 }) = ended {
-                        sink.write(&archive.trailer(&entry, compressed, crc32))
-                            .await
-                            .map_err(refusal_to_stop)?;
-                    }
+                    writer.end_file(transcoder, source).await?;
                 }
             }
         }
+        writer.finish().await
+    }
+}
 
-        if matches!(job.body, Body::Archive(_)) {
-            sink.write(&archive.finish()).await.map_err(refusal_to_stop)?;
+/// A job whose files are in one zip, and whose object is small enough to be built in memory.
+struct SmallJob<'a> {
+    job: Job<'a>,
+    extent: Extent,
+}
+
+impl<'a> SmallJob<'a> {
+    /// Returns the S3 key of the uploaded zip that has the job's files.
+    fn zip_key(&self) -> Option<&'a str> {
+        let source = source_files(&self.job.body).next()?;
+        Some(source.object.key.as_str())
+    }
+}
+
+/// The range of an uploaded zip that contains all files of an asset, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Extent {
+    offset: u64,
+    len: u64,
+}
+
+/// Small jobs whose files lie so close together in one zip that one read gets them all.
+struct Group<'a> {
+    span: Span,
+    jobs: &'a [SmallJob<'a>],
+}
+
+/// Divides jobs into groups. They must be sorted by zip and extent.
+fn group_neighbours<'a>(small_jobs: &'a [SmallJob<'a>]) -> Vec<Group<'a>> {
+    let mut groups = Vec::new();
+    for jobs_of_zip in small_jobs.chunk_by(|job, next_job| job.zip_key() == next_job.zip_key()) {
+        let ranges: Vec<(u64, u64)> =
+            jobs_of_zip.iter().map(|job| (job.extent.offset, job.extent.len)).collect();
+        for span in spans(&ranges) {
+            let jobs = jobs_of_zip.get(span.items.clone()).unwrap_or_default();
+            groups.push(Group { span, jobs });
+        }
+    }
+    groups
+}
+
+/// Writes the files of a streamed object to its sink. In an archive, each file gets a header and a trailer.
+struct BodyWriter<'w, 's> {
+    publishing: &'w Publishing<'w>,
+    job: &'w Job<'w>,
+    sink: &'w mut Sink<'s>,
+    /// Unused if the object is a single file.
+    archive: Writer,
+}
+
+impl BodyWriter<'_, '_> {
+    /// Returns the transcoder for the next file. In an archive, also writes the file's header.
+    async fn begin_file(&mut self, file_index: usize, source: &SourceFile) -> Result<Transcoder, Stop> {
+        let mut transcoder = Transcoder::new(&self.job.body, source);
+        if let Body::Archive(items) = &self.job.body
+            && let Some(item) = items.get(file_index)
+        {
+            let (header, entry) = self.archive.header(&item.name, item.mode, item.content)?;
+            self.write(&header).await?;
+            transcoder.archive_entry = Some(entry);
+        }
+        Ok(transcoder)
+    }
+
+    /// Converts and writes the next bytes of a file. `content` may go on beyond the end of the file.
+    async fn write_content(
+        &mut self,
+        transcoder: &mut Transcoder,
+        source: &SourceFile,
+        content: &[u8],
+    ) -> Result<(), Stop> {
+        for step in transcoder.take_own_bytes(content).chunks(BYTES_PER_STEP) {
+            transcoder.push(source, step)?;
+            self.write(&transcoder.output).await?;
+            transcoder.output.clear();
+            tokio::task::yield_now().await;
         }
         Ok(())
+    }
+
+    /// Writes the last bytes of a file. In an archive, also writes its trailer.
+    async fn end_file(&mut self, transcoder: Transcoder, source: &SourceFile) -> Result<(), Stop> {
+        let (last_bytes, finished_entry) = transcoder.finish(source)?;
+        self.write(&last_bytes).await?;
+        if let Some(FinishedEntry { entry, compressed, crc32 }) = finished_entry {
+            let trailer = self.archive.trailer(&entry, compressed, crc32);
+            self.write(&trailer).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the central directory if the object is an archive.
+    async fn finish(&mut self) -> Result<(), Stop> {
+        if matches!(self.job.body, Body::Archive(_)) {
+            let directory = std::mem::take(&mut self.archive).finish();
+            self.write(&directory).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), Stop> {
+        let written = self.sink.write(bytes).await;
+        written.map_err(|refusal| {
+            Stop::from(self.publishing.refusal_error(self.job.file.destination(), refusal))
+        })
     }
 }
 
@@ -270,7 +347,7 @@ fn source_files<'b, 'a>(body: &'b Body<'a>) -> Box<dyn Iterator<Item = &'a Sourc
     }
 }
 
-/// Returns the file if the asset is a plain copy of one object below a prefix.
+/// Returns the file if the asset is a single file that is an S3 object of its own, and not in a zip.
 fn as_single_object<'a>(body: &Body<'a>) -> Option<&'a SourceFile> {
     match body {
         Body::File(source) if source.entry.is_none() => Some(source),
@@ -278,28 +355,24 @@ fn as_single_object<'a>(body: &Body<'a>) -> Option<&'a SourceFile> {
     }
 }
 
-/// Returns the offset and the length of the range in the zip that contains a whole body. `None` means that it
-/// is not in one zip.
-fn extent_in_zip(body: &Body<'_>) -> Option<(u64, u64)> {
+/// Returns the range of the zip that contains a whole body, or `None` if its files are not all in one zip.
+fn extent_in_zip(body: &Body<'_>) -> Option<Extent> {
     let mut start = u64::MAX;
     let mut end = 0;
     let first = source_files(body).next()?;
     for source in source_files(body) {
-        if !source.is_beside(first) {
+        if !source.is_in_same_zip(first) {
             return None;
         }
         start = start.min(source.offset);
         end = end.max(source.offset + source.len);
     }
-    Some((start, end.checked_sub(start)?))
+    Some(Extent { offset: start, len: end.checked_sub(start)? })
 }
 
 /// Creates an object from a range of the zip that contains all its files.
 fn build_in_memory(job: &Job<'_>, span: &Span, span_bytes: &[u8]) -> Result<Vec<u8>> {
-    let bytes_from = |source: &SourceFile| {
-        let start = usize::try_from(source.offset.saturating_sub(span.offset)).unwrap_or(usize::MAX);
-        span_bytes.get(start..).unwrap_or_default()
-    };
+    let bytes_from = |source: &SourceFile| skip_bytes(span_bytes, source.offset.saturating_sub(span.offset));
     match &job.body {
         Body::File(source) => match &source.entry {
             Some(entry) => inflate(entry, bytes_from(source)),
@@ -339,28 +412,28 @@ pub(crate) struct StreamRead<'a> {
 
 /// Returns the reads for these files, in their order.
 fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
-    // Files below a prefix, and those of different zips, are in separate objects.
-    if !files.iter().all(|source| files.first().is_some_and(|first| source.is_beside(first))) {
-        return files
-            .iter()
-            .enumerate()
-            .flat_map(|(file_index, source)| split_into_reads(file_index, source))
-            .collect();
+    let Some(first_file) = files.first() else { return Vec::new() };
+    let mut ranges_to_read = Vec::new();
+
+    // Files can share a read only if they are in the same S3 object.
+    if !files.iter().all(|source| source.is_in_same_zip(first_file)) {
+        for (file_index, source) in files.iter().copied().enumerate() {
+            ranges_to_read.extend(split_into_reads(file_index, source));
+        }
+        return ranges_to_read;
     }
 
     let ranges: Vec<(u64, u64)> = files.iter().map(|source| (source.offset, source.len)).collect();
-    let mut ranges_to_read = Vec::new();
     for span in spans(&ranges) {
         let Some(file) = files.get(span.items.start).copied() else { continue };
         if span.len > WINDOW {
+            // Such a span has only one file.
             ranges_to_read.extend(split_into_reads(span.items.start, file));
         } else {
-            let offset = span.offset;
-            let len = span.len;
             ranges_to_read.push(StreamRead {
                 file,
-                offset,
-                len,
+                offset: span.offset,
+                len: span.len,
                 items: span.items,
                 has_file_start: true,
                 has_file_end: true,

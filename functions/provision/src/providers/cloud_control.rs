@@ -35,27 +35,32 @@ impl CloudControlProvider<'_> {
     /// Returns the update without the `remove` operations whose properties are already gone, or `None` if the patch has no
     /// such operation. A JSON patch can remove only what exists, and an earlier failed attempt may have removed the property.
     async fn without_done_removals(&self, call: Sent<'_>) -> Option<Intent> {
-        let removed_property = |patch_operation: &Value| {
-            schema::patched(patch_operation).filter(|_| patch_operation["op"] == "remove")
+        let patch = call.intent.body.as_array()?;
+        if patch.iter().all(|patch_operation| removed_property(patch_operation).is_none()) {
+            return None;
+        }
+        let Ok(Some(live_properties)) = self.0.read(Address::from_call(call, None)).await else {
+            // The resource is gone or cannot be read.
+            return None;
         };
-        let patch = call.intent.body.as_array().filter(|patch| {
-            patch.iter().any(|patch_operation| removed_property(patch_operation).is_some())
-        })?;
-        // A resource that is gone or cannot be read also gives `None`.
-        let live_properties = self.0.read(Address::from_call(call, None)).await.ok()??;
 
         let mut remaining_patch = patch.clone();
-        remaining_patch.retain(|patch_operation| {
-            removed_property(patch_operation).is_none_or(|name| live_properties.get(name).is_some())
+        remaining_patch.retain(|patch_operation| match removed_property(patch_operation) {
+            Some(name) => live_properties.get(name).is_some(),
+            None => true,
         });
-        (remaining_patch != *patch).then(|| Intent {
+        if remaining_patch == *patch {
+            return None;
+        }
+        Some(Intent {
             body: remaining_patch.into(),
             client_token: format!("{}-rest", call.intent.client_token),
             ..call.intent.clone()
         })
     }
 
-    /// Asks Cloud Control for the status of a request. The response has a model only if `call` is given.
+    /// Asks Cloud Control for the status of a request. The response has a *model* (the resource's properties) only
+    /// if `call` is given.
     async fn poll_progress(
         &self,
         call: Option<Sent<'_>>,
@@ -127,4 +132,9 @@ impl Provider for CloudControlProvider<'_> {
             })
         })
     }
+}
+
+/// Returns the property that an operation of a JSON patch removes, or `None` if it is not a `remove`.
+fn removed_property(patch_operation: &Value) -> Option<String> {
+    if patch_operation["op"] == "remove" { schema::patched(patch_operation) } else { None }
 }

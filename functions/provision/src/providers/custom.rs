@@ -3,7 +3,7 @@
 //! stored.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 
 use cdkd_aws::providers::custom;
@@ -12,6 +12,7 @@ use cdkd_core::Result;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::direct_calls::Operation;
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::RecordKey;
 use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderResult, Sent, Status, refusal};
 use cdkd_core::scrub::record::producers;
@@ -60,9 +61,11 @@ impl<'s> CustomProvider<'s> {
             self.response_keys.borrow_mut().insert(client_token.to_owned(), response_key.to_owned());
         }
 
-        // The model is the `Data` of the response. Its secrets move to the resource's attribute store.
+        // The model is the `Data` of the response. Its secrets move to the resource's *attribute store*, a secret
+        // in which cdkd keeps sensitive attributes.
         if let Some(data) = progress.model.take()
-            && let Some(call) = call.filter(|call| call.intent.operation != Operation::Delete)
+            && let Some(call) = call
+            && call.intent.operation != Operation::Delete
             && let Some(state) = call.intent.new_state()
         {
             let address = Address::from_call(call, progress.identifier.as_ref());
@@ -84,36 +87,13 @@ impl<'s> CustomProvider<'s> {
     /// covers the functions of this stack, and, if the handler is in another stack, those of the stacks that this one
     /// imports from.
     async fn read_secrets_of_functions(&self, call: Option<Sent<'_>>) -> Result<()> {
-        let service_token =
-            call.and_then(|call| call.intent.new_state()?.properties()["ServiceToken"].as_str());
-        let (mut function_properties, producer_keys) = {
-            let record = self.context.record.borrow();
-            let is_handler_in_stack = service_token.is_none()
-                || record.resource_states().any(|(_, state)| state.arn() == service_token);
-
-            // `producers` finds the stacks that this one imports from in the JSON fields of the record. If the handler is in
-            // this stack, it gets no fields, and so finds none.
-            let record_fields = (!is_handler_in_stack)
-                .then(|| record.content().as_object().cloned())
-                .flatten()
-                .unwrap_or_default();
-            (properties_of_functions(&record), producers(&record_fields, self.context.region()))
-        };
-
-        for producer_key in
-            producer_keys.iter().filter(|producer_key| producer_key.region == *self.context.region())
-        {
-            let read_result = self.context.session.invocation.state.records().read(producer_key).await;
-            match read_result {
+        let mut function_properties = properties_of_functions(&self.context.record.borrow());
+        for stack_key in self.other_stacks_that_may_have_handler(call) {
+            match self.context.session.invocation.state.records().read(&stack_key).await {
+                Ok(Some(stored)) => function_properties.extend(properties_of_functions(&stored.record)),
                 Err(error) if error.kind() == Kind::Retryable => return Err(error),
                 // The record of another tool may not be readable.
-                read_result => function_properties.extend(
-                    read_result
-                        .ok()
-                        .flatten()
-                        .iter()
-                        .flat_map(|producer| properties_of_functions(&producer.record)),
-                ),
+                Ok(None) | Err(_) => {}
             }
         }
 
@@ -122,6 +102,23 @@ impl<'s> CustomProvider<'s> {
             self.context.secrets.reader.try_read([secret]).await?;
         }
         Ok(())
+    }
+
+    /// Returns the stacks of this region that this stack imports from, unless the handler is in this stack.
+    fn other_stacks_that_may_have_handler(&self, call: Option<Sent<'_>>) -> BTreeSet<RecordKey> {
+        // The `ServiceToken` of a custom resource is the ARN of its handler.
+        let new_state = call.and_then(|call| call.intent.new_state());
+        let handler_arn = new_state.and_then(|state| state.properties()["ServiceToken"].as_str());
+        let record = self.context.record.borrow();
+        if handler_arn.is_none() || record.resource_states().any(|(_, state)| state.arn() == handler_arn) {
+            return BTreeSet::new();
+        }
+
+        let Value::Object(record_fields) = record.content() else { return BTreeSet::new() };
+        let region = self.context.region();
+        let mut stack_keys = producers(&record_fields, region);
+        stack_keys.retain(|stack_key| stack_key.region == *region);
+        stack_keys
     }
 
     /// Checks whether the handler has responded.
@@ -137,9 +134,13 @@ impl<'s> CustomProvider<'s> {
     /// Returns the `AWS::StackId` of the stack that contains a resource.
     fn stack_id(&self, address: &ResourceAddress) -> String {
         let record = self.context.record.borrow();
-        let nested_stack_id = record.resource(&address.stack()).map(|state| state.id().to_string());
-        let root_stack_id = || record.deploy().map(|deploy| deploy.stack_id);
-        nested_stack_id.or_else(root_stack_id).unwrap_or_else(|| self.context.session.stack_id.clone())
+        if let Some(nested_stack) = record.resource(&address.stack()) {
+            return nested_stack.id().to_string();
+        }
+        match record.deploy() {
+            Some(deploy) => deploy.stack_id,
+            None => self.context.session.stack_id.clone(),
+        }
     }
 }
 
@@ -191,8 +192,8 @@ impl Provider for CustomProvider<'_> {
     }
 }
 
-/// Returns the properties of all resources in a record that have an `Environment`, as Lambda functions do. They are
-/// *lifted*: the references to secrets in them are parsed.
+/// Returns the properties of all resources in a record that have an `Environment`, as Lambda functions do.
+/// `lifted` parses the references to secrets in them.
 fn properties_of_functions(record: &Record) -> Vec<Node> {
     let functions =
         record.resource_states().filter(|(_, state)| state.properties().get("Environment").is_some());

@@ -21,17 +21,17 @@ pub(crate) struct ServiceProvider<'s>(pub &'s Context<'s>);
 impl Provider for ServiceProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let Context { session, services, cloud, secrets, .. } = self.0;
+            let Context { services, cloud, secrets, .. } = self.0;
             // The properties before and after the call.
             let states = call.states()?;
-            let body = &call.intent.body;
             let task = call.task(&states, self.0.account(), self.0.region());
             let type_name = &call.intent.type_name;
             let identifier = call.intent.target();
             if let Some(state) = call.state
                 && task.operation == Operation::Update
             {
-                // A refusal may repeat a secret that the resource has, although the call does not send it.
+                // A refusal may repeat a secret that the resource has, although the call does not send it. Only
+                // recognized secrets are masked.
                 secrets.recognize(state).await;
             }
 
@@ -41,29 +41,17 @@ impl Provider for ServiceProvider<'_> {
             let schedule_patch =
                 if is_update_of_schedule { Some(secrets.body_with_plaintexts(call.intent)?) } else { None };
 
-            // Choose the request: a delete with options, an update or delete of a schedule, or any other direct
-            // call.
             let request = async {
                 services.check_may_change(type_name)?;
-                if body[WITH_OPTIONS].is_object() {
-                    let snapshot_name = deletes::snapshot_name(
-                        session.key.stack.as_str(),
-                        &call.intent.address.logical_id(),
-                        task.mark,
-                    );
-                    let final_snapshot = (body[WITH_SNAPSHOT] == true).then_some(snapshot_name.as_str());
-                    services
-                        .begin_delete(task.region, type_name, identifier, final_snapshot, &body[WITH_OPTIONS])
-                        .await
-                } else if let Some(grouped_schedule) = &grouped_schedule {
-                    match &schedule_patch {
-                        Some(patch) => {
-                            services.update_schedule(task.region, grouped_schedule, patch, task.before).await
-                        }
-                        None => cloud.delete_schedule(grouped_schedule).await,
+                if call.intent.body[WITH_OPTIONS].is_object() {
+                    return self.begin_delete_with_options(call, &task).await;
+                }
+                match (&grouped_schedule, &schedule_patch) {
+                    (Some(schedule), Some(patch)) => {
+                        services.update_schedule(task.region, schedule, patch, task.before).await
                     }
-                } else {
-                    services.carry_out(&task).await
+                    (Some(schedule), None) => cloud.delete_schedule(schedule).await,
+                    (None, _) => services.carry_out(&task).await,
                 }
             };
             Ok(self.0.request(rate(ProviderKind::Service, type_name), Some(call), Box::pin(request)).await)
@@ -156,5 +144,19 @@ impl Provider for ServiceProvider<'_> {
                 self.0.services.find_existing(self.0.account(), self.0.region(), type_name, desired).await;
             self.0.secrets.mask_response(response, |found| found)
         })
+    }
+}
+
+impl ServiceProvider<'_> {
+    /// Begins a delete that has further parameters, or that takes a final snapshot.
+    async fn begin_delete_with_options(&self, call: Sent<'_>, task: &Task<'_>) -> ProviderResult<Progress> {
+        let Context { session, services, .. } = self.0;
+        let intent = call.intent;
+        let snapshot_name =
+            deletes::snapshot_name(session.key.stack.as_str(), &intent.address.logical_id(), task.mark);
+        let takes_snapshot = intent.body[WITH_SNAPSHOT] == true;
+        let final_snapshot = takes_snapshot.then_some(snapshot_name.as_str());
+        let options = &intent.body[WITH_OPTIONS];
+        services.begin_delete(task.region, &intent.type_name, intent.target(), final_snapshot, options).await
     }
 }

@@ -20,6 +20,7 @@ use cdkd_aws::providers::unadopted_resources::{Call, UnadoptedResource};
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{settings, system};
 use cdkd_core::Result;
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::direct_calls::{self, Operation};
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{PhysicalId, ResourceType};
@@ -61,7 +62,7 @@ impl Provider for StackProvider<'_> {
             if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &response {
                 self.note_wait_condition(type_name, &desired, request_token).await;
             }
-            Ok(self.finish_response(Some(call), response).await)
+            Ok(self.complete_and_mask(Some(call), response).await)
         })
     }
 
@@ -124,7 +125,7 @@ impl Provider for StackProvider<'_> {
     }
 
     fn retain<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, bool> {
-        Box::pin(self.leave_resource(state))
+        Box::pin(self.remove_from_stack(state))
     }
 
     fn resume<'a>(&'a self, open: &'a Open) -> Pending<'a, ()> {
@@ -182,7 +183,7 @@ impl<'s> StackProvider<'s> {
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
             self.waiting_handle_urls.borrow_mut().remove(request_token);
         }
-        Ok(self.finish_response(call, response).await)
+        Ok(self.complete_and_mask(call, response).await)
     }
 
     /// Returns the attributes of an unadopted custom resource after its update, with secrets concealed for the record. Only
@@ -213,7 +214,7 @@ impl<'s> StackProvider<'s> {
 
     /// Adds the resource's attributes to a response, and masks the secrets in its message. CloudFormation itself never
     /// shows the secrets that a template refers to.
-    async fn finish_response(
+    async fn complete_and_mask(
         &self,
         call: Option<Sent<'_>>,
         response: ProviderResult<Progress>,
@@ -225,43 +226,16 @@ impl<'s> StackProvider<'s> {
         self.context.secrets.mask_response(response, |progress| self.context.secrets.mask_status(progress))
     }
 
-    /// Starts an operation. Before an update, a resource that has no stack yet is imported into one.
+    /// Starts an operation.
     ///
     /// The outer error means that cdkd itself failed, for example to write the journal. The inner one is a refusal
     /// by AWS.
     async fn begin(&self, mut intent: Intent, desired: &Value) -> Result<ProviderResult<Progress>> {
-        let Context { record, session, .. } = self.context;
-        // A wait condition shares the stack of its handle, so look for the handle's resource.
-        let handle_resource = single_resource_stack::handle(&intent.type_name, desired).and_then(|url| {
-            let record = record.borrow();
-            record
-                .resource_states()
-                .find(|(_, state)| state.stack().is_some() && state.id() == url)
-                .map(|(id, state)| (id.to_owned(), state.clone()))
-        });
-
-        let state = if intent.operation == Operation::Update {
-            record.borrow().resource(&intent.address)
-        } else {
-            None
-        };
-
-        if let Some(mut state) = state {
-            // An earlier try may have imported it.
-            if state.stack().is_none() {
-                match self.context.stacks().import(&intent, desired, &state).await {
-                    Ok(stack) => state.set_stack(&stack),
-                    Err(refused) => return Ok(Err(refused)),
-                }
-                let change_after_import =
-                    Change::Put { address: intent.address.clone(), state: state.clone() };
-                session.journal.append(vec![Entry::Change(change_after_import.clone())]).await?;
-                change_after_import.apply(&mut record.borrow_mut());
-            }
-            intent.identifier = state.stack().map(PhysicalId::from);
-            if let Err(refused) = self.context.stacks().check_update(&intent, &state, desired).await {
-                return Ok(Err(refused));
-            }
+        let handle_resource = self.wait_condition_handle(&intent.type_name, desired);
+        if intent.operation == Operation::Update
+            && let Err(refused) = self.prepare_update(&mut intent, desired).await?
+        {
+            return Ok(Err(refused));
         }
 
         // An unadopted resource is updated or deleted in its original stack.
@@ -269,25 +243,65 @@ impl<'s> StackProvider<'s> {
         if let Some(address) = address
             && intent.operation != Operation::Create
         {
-            let custom_resource_state = intent.new_state().filter(|_| schema::is_custom(&intent.type_name));
-            let handler_properties = custom_resource_state.and_then(|state| {
-                unadopted::handler_properties(&state.lifted(), address.stack, &record.borrow())
-            });
-            return Ok(self
-                .unadopted_resource(address)
-                .send(&intent, handler_properties.as_ref().unwrap_or(desired))
-                .await);
+            let handler_properties = self.custom_resource_properties(&intent, address);
+            let properties = handler_properties.as_ref().unwrap_or(desired);
+            return Ok(self.unadopted_resource(address).send(&intent, properties).await);
         }
 
-        if let Some(address) =
-            handle_resource.as_ref().and_then(|(_, state)| unadopted::Address::from_state(state))
+        // A new wait condition is refused if its handle is unadopted.
+        if let Some((_, handle_state)) = &handle_resource
+            && let Some(address) = unadopted::Address::from_state(handle_state)
         {
             return Ok(self.unadopted_resource(address).refuse_new_wait());
         }
+
         match self.context.stacks().send(&intent, desired, handle_resource.as_ref()).await {
             Ok(progress) => self.revert_manual_changes(&intent, progress).await,
             refused => Ok(refused),
         }
+    }
+
+    /// If the resource is a wait condition, returns the resource of its handle, whose stack it shares.
+    fn wait_condition_handle(
+        &self,
+        type_name: &ResourceType,
+        desired: &Value,
+    ) -> Option<(ResourceAddress, ResourceState)> {
+        let url = single_resource_stack::handle(type_name, desired)?;
+        let record = self.context.record.borrow();
+        let (address, state) =
+            record.resource_states().find(|(_, state)| state.stack().is_some() && state.id() == url)?;
+        Some((address.clone(), state.clone()))
+    }
+
+    /// Imports the resource into a stack if it has none yet, directs `intent` at that stack, and checks the update.
+    async fn prepare_update(&self, intent: &mut Intent, desired: &Value) -> Result<ProviderResult<()>> {
+        let Context { record, session, .. } = self.context;
+        let recorded_state = record.borrow().resource(&intent.address);
+        let Some(mut state) = recorded_state else { return Ok(Ok(())) };
+
+        // An earlier try may have imported it.
+        if state.stack().is_none() {
+            match self.context.stacks().import(intent, desired, &state).await {
+                Ok(stack) => state.set_stack(&stack),
+                Err(refused) => return Ok(Err(refused)),
+            }
+            let change_after_import = Change::Put { address: intent.address.clone(), state: state.clone() };
+            session.journal.append(vec![Entry::Change(change_after_import.clone())]).await?;
+            change_after_import.apply(&mut record.borrow_mut());
+        }
+
+        intent.identifier = state.stack().map(PhysicalId::from);
+        Ok(self.context.stacks().check_update(intent, &state, desired).await)
+    }
+
+    /// If the unadopted resource is a custom resource, returns its properties for the template of its original stack.
+    fn custom_resource_properties(&self, intent: &Intent, address: unadopted::Address<'_>) -> Option<Value> {
+        if !schema::is_custom(&intent.type_name) {
+            return None;
+        }
+        let properties = intent.new_state()?.lifted();
+        unadopted::handler_properties(&properties, address.stack, &self.context.record.borrow())
     }
 
     /// If the call belongs to a wait condition, remembers its handle so that the wait can be stopped.
@@ -301,25 +315,18 @@ impl<'s> StackProvider<'s> {
 
     /// Reverts manual changes through Cloud Control, because CloudFormation ignores them. `progress` is CloudFormation's
     /// response to the request.
-    ///
-    /// This applies if CloudFormation has found nothing to update. It never says that of a template with a macro, so such a
-    /// resource is reverted if the record marks one of its properties as changed by hand.
     async fn revert_manual_changes(
         &self,
         intent: &Intent,
         progress: Progress,
     ) -> Result<ProviderResult<Progress>> {
         let type_name = &intent.type_name;
-        let is_update = intent.operation == Operation::Update && !is_made_by_cloudformation(type_name);
-        let has_ended = progress.status == Status::Success;
+        let recorded_state = self.context.record.borrow().resource(&intent.address);
+        let Some(state) = recorded_state else { return Ok(Ok(progress)) };
+        if !needs_revert(intent, &state, &progress) {
+            return Ok(Ok(progress));
+        }
 
-        // An update that has ended at once is one in which CloudFormation found nothing to do.
-        let state = self.context.record.borrow().resource(&intent.address).filter(|state| {
-            let has_macro = state.properties().get(TRANSFORM).is_some();
-            is_update && (has_ended || has_macro && state.changed_by_hand().next().is_some())
-        });
-
-        let Some(state) = state else { return Ok(Ok(progress)) };
         let identifier = state.id();
         let live_model = match self.context.cloud.read(type_name, identifier).await {
             Ok(live_model) => live_model,
@@ -351,6 +358,7 @@ impl<'s> StackProvider<'s> {
         };
 
         // If CloudFormation's own update is still running, the caller goes on polling that.
+        let has_ended = progress.status == Status::Success;
         Ok(status.map(|status| match status {
             Status::Success if !has_ended => progress,
             status => Progress { status, ..progress },
@@ -359,7 +367,7 @@ impl<'s> StackProvider<'s> {
 
     /// Removes a retained resource from its CloudFormation stack without deleting it. If that fails, the resource stays
     /// in the stack. Returns `false` if time ran out, and the next invocation has to continue.
-    async fn leave_resource(&self, state: &ResourceState) -> bool {
+    async fn remove_from_stack(&self, state: &ResourceState) -> bool {
         let Some(stack) = state.stack() else { return true };
         if single_resource_stack::is_in_stack_of_handle(state) {
             return true;
@@ -413,40 +421,70 @@ impl<'s> StackProvider<'s> {
 
     /// Adds the attributes of a resource in a single-resource stack, if Cloud Control can read them.
     async fn with_attributes(&self, call: Sent<'_>, mut progress: Progress) -> ProviderResult<Progress> {
+        if progress.status != Status::Success {
+            return Ok(progress);
+        }
         // The third field of the request token is the resource type.
         let type_name = &ResourceType::from(progress.request_token.split('|').nth(2).unwrap_or_default());
-        let reported_attributes = progress.model.as_mut().and_then(Value::as_object_mut);
-        if progress.status == Status::Success
-            && let (Some(reported_attributes), Some(schema)) =
-                (reported_attributes, self.schema(type_name).await?)
-            && schema.provisionable()
-            && let Some(reference) = reported_attributes
-                .get(single_resource_stack::REFERENCE)
-                .and_then(Value::as_str)
-                .map(str::to_owned)
-        {
-            // The identifier of these types is what `Ref` returns.
-            self.context.wait_for_turn(READS).await;
-            let model = match self.context.cloud.read(type_name, PhysicalId::borrowed(&reference)).await {
-                Err(refused) if refused.is_retryable() => return Err(refused),
-                response => response.ok().flatten().unwrap_or_default(),
-            };
+        let Some(schema) = self.schema(type_name).await? else { return Ok(progress) };
+        if !schema.provisionable() {
+            return Ok(progress);
+        }
 
-            let model = self
-                .context
-                .masked_model(model, Address::from_call(call, Some(PhysicalId::borrowed(&reference))));
-            let mut read_attributes = attributes(&schema, &model);
-            // The resource is not read again when a template later asks for one of these attributes, so store them now.
-            let further_attribute_names = schema.more_attributes.iter();
-            read_attributes.extend(
-                further_attribute_names.filter_map(|name| Some((name.clone(), model.get(name)?.clone()))),
-            );
-            if !schema::is_listed(type_name) {
-                // The type is not in cdkd's table, so nobody has reviewed which of its attributes are secrets.
-                read_attributes.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));
-            }
-            reported_attributes.extend(read_attributes);
+        // The identifier of these types is what `Ref` returns.
+        if let Some(Value::Object(reported_attributes)) = &mut progress.model
+            && let Some(Value::String(reference)) = reported_attributes.get(single_resource_stack::REFERENCE)
+        {
+            let identifier = PhysicalId::borrowed(reference);
+            let live_attributes = self.read_attributes(call, type_name, &schema, identifier).await?;
+            reported_attributes.extend(live_attributes);
         }
         Ok(progress)
     }
+
+    /// Reads the attributes of a resource through Cloud Control, and masks their secrets. It fails only if a retry may
+    /// help.
+    async fn read_attributes(
+        &self,
+        call: Sent<'_>,
+        type_name: &ResourceType,
+        schema: &TypeSchema,
+        identifier: &PhysicalId,
+    ) -> ProviderResult<serde_json::Map<String, Value>> {
+        self.context.wait_for_turn(READS).await;
+        let model = match self.context.cloud.read(type_name, identifier).await {
+            Ok(Some(model)) => model,
+            Err(refused) if refused.is_retryable() => return Err(refused),
+            Ok(None) | Err(_) => Value::Null,
+        };
+        let model = self.context.masked_model(model, Address::from_call(call, Some(identifier)));
+
+        let mut live_attributes = attributes(schema, &model);
+        // The resource is not read again when a template later asks for one of these attributes, so store them now.
+        for name in &schema.more_attributes {
+            if let Some(value) = model.get(name) {
+                live_attributes.insert(name.clone(), value.clone());
+            }
+        }
+        if !schema::is_listed(type_name) {
+            // The type is not in cdkd's table, so nobody has reviewed which of its attributes are secrets.
+            live_attributes.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));
+        }
+        Ok(live_attributes)
+    }
+}
+
+/// Whether a resource may have manual changes that Cloud Control has to revert. `progress` is CloudFormation's response
+/// to the request.
+fn needs_revert(intent: &Intent, state: &ResourceState, progress: &Progress) -> bool {
+    if intent.operation != Operation::Update || is_made_by_cloudformation(&intent.type_name) {
+        return false;
+    }
+    // An update that has ended at once is one in which CloudFormation found nothing to do.
+    if progress.status == Status::Success {
+        return true;
+    }
+    // CloudFormation never reports that for a template with a macro, so the marks in the record decide.
+    let has_macro = state.properties().get(TRANSFORM).is_some();
+    has_macro && state.changed_by_hand().next().is_some()
 }

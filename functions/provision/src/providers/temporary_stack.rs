@@ -42,9 +42,9 @@ impl Provider for TemporaryStackProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let access = self.stack_update(call)?.check_access().await;
-            let first =
+            let first_stage =
                 if call.intent.operation == Operation::Delete { Stage::Importing } else { Stage::Changing };
-            Ok(access.map(|()| progress(&first, Status::InProgress)))
+            Ok(access.map(|()| progress(&first_stage, Status::InProgress)))
         })
     }
 
@@ -65,16 +65,14 @@ impl Provider for TemporaryStackProvider<'_> {
             let response = self.stack_update(call)?.advance(&stage).await;
             // Mask the message of a failure that has just occurred.
             let response = secrets.mask_response(response, |mut next| {
-                if let (
-                    Stage::Changing | Stage::Importing | Stage::Deleting,
-                    Some(Stage::Failed { message, .. }),
-                ) = (&stage, &mut next)
-                {
+                let was_working = matches!(stage, Stage::Changing | Stage::Importing | Stage::Deleting);
+                if was_working && let Some(Stage::Failed { message, .. }) = &mut next {
                     *message = secrets.redacted(message);
                 }
                 next
             });
 
+            // If no stage follows, the work is over, and the last stage says whether it has succeeded.
             Ok(response.map(|next| match next {
                 Some(next) => progress(&next, Status::InProgress),
                 None => progress(&stage, stage.clone().outcome()),
@@ -82,6 +80,7 @@ impl Provider for TemporaryStackProvider<'_> {
         })
     }
 
+    /// Always fails, because a stage can only be advanced together with its call, which `follow` has.
     fn poll<'a>(&'a self, _request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async {
             Err(Error::new(
