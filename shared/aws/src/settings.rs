@@ -62,43 +62,48 @@ pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
+fn required_variable(name: &str) -> Result<String> {
+    variable(name).ok_or_else(|| {
+        Error::new(Code::InternalError, format!("the environment variable `{name}` is not set in a Lambda function of cdkd"))
+            .hint("restore the variable in the function's configuration; cdkd's template `infra/template.yaml` has its value")
+    })
+}
+
+/// Returns the comma-separated items of an environment variable, or none if it is not set.
+fn list_variable(name: &str) -> Vec<String> {
+    let Some(items) = variable(name) else { return Vec::new() };
+    items.split(',').map(str::to_owned).collect()
+}
+
 impl Settings {
     /// Reads the settings. Fails if a variable is missing or malformed.
     pub fn load() -> Result<Self> {
-        let required = |name: &str| {
-            variable(name).ok_or_else(|| {
-                Error::new(Code::InternalError, format!("the environment variable `{name}` is not set in a Lambda function of cdkd"))
-                    .hint("restore the variable in the function's configuration; cdkd's template `infra/template.yaml` has its value")
-            })
-        };
-        let list = |name: &str| variable(name).map(|names| names.split(',').map(str::to_owned).collect());
-
-        let account: Account = required("CDKD_ACCOUNT")?.parse()?;
-        let region: Region = required("AWS_REGION")?.parse()?;
+        let account: Account = required_variable("CDKD_ACCOUNT")?.parse()?;
+        let region: Region = required_variable("AWS_REGION")?.parse()?;
         Ok(Self {
             state_bucket: variable("CDKD_STATE_BUCKET").unwrap_or_else(|| format!("cdkd-state-{account}")),
             prefix: variable("CDKD_STATE_PREFIX").unwrap_or_else(|| "cdkd".to_owned()),
             runs_bucket: variable("CDKD_RUNS_BUCKET")
                 .unwrap_or_else(|| format!("cdkd-runs-{account}-{region}")),
-            other_buckets: list("CDKD_OTHER_BUCKETS").unwrap_or_default(),
+            other_buckets: list_variable("CDKD_OTHER_BUCKETS"),
             exec_role: variable("CDKD_EXEC_ROLE"),
-            stack_roles: list("CDKD_STACK_ROLES").unwrap_or_default(),
-            macros: list("CDKD_MACROS").unwrap_or_default(),
+            stack_roles: list_variable("CDKD_STACK_ROLES"),
+            macros: list_variable("CDKD_MACROS"),
             service_calls: variable("CDKD_SERVICE_CALLS").is_none_or(|calls| calls == "on"),
             permission_delay: Duration::from_secs(
                 variable("CDKD_PERMISSION_DELAY").and_then(|seconds| seconds.parse().ok()).unwrap_or(10),
             ),
             image_builder: variable("CDKD_IMAGE_BUILDER"),
-            own_asset_storage: list("CDKD_ASSET_STORAGE").unwrap_or_default(),
+            own_asset_storage: list_variable("CDKD_ASSET_STORAGE"),
             notice_topic: variable("CDKD_NOTICE_TOPIC"),
             stacks_per_wave: STACKS_PER_WAVE,
             kept_revisions: variable("CDKD_KEPT_REVISIONS")
                 .and_then(|count| count.parse().ok())
                 .unwrap_or(KEPT_REVISIONS),
             rules: Rules {
-                saved_plans: list("CDKD_SAVED_PLAN_STACKS").unwrap_or_default(),
-                named_losses: list("CDKD_NAMED_DATA_LOSS_STACKS").unwrap_or_default(),
-                reviewed: list("CDKD_REVIEWED_STACKS").unwrap_or_default(),
+                saved_plans: list_variable("CDKD_SAVED_PLAN_STACKS"),
+                named_losses: list_variable("CDKD_NAMED_DATA_LOSS_STACKS"),
+                reviewed: list_variable("CDKD_REVIEWED_STACKS"),
                 function: variable("CDKD_REVIEW_FUNCTION"),
             },
             state_key: variable("CDKD_STATE_KEY"),
@@ -112,7 +117,8 @@ impl Settings {
         format!("cdkd-uploads-{}-{}", self.account, self.region)
     }
 
-    /// Returns the name of the bucket to which the handlers of custom resources in another region respond.
+    /// Returns the name of the bucket to which the handlers of custom resources in another region respond. Returns `None`
+    /// for the region of the installation.
     pub fn responses_bucket(&self, region: &Region) -> Option<String> {
         (*region != self.region).then(|| format!("cdkd-responses-{}-{region}", self.account))
     }
@@ -120,12 +126,12 @@ impl Settings {
     /// Returns the facts that decide through which API the resources of a stack are provisioned. Both the installation and a deploy can
     /// switch off direct calls to services.
     pub fn routing(&self, key: &RecordKey, config: Option<&RunConfig>) -> Routing {
-        let is_wanted =
-            config.and_then(|config| config.deploy().ok()).is_none_or(|deploy| deploy.options.service_calls);
+        let deploy = config.and_then(|config| config.deploy().ok());
+        let run_allows_service_calls = deploy.is_none_or(|deploy| deploy.options.service_calls);
         Routing {
             account: self.account.clone(),
             region: key.region.clone(),
-            service_calls: self.service_calls && is_wanted,
+            service_calls: self.service_calls && run_allows_service_calls,
         }
     }
 
@@ -155,9 +161,11 @@ pub fn nonce() -> Result<String> {
 /// Returns a random duration between half of `span` and all of it, so that concurrent retries do not collide again.
 pub fn jitter(span: Duration) -> Duration {
     let byte = random().map_or(255, |bytes| bytes[0]);
+    // A byte divided by 510 is between 0 and 0.5.
     span.mul_f64(0.5 + f64::from(byte) / 510.0)
 }
 
+/// Returns the time from now until `margin` before the deadline.
 pub(crate) fn time_left(deadline: Timestamp, margin: Duration) -> Duration {
     deadline.since(now() + margin)
 }

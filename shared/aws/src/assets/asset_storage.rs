@@ -40,7 +40,8 @@ impl AssetStorage {
     /// Fails with `InvalidBootstrapMarker`, and with `BucketUnavailable` if there is no state bucket.
     pub async fn read_marker(&self, region: &Region) -> Result<Option<Marker>> {
         let found = self.aws.store.get(&self.settings.state_bucket, &marker::key(region)).await?;
-        found.map(|object| Marker::parse(&object.body, region)).transpose()
+        let Some(object) = found else { return Ok(None) };
+        Marker::parse(&object.body, region).map(Some)
     }
 
     /// Whether the user has chosen to keep the storage of `cdk bootstrap` in a region. Returns `false` if the request fails.
@@ -64,9 +65,12 @@ impl AssetStorage {
         let key = marker::key(region);
         let bytes = marker.to_bytes();
         let written = self.aws.store.put(&self.settings.state_bucket, &key, bytes, Condition::Absent).await?;
-        if matches!(written, Written::Yes(_))
-            || self.read_marker(region).await?.is_some_and(|other| other.storage == marker.storage)
-        {
+        if matches!(written, Written::Yes(_)) {
+            return Ok(());
+        }
+
+        let existing_marker = self.read_marker(region).await?;
+        if existing_marker.is_some_and(|existing| existing.storage == marker.storage) {
             return Ok(());
         }
 

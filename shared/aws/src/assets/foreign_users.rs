@@ -35,26 +35,34 @@ impl CloudFormation {
         let stacks = client.describe_stacks().into_paginator().items().send().try_collect().await;
         let stacks = stacks.map_err(|error| Failure::from_sdk(&error).into_error(doing))?;
 
-        let read = |stack: Stack| async move {
-            let response = client.get_template().set_stack_name(stack.stack_id.clone()).send().await;
-            let mut text = match response.map_err(|error| Failure::from_sdk(&error)) {
-                Ok(response) => response.template_body.unwrap_or_default(),
-                Err(failure) if is_missing(&failure) => return Ok(None),
-                Err(failure) => return Err(failure.into_error(doing)),
-            };
-            for value in stack.parameters().iter().filter_map(|parameter| parameter.parameter_value()) {
-                text.push(' ');
-                text.push_str(value);
-            }
-
-            let uses_storage = text.contains(&storage.bucket) || text.contains(&storage.repository);
-            Ok(if uses_storage {
-                stack.stack_name.map(|name| (name, hashes_in(text.as_bytes())))
-            } else {
-                None
-            })
-        };
-
-        Ok(try_concurrently(IN_FLIGHT, stacks.into_iter().map(read)).await?.into_iter().flatten().collect())
+        let reads = stacks.into_iter().map(|stack| read_asset_use(client, stack, storage, doing));
+        let users = try_concurrently(IN_FLIGHT, reads).await?;
+        Ok(users.into_iter().flatten().collect())
     }
+}
+
+/// Returns the name of the stack and the asset hashes in its template and parameters. Returns `None` if the stack does not mention the
+/// storage, or has been deleted since the listing. `doing` completes the message "could not …".
+async fn read_asset_use(
+    client: &Client,
+    stack: Stack,
+    storage: &Storage,
+    doing: &str,
+) -> Result<Option<(String, BTreeSet<ShortHash>)>> {
+    let response = client.get_template().set_stack_name(stack.stack_id.clone()).send().await;
+    let mut text = match response.map_err(|error| Failure::from_sdk(&error)) {
+        Ok(response) => response.template_body.unwrap_or_default(),
+        Err(failure) if is_missing(&failure) => return Ok(None),
+        Err(failure) => return Err(failure.into_error(doing)),
+    };
+    for value in stack.parameters().iter().filter_map(|parameter| parameter.parameter_value()) {
+        text.push(' ');
+        text.push_str(value);
+    }
+
+    let uses_storage = text.contains(&storage.bucket) || text.contains(&storage.repository);
+    if !uses_storage {
+        return Ok(None);
+    }
+    Ok(stack.stack_name.map(|name| (name, hashes_in(text.as_bytes()))))
 }

@@ -38,6 +38,13 @@ struct RunFolder {
     folder: String,
 }
 
+/// The asset hashes in one version of a document.
+struct DocumentHashes {
+    key: String,
+    etag: String,
+    hashes: BTreeSet<ShortHash>,
+}
+
 /// What was found at the key of a listed lock.
 enum LockHolder {
     /// The lock was removed after the listing.
@@ -101,13 +108,10 @@ impl GarbageStore {
     ///
     /// Fails if a document cannot be read or parsed, and with `StackLocked` if another tool is running.
     pub async fn used_hashes(&self, margin: Duration) -> Result<Option<BTreeSet<ShortHash>>> {
-        let store = &self.aws.store;
-        let bucket = &self.settings.state_bucket;
-
         // The listing is repeated if a run ends in the meantime.
         let (listed, run_folders) = loop {
-            let listed = store.list(bucket, "").await?;
-            if let Some(run_folders) = self.runs_at_work(&listed).await? {
+            let listed = self.aws.store.list(&self.settings.state_bucket, "").await?;
+            if let Some(run_folders) = self.folders_of_active_runs(&listed).await? {
                 break (listed, run_folders);
             }
             if time_left(self.deadline, margin).is_zero() {
@@ -115,48 +119,61 @@ impl GarbageStore {
             }
         };
 
-        // Read the documents of the state bucket that have changed since the cache was written.
-        // `READ` is the key of that cache.
-        let stored_cache = store.get(bucket, documents::READ).await?;
-        let mut cache = stored_cache.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
-        let is_document =
-            |object: &&Listed| StateObject::from_key(&object.key) == Some(StateObject::Document);
-        cache.retain(&listed.iter().filter(is_document).map(|object| object.key.as_str()).collect());
-        let unread: Vec<&Listed> = listed
-            .iter()
-            .filter(is_document)
-            .filter(|object| !cache.has(&object.key, &object.etag))
-            .collect();
-
-        // The cache is saved even after an error, so that the progress is not lost.
-        let had_time = self.read_documents(bucket, &unread, &mut cache, margin).await;
-        if !unread.is_empty() {
-            self.state.change_derived(documents::READ, async |_| Ok(Some(cache.to_bytes()))).await?;
-        }
-        if !had_time? {
-            return Ok(None);
-        }
-
-        // Add the documents of the runs in progress. They are not cached.
-        let mut used = cache.hashes();
-        for RunFolder { bucket, folder } in run_folders {
-            let listed = store.list(&bucket, &folder).await?;
-            let mut documents_of_run = ReadDocuments::default();
-            if !self
-                .read_documents(&bucket, &listed.iter().collect::<Vec<_>>(), &mut documents_of_run, margin)
-                .await?
-            {
-                return Ok(None);
-            }
-            used.extend(documents_of_run.hashes());
+        let Some(mut used) = self.hashes_in_state(&listed, margin).await? else { return Ok(None) };
+        for run_folder in &run_folders {
+            let Some(hashes) = self.hashes_in_run(run_folder, margin).await? else { return Ok(None) };
+            used.extend(hashes);
         }
         Ok(Some(used))
+    }
+
+    /// Returns the hashes in the documents of the state bucket, or `None` if the time runs out. It reads only the documents that have
+    /// changed since the cache was written.
+    async fn hashes_in_state(
+        &self,
+        listed: &[Listed],
+        margin: Duration,
+    ) -> Result<Option<BTreeSet<ShortHash>>> {
+        let bucket = &self.settings.state_bucket;
+        let cache_key = documents::READ;
+        let stored_cache = self.aws.store.get(bucket, cache_key).await?;
+        let mut cache = stored_cache.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
+
+        let mut document_keys = BTreeSet::new();
+        let mut unread = Vec::new();
+        for object in listed {
+            if StateObject::from_key(&object.key) != Some(StateObject::Document) {
+                continue;
+            }
+            document_keys.insert(object.key.as_str());
+            if !cache.has(&object.key, &object.etag) {
+                unread.push(object);
+            }
+        }
+        cache.retain(&document_keys);
+
+        // The cache is saved even after an error, so that the progress is not lost.
+        let read_result = self.read_documents(bucket, &unread, &mut cache, margin).await;
+        if !unread.is_empty() {
+            self.state.change_derived(cache_key, async |_| Ok(Some(cache.to_bytes()))).await?;
+        }
+        let has_read_all = read_result?;
+        Ok(has_read_all.then(|| cache.hashes()))
+    }
+
+    /// Returns the hashes in the documents of a run in progress, or `None` if the time runs out. They are not cached.
+    async fn hashes_in_run(&self, run: &RunFolder, margin: Duration) -> Result<Option<BTreeSet<ShortHash>>> {
+        let listed = self.aws.store.list(&run.bucket, &run.folder).await?;
+        let unread: Vec<&Listed> = listed.iter().collect();
+        let mut documents_of_run = ReadDocuments::default();
+        let has_read_all = self.read_documents(&run.bucket, &unread, &mut documents_of_run, margin).await?;
+        Ok(has_read_all.then(|| documents_of_run.hashes()))
     }
 
     /// Returns the folders with the documents of the runs that hold a lock or wait for one.
     ///
     /// Returns `None` if a run has ended since the listing, because its records may then have changed too.
-    async fn runs_at_work(&self, listed: &[Listed]) -> Result<Option<BTreeSet<RunFolder>>> {
+    async fn folders_of_active_runs(&self, listed: &[Listed]) -> Result<Option<BTreeSet<RunFolder>>> {
         let mut locks = Vec::new();
         let mut runs = Vec::new();
         for object in listed {
@@ -215,25 +232,33 @@ impl GarbageStore {
     ) -> Result<bool> {
         let memory = Semaphore::new(MAX_KILOBYTES_IN_MEMORY as usize);
         let while_time_is_left = listed.iter().take_while(|_| !time_left(self.deadline, margin).is_zero());
-        let reads = while_time_is_left.map(|object| async {
-            let kilobytes = u32::try_from(object.size.div_ceil(1 << 10)).unwrap_or(u32::MAX);
-            // The semaphore is never closed.
-            let _memory = memory.acquire_many(kilobytes.clamp(1, MAX_KILOBYTES_IN_MEMORY)).await;
-            // A document that is gone belonged to a stack that is destroyed, or to a run that has ended.
-            let found = self.aws.store.get(bucket, &object.key).await?;
-            let etag_and_hashes =
-                found.map(|found| Ok((found.etag, hashes_in_document(&object.key, &found.body)?)));
-            Ok((&object.key, etag_and_hashes.transpose()?))
-        });
+        let reads = while_time_is_left.map(|object| self.read_document(bucket, object, &memory));
 
         let mut reads = std::pin::pin!(futures::stream::iter(reads).buffer_unordered(READS_AT_ONCE));
         let mut finished_reads = 0;
-        while let Some((key, etag_and_hashes)) = reads.try_next().await? {
-            if let Some((etag, hashes)) = etag_and_hashes {
-                read_so_far.insert(key.clone(), etag, hashes);
+        while let Some(document) = reads.try_next().await? {
+            if let Some(DocumentHashes { key, etag, hashes }) = document {
+                read_so_far.insert(key, etag, hashes);
             }
             finished_reads += 1;
         }
         Ok(finished_reads == listed.len())
+    }
+
+    /// Reads a document as soon as `memory` has a permit for each of its kilobytes. Returns `None` if the document is gone, because its
+    /// stack was destroyed or its run has ended.
+    async fn read_document(
+        &self,
+        bucket: &str,
+        object: &Listed,
+        memory: &Semaphore,
+    ) -> Result<Option<DocumentHashes>> {
+        let kilobytes = u32::try_from(object.size.div_ceil(1 << 10)).unwrap_or(u32::MAX);
+        // The semaphore is never closed, so this cannot fail.
+        let _permits = memory.acquire_many(kilobytes.clamp(1, MAX_KILOBYTES_IN_MEMORY)).await;
+
+        let Some(found) = self.aws.store.get(bucket, &object.key).await? else { return Ok(None) };
+        let hashes = hashes_in_document(&object.key, &found.body)?;
+        Ok(Some(DocumentHashes { key: object.key.clone(), etag: found.etag, hashes }))
     }
 }

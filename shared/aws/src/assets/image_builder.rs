@@ -87,39 +87,23 @@ impl ImageBuilder {
         // The newest come first by default. CodeBuild refuses `sortOrder` for a project with more than a hundred builds.
         let input = json!({"projectName": self.project});
         let ids = self.call("ListBuildsForProject", &input).await?["ids"].take();
-        if ids.as_array().is_none_or(Vec::is_empty) {
+        if items(&ids).is_empty() {
             return Ok(Vec::new());
         }
         let response = self.call("BatchGetBuilds", &json!({"ids": ids})).await?;
-        Ok(response["builds"].as_array().into_iter().flatten().map(Build::read).collect())
+        Ok(items(&response["builds"]).iter().map(Build::read).collect())
     }
 
     /// Starts a build. If the response to an earlier attempt was lost, this returns the same build.
     pub async fn start(&self, image: &ImageToBuild<'_>) -> Result<Build> {
-        let arguments = json!(image.input.arguments).to_string();
-        let registries = image.registries.join(" ");
-        let variable_json =
-            |name: &str, kind: &str, value: &str| json!({"name": name, "type": kind, "value": value});
-        let plain_variables = [
-            (IMAGE_VARIABLE, image.reference),
-            (EXECUTION_VARIABLE, image.execution),
-            ("CDKD_REGISTRIES", &registries),
-            ("CDKD_ARGUMENTS", &arguments),
-        ];
-        let secret_variables =
-            image.input.secrets.iter().map(|(name, secret)| variable_json(name, "SECRETS_MANAGER", secret));
-        let variables = plain_variables
-            .iter()
-            .map(|(name, value)| variable_json(name, "PLAINTEXT", value))
-            .chain(secret_variables);
-
+        let (bucket, key) = image.folder;
         let idempotency_token =
             cdkd_core::digest::Digest::compute(format!("{} {}", image.execution, image.reference).as_bytes());
         let mut input = json!({
             "projectName": self.project,
             "sourceTypeOverride": "S3",
-            "sourceLocationOverride": format!("{}/{}", image.folder.0, image.folder.1),
-            "environmentVariablesOverride": variables.collect::<Vec<_>>(),
+            "sourceLocationOverride": format!("{bucket}/{key}"),
+            "environmentVariablesOverride": environment_variables(image),
             "idempotencyToken": idempotency_token,
         });
         if image.input.is_arm {
@@ -145,44 +129,80 @@ impl ImageBuilder {
         let response =
             http::json(&self.config, &self.region, "logs", "Logs_20140328.GetLogEvents", &input).await;
         let events = response.unwrap_or_default()["events"].take();
-        let lines = events.as_array().into_iter().flatten().filter_map(|event| event["message"].as_str());
+        let lines = items(&events).iter().filter_map(|event| event["message"].as_str());
         lines.map(|line| line.trim_end().to_owned()).filter(|line| !line.is_empty()).collect()
     }
 }
 
-impl Build {
-    fn read(build: &Value) -> Self {
-        let text_or_empty = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let variables = build["environment"]["environmentVariables"].as_array();
-        let value_of_variable = |name: &str| {
-            let found = variables.into_iter().flatten().find(|variable| variable["name"] == name);
-            found.map(|variable| text_or_empty(&variable["value"])).unwrap_or_default()
-        };
+/// Returns the environment variables that tell a build what to do.
+fn environment_variables(image: &ImageToBuild<'_>) -> Vec<Value> {
+    let arguments = json!(image.input.arguments).to_string();
+    let registries = image.registries.join(" ");
+    let mut variables = vec![
+        variable_json(IMAGE_VARIABLE, "PLAINTEXT", image.reference),
+        variable_json(EXECUTION_VARIABLE, "PLAINTEXT", image.execution),
+        variable_json("CDKD_REGISTRIES", "PLAINTEXT", &registries),
+        variable_json("CDKD_ARGUMENTS", "PLAINTEXT", &arguments),
+    ];
+    variables.extend(
+        image.input.secrets.iter().map(|(name, secret)| variable_json(name, "SECRETS_MANAGER", secret)),
+    );
+    variables
+}
 
+fn variable_json(name: &str, kind: &str, value: &str) -> Value {
+    json!({"name": name, "type": kind, "value": value})
+}
+
+impl Build {
+    /// Reads a `Build` object of the CodeBuild API.
+    fn read(build: &Value) -> Self {
         let status = match build["buildStatus"].as_str() {
             Some("SUCCEEDED") => BuildStatus::Succeeded,
             None | Some("IN_PROGRESS") => BuildStatus::Running,
-            Some(status) => {
-                let phases = build["phases"].as_array().into_iter().flatten();
-                let mut contexts =
-                    phases.flat_map(|phase| phase["contexts"].as_array().into_iter().flatten());
-                let failure_message = contexts
-                    .find_map(|context| context["message"].as_str().filter(|message| !message.is_empty()));
-                BuildStatus::Failed(failure_message.unwrap_or(status).to_owned())
-            }
+            Some(status) => BuildStatus::Failed(failure_message(build).unwrap_or(status).to_owned()),
         };
 
-        let logs = &build["logs"];
+        let log_group = build["logs"]["groupName"].as_str();
+        let log_stream = text_or_empty(&build["logs"]["streamName"]);
         Self {
             id: text_or_empty(&build["id"]),
-            reference: value_of_variable(IMAGE_VARIABLE),
-            execution: value_of_variable(EXECUTION_VARIABLE),
+            reference: value_of_variable(build, IMAGE_VARIABLE),
+            execution: value_of_variable(build, EXECUTION_VARIABLE),
             status,
-            log: logs["groupName"]
-                .as_str()
-                .map(|group| (group.to_owned(), text_or_empty(&logs["streamName"]))),
+            log: log_group.map(|group| (group.to_owned(), log_stream)),
         }
     }
+}
+
+/// Returns the first message that a phase of the build has.
+fn failure_message(build: &Value) -> Option<&str> {
+    for phase in items(&build["phases"]) {
+        for context in items(&phase["contexts"]) {
+            if let Some(message) = context["message"].as_str()
+                && !message.is_empty()
+            {
+                return Some(message);
+            }
+        }
+    }
+    None
+}
+
+/// Returns the value of an environment variable of the build, or an empty string.
+fn value_of_variable(build: &Value, name: &str) -> String {
+    let variables = items(&build["environment"]["environmentVariables"]);
+    let found = variables.iter().find(|variable| variable["name"] == name);
+    found.map(|variable| text_or_empty(&variable["value"])).unwrap_or_default()
+}
+
+/// Returns the items of a JSON array, and none for any other value.
+fn items(array: &Value) -> &[Value] {
+    array.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+fn text_or_empty(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
 }
 
 /// Returns the line of a log that says why a build failed: the last one that begins with `ERROR`.

@@ -53,10 +53,16 @@ pub struct ImageRegistry {
     config: SdkConfig,
     region: Region,
     account: String,
-    /// The endpoint of the registry protocol, and the value of the header `Authorization`.
-    endpoint_and_authorization: OnceCell<(String, String)>,
+    login: OnceCell<Login>,
     /// Whether layers can be shared between repositories. This is assumed until an attempt fails.
     shares_layers: Cell<bool>,
+}
+
+/// What a request of the OCI registry protocol needs.
+struct Login {
+    endpoint: String,
+    /// The value of the header `Authorization`.
+    authorization: String,
 }
 
 /// A manifest as the registry has it.
@@ -85,7 +91,7 @@ impl ImageRegistry {
             config,
             region: region.clone(),
             account: account.to_owned(),
-            endpoint_and_authorization: OnceCell::new(),
+            login: OnceCell::new(),
             shares_layers: Cell::new(true),
         }
     }
@@ -98,13 +104,7 @@ impl ImageRegistry {
     ) -> Result<BTreeMap<String, StoredManifest>> {
         let mut manifests_by_id = BTreeMap::new();
         for ids_of_request in ids.chunks(ITEMS_PER_REQUEST) {
-            let identifiers = ids_of_request.iter().map(|id| {
-                if id.contains(':') {
-                    ImageIdentifier::builder().image_digest(*id).build()
-                } else {
-                    ImageIdentifier::builder().image_tag(*id).build()
-                }
-            });
+            let identifiers = ids_of_request.iter().copied().map(image_identifier);
             let response = self
                 .ecr
                 .batch_get_image()
@@ -133,8 +133,10 @@ impl ImageRegistry {
                 let digest = id.image_digest.unwrap_or_default();
                 let media_type = image.image_manifest_media_type.unwrap_or_default();
                 let manifest = StoredManifest { digest: digest.clone(), media_type, text };
-                // The response names both, and an image may have several tags.
-                manifests_by_id.extend(id.image_tag.map(|tag| (tag, manifest.clone())));
+                // The caller may have asked by tag or by digest, so the manifest is stored under both.
+                if let Some(tag) = id.image_tag {
+                    manifests_by_id.insert(tag, manifest.clone());
+                }
                 manifests_by_id.insert(digest, manifest);
             }
         }
@@ -169,8 +171,7 @@ impl ImageRegistry {
         if !self.shares_layers.get() {
             return Ok(false);
         }
-        let (endpoint, authorization) =
-            self.endpoint_and_authorization.get_or_try_init(|| self.log_in()).await?;
+        let Login { endpoint, authorization } = self.login.get_or_try_init(|| self.log_in()).await?;
         let query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("mount", digest), ("from", from)])
             .finish();
@@ -195,8 +196,7 @@ impl ImageRegistry {
         }
     }
 
-    /// Logs in to the registry. Returns its endpoint and the value for the header `Authorization`.
-    async fn log_in(&self) -> Result<(String, String)> {
+    async fn log_in(&self) -> Result<Login> {
         let response = self.ecr.get_authorization_token().send().await.map_err(|error| {
             Refusal::Other(
                 Failure::from_sdk(&error)
@@ -206,7 +206,7 @@ impl ImageRegistry {
         let token = response.authorization_data().iter().find_map(|data| data.authorization_token());
         let host = format!("https://{}", registry_host(&self.account, &self.region));
         let endpoint = self.config.endpoint_url().map_or(host, str::to_owned);
-        Ok((endpoint, format!("Basic {}", token.unwrap_or_default())))
+        Ok(Login { endpoint, authorization: format!("Basic {}", token.unwrap_or_default()) })
     }
 
     /// Returns a layer that an image of the repository has.
@@ -222,6 +222,7 @@ impl ImageRegistry {
         let request = self.ecr.initiate_layer_upload().registry_id(&self.account).repository_name(repository);
         let response =
             check(request.send().await, "ecr:InitiateLayerUpload", "upload a layer to", repository)?;
+        // A huge layer needs larger parts, because their number is limited.
         let min_part_size = usize::try_from(size.div_ceil(MAX_PARTS)).unwrap_or(usize::MAX);
         Ok(LayerUpload {
             registry: self,
@@ -256,17 +257,17 @@ impl ImageRegistry {
             .image_manifest(manifest)
             .send()
             .await;
-        let own_digest = || digest(manifest.as_bytes());
-        match response {
-            Ok(_) => Ok(own_digest()),
-            Err(error) => match (error.as_service_error(), tag) {
-                (Some(PutImageError::ImageAlreadyExistsException(_)), _) => Ok(own_digest()),
-                (Some(PutImageError::ImageTagAlreadyExistsException(_)), Some(tag)) => {
-                    let found = self.manifests(repository, &[tag]).await?;
-                    Ok(found.get(tag).map_or_else(own_digest, |manifest| manifest.digest.clone()))
+        let Err(error) = response else { return Ok(digest(manifest.as_bytes())) };
+        match (error.as_service_error(), tag) {
+            (Some(PutImageError::ImageAlreadyExistsException(_)), _) => Ok(digest(manifest.as_bytes())),
+            (Some(PutImageError::ImageTagAlreadyExistsException(_)), Some(tag)) => {
+                let found = self.manifests(repository, &[tag]).await?;
+                match found.get(tag) {
+                    Some(tagged_image) => Ok(tagged_image.digest.clone()),
+                    None => Ok(digest(manifest.as_bytes())),
                 }
-                _ => Err(refusal(Failure::from_sdk(&error), "ecr:PutImage", "write an image to", repository)),
-            },
+            }
+            _ => Err(refusal(Failure::from_sdk(&error), "ecr:PutImage", "write an image to", repository)),
         }
     }
 }
@@ -311,7 +312,8 @@ impl LayerUpload<'_> {
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
         self.hasher.update(bytes);
         while !bytes.is_empty() {
-            let (fitting, rest) = bytes.split_at(bytes.len().min(self.part_size - self.buffer.len()));
+            let free_space = self.part_size - self.buffer.len();
+            let (fitting, rest) = bytes.split_at(bytes.len().min(free_space));
             self.buffer.extend_from_slice(fitting);
             self.size += fitting.len() as u64;
             bytes = rest;
@@ -395,6 +397,15 @@ impl LayerUpload<'_> {
 /// Returns the host of a registry.
 pub fn registry_host(account: &str, region: &Region) -> String {
     format!("{account}.dkr.ecr.{region}.{}", region.partition().url_suffix)
+}
+
+/// Identifies an image by a digest, such as `sha256:…`, or by a tag, which cannot contain a colon.
+fn image_identifier(tag_or_digest: &str) -> ImageIdentifier {
+    if tag_or_digest.contains(':') {
+        ImageIdentifier::builder().image_digest(tag_or_digest).build()
+    } else {
+        ImageIdentifier::builder().image_tag(tag_or_digest).build()
+    }
 }
 
 /// Returns the response to a request that needs `permission`, or why the repository has refused it.

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use aws_sdk_ecr::Client;
 use aws_sdk_ecr::config::{Builder, Region as AwsRegion};
 use aws_sdk_ecr::types::{
-    EncryptionConfiguration, EncryptionType, ImageFailureCode, ImageIdentifier, ImageTagMutability, Tag,
+    EncryptionConfiguration, EncryptionType, ImageDetail, ImageFailureCode, ImageIdentifier,
+    ImageTagMutability, Tag,
 };
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assets::marker::MADE_BY;
@@ -88,22 +89,8 @@ impl<'a> Repository<'a> {
     ///
     /// Image tags can be immutable, because each is a hash of the image's source.
     pub async fn ensure(&self, force: bool) -> Result<bool> {
-        let encryption = EncryptionConfiguration::builder().encryption_type(EncryptionType::Aes256).build();
-        let encryption = encryption.map_err(|error| {
-            Error::new(
-                Code::InternalError,
-                format!("cdkd could not build the encryption setting for its ECR repository: {error}"),
-            )
-        })?;
-
-        let (key, value) = MADE_BY;
-        let tag = Tag::builder().key(key).value(value).build();
-        let tag = tag.map_err(|error| {
-            Error::new(
-                Code::InternalError,
-                format!("cdkd could not build the tag for its ECR repository: {error}"),
-            )
-        })?;
+        let encryption = default_encryption()?;
+        let tag = made_by_tag()?;
 
         if !self.exists().await? {
             let response = self
@@ -120,7 +107,8 @@ impl<'a> Repository<'a> {
                 // Another bootstrap has created it at the same time.
                 return Ok(false);
             }
-            return self.let_services_pull().await.and(Ok(true));
+            self.let_services_pull().await?;
+            return Ok(true);
         }
 
         self.let_services_pull().await?;
@@ -140,10 +128,9 @@ impl<'a> Repository<'a> {
         let policy_request =
             self.ecr.get_repository_policy().registry_id(self.account).repository_name(self.name);
         let policy_response = policy_request.send().await;
-        if self
-            .none_if_code(policy_response, "RepositoryPolicyNotFoundException", "read the policy of")?
-            .is_some()
-        {
+        let existing_policy =
+            self.none_if_code(policy_response, "RepositoryPolicyNotFoundException", "read the policy of")?;
+        if existing_policy.is_some() {
             return Ok(());
         }
 
@@ -186,24 +173,11 @@ impl<'a> Repository<'a> {
             let request = self.ecr.describe_images().registry_id(self.account).repository_name(self.name);
             let response = request.max_results(1000).set_next_token(next_page_token).send().await;
             let response = self.check(response, "list the images of")?;
-            for image in response.image_details.unwrap_or_default() {
-                let digest = image.image_digest.unwrap_or_default();
-                if image
-                    .image_manifest_media_type
-                    .is_some_and(|media_type| INDEX_TYPES.contains(&media_type.as_str()))
-                {
-                    index_digests.push(digest.clone());
+            for detail in response.image_details.unwrap_or_default() {
+                if is_index(&detail) {
+                    index_digests.push(detail.image_digest.clone().unwrap_or_default());
                 }
-                images.push(Image {
-                    digest,
-                    tags: image.image_tags.unwrap_or_default(),
-                    bytes: image.image_size_in_bytes.and_then(|size| u64::try_from(size).ok()).unwrap_or(0),
-                    pushed: image
-                        .image_pushed_at
-                        .map_or(Timestamp::MAX, |time| Timestamp::from_secs(time.secs())),
-                    parts: Vec::new(),
-                    subject: image.subject_manifest_digest,
-                });
+                images.push(image_without_parts(detail));
             }
             next_page_token = response.next_token;
             if next_page_token.is_none() {
@@ -236,8 +210,8 @@ impl<'a> Repository<'a> {
             .set_image_ids(Some(ids.collect()))
             .set_accepted_media_types(Some(INDEX_TYPES.map(str::to_owned).into()))
             .send()
-            .await
-            .map_err(|error| self.error_for(Failure::from_sdk(&error), "read the image indexes of"))?;
+            .await;
+        let response = self.check(response, "read the image indexes of")?;
         for image in response.images.unwrap_or_default() {
             let digest = image.image_id.and_then(|id| id.image_digest).unwrap_or_default();
             parts_by_index.insert(digest, parts(&image.image_manifest.unwrap_or_default())?);
@@ -261,13 +235,7 @@ impl<'a> Repository<'a> {
         // An image cannot be deleted while an index lists it. Indexes mostly have tags and their images do not, so tagged ones go first.
         let (tagged, untagged): (Vec<&str>, Vec<&str>) = names.iter().partition(|name| !name.contains('@'));
         for page in tagged.chunks(IMAGES_PER_REQUEST).chain(untagged.chunks(IMAGES_PER_REQUEST)) {
-            let ids = page.iter().map(|name| {
-                let id = ImageIdentifier::builder();
-                match name.split_once('@') {
-                    Some((_, digest)) => id.image_digest(digest).build(),
-                    None => id.set_image_tag(name.rsplit_once(':').map(|(_, tag)| tag.to_owned())).build(),
-                }
-            });
+            let ids = page.iter().copied().map(image_identifier);
             let request = self.ecr.batch_delete_image().registry_id(self.account).repository_name(self.name);
             let response = request.set_image_ids(Some(ids.collect())).send().await;
             let response = self.check(response, "delete images of")?;
@@ -288,4 +256,52 @@ impl<'a> Repository<'a> {
         }
         Ok(kept_by_index)
     }
+}
+
+fn default_encryption() -> Result<EncryptionConfiguration> {
+    let encryption = EncryptionConfiguration::builder().encryption_type(EncryptionType::Aes256).build();
+    encryption.map_err(|error| {
+        Error::new(
+            Code::InternalError,
+            format!("cdkd could not build the encryption setting for its ECR repository: {error}"),
+        )
+    })
+}
+
+/// Returns the tag that says that cdkd has created a repository.
+fn made_by_tag() -> Result<Tag> {
+    let (key, value) = MADE_BY;
+    let tag = Tag::builder().key(key).value(value).build();
+    tag.map_err(|error| {
+        Error::new(
+            Code::InternalError,
+            format!("cdkd could not build the tag for its ECR repository: {error}"),
+        )
+    })
+}
+
+fn is_index(detail: &ImageDetail) -> bool {
+    detail.image_manifest_media_type.as_deref().is_some_and(|media_type| INDEX_TYPES.contains(&media_type))
+}
+
+/// Converts an entry of `DescribeImages`, which does not say what the parts of an index are.
+fn image_without_parts(detail: ImageDetail) -> Image {
+    Image {
+        digest: detail.image_digest.unwrap_or_default(),
+        tags: detail.image_tags.unwrap_or_default(),
+        bytes: detail.image_size_in_bytes.and_then(|size| u64::try_from(size).ok()).unwrap_or(0),
+        // An image of unknown age counts as new.
+        pushed: detail.image_pushed_at.map_or(Timestamp::MAX, |time| Timestamp::from_secs(time.secs())),
+        parts: Vec::new(),
+        subject: detail.subject_manifest_digest,
+    }
+}
+
+/// Identifies an image by its name, `repository:tag` or `repository@digest`.
+fn image_identifier(name: &str) -> ImageIdentifier {
+    if let Some((_, digest)) = name.split_once('@') {
+        return ImageIdentifier::builder().image_digest(digest).build();
+    }
+    let tag = name.rsplit_once(':').map(|(_, tag)| tag.to_owned());
+    ImageIdentifier::builder().set_image_tag(tag).build()
 }

@@ -29,25 +29,25 @@ impl<'a> UploadedZip<'a> {
     pub async fn find(invocation: &'a Invocation, bucket: &str, key: &str) -> Result<Option<Self>> {
         let store = &invocation.aws.store;
         // `TAIL` is the number of bytes that are read from the end.
-        let found = match store.tail(bucket, key, TAIL).await? {
-            Some(found) => Some(found),
-            // A range request also finds nothing in an empty object.
-            None => store.find(bucket, key).await?.map(|empty| (Vec::new(), empty.etag, 0)),
-        };
-        let Some((tail, etag, size)) = found else { return Ok(None) };
-        Self::with_tail(invocation, bucket, ZipObject { key: key.to_owned(), etag, size }, tail)
-            .await
-            .map(Some)
+        if let Some((tail, etag, size)) = store.tail(bucket, key, TAIL).await? {
+            let object = ZipObject { key: key.to_owned(), etag, size };
+            return Self::with_tail(invocation, bucket, object, tail).await.map(Some);
+        }
+
+        // A range request finds nothing if the object is missing, but also if it is empty.
+        let Some(empty) = store.find(bucket, key).await? else { return Ok(None) };
+        let object = ZipObject { key: key.to_owned(), etag: empty.etag, size: 0 };
+        Self::with_tail(invocation, bucket, object, Vec::new()).await.map(Some)
     }
 
     /// Opens a version of the object that an earlier step has found.
     pub async fn open(invocation: &'a Invocation, bucket: &str, object: ZipObject) -> Result<Self> {
-        let tail =
-            read_range(invocation, bucket, &object, object.size.saturating_sub(TAIL), TAIL.min(object.size))
-                .await?;
+        let tail_offset = object.size.saturating_sub(TAIL);
+        let tail = read_range(invocation, bucket, &object, tail_offset, TAIL.min(object.size)).await?;
         Self::with_tail(invocation, bucket, object, tail).await
     }
 
+    /// Reads the directory of a zip, given the last bytes of the object.
     async fn with_tail(
         invocation: &'a Invocation,
         bucket: &str,
@@ -80,7 +80,10 @@ impl<'a> UploadedZip<'a> {
 
     /// Returns the list of further zips, if the assembly was uploaded in several parts.
     pub async fn parts(&self) -> Result<Parts> {
-        self.document(parts::LIST).await?.map_or_else(|| Ok(Parts::default()), |list| Parts::parse(&list))
+        match self.document(parts::LIST).await? {
+            Some(list) => Parts::parse(&list),
+            None => Ok(Parts::default()),
+        }
     }
 
     /// Returns the bytes of the zip, if it is so small that the tail contains all of them.
@@ -91,7 +94,8 @@ impl<'a> UploadedZip<'a> {
     /// Returns `length` bytes of the object from `offset`, if the tail contains all of them.
     fn in_tail(&self, offset: u64, length: u64) -> Option<&[u8]> {
         let start = usize::try_from(offset.checked_sub(self.tail_offset)?).ok()?;
-        self.tail.get(start..start.checked_add(usize::try_from(length).ok()?)?)
+        let end = start.checked_add(usize::try_from(length).ok()?)?;
+        self.tail.get(start..end)
     }
 }
 

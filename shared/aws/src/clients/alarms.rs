@@ -15,6 +15,8 @@ use crate::{Invocation, clients};
 
 /// How many alarms are asked about at once. CloudWatch takes 9 calls of `DescribeAlarms` per second.
 const AT_ONCE: usize = 3;
+/// CloudWatch returns only metric alarms unless a request names both types.
+const ALARM_TYPES: [&str; 2] = ["MetricAlarm", "CompositeAlarm"];
 
 /// Returns the first alarm that is missing, is in the state `ALARM`, or has entered that state after the time `since`.
 pub async fn first_problem(
@@ -34,10 +36,8 @@ async fn check_alarm(
     let missing = Some(AlarmProblem::Missing(arn.to_owned()));
     let Some((region, name)) = alarm_of(arn) else { return Ok(missing) };
 
-    let types = ["MetricAlarm", "CompositeAlarm"];
-    let response =
-        call(invocation, &region, "DescribeAlarms", &json!({ "AlarmNames": [name], "AlarmTypes": types }))
-            .await?;
+    let input = json!({ "AlarmNames": [name], "AlarmTypes": ALARM_TYPES });
+    let response = call(invocation, &region, "DescribeAlarms", &input).await?;
     let mut alarms =
         ["MetricAlarms", "CompositeAlarms"].iter().filter_map(|list| response[list].as_array()).flatten();
     // An alarm of another account may have the same name.
@@ -47,18 +47,38 @@ async fn check_alarm(
     }
 
     // The alarm may have fired and recovered between two checks.
-    let Some(since) = since else { return Ok(None) };
-    let mut input = json!({ "AlarmName": name, "AlarmTypes": types, "HistoryItemType": "StateUpdate", "StartDate": since.as_secs() });
+    if let Some(since) = since
+        && has_fired_since(invocation, &region, name, since).await?
+    {
+        return Ok(Some(AlarmProblem::Earlier(name.to_owned())));
+    }
+    Ok(None)
+}
+
+/// Whether the history of an alarm has a change to the state `ALARM` after the time `since`.
+async fn has_fired_since(
+    invocation: &Invocation,
+    region: &Region,
+    name: &str,
+    since: Timestamp,
+) -> Result<bool> {
+    let mut input = json!({ "AlarmName": name, "AlarmTypes": ALARM_TYPES, "HistoryItemType": "StateUpdate", "StartDate": since.as_secs() });
     loop {
-        let page = call(invocation, &region, "DescribeAlarmHistory", &input).await?;
-        let items = page["AlarmHistoryItems"].as_array().into_iter().flatten();
-        let mut changes = items.filter_map(|item| item["HistoryData"].as_str()?.parse::<Value>().ok());
-        if changes.any(|change| change["newState"]["stateValue"] == "ALARM") {
-            return Ok(Some(AlarmProblem::Earlier(name.to_owned())));
+        let page = call(invocation, region, "DescribeAlarmHistory", &input).await?;
+        if let Some(items) = page["AlarmHistoryItems"].as_array()
+            && items.iter().any(is_change_to_alarm)
+        {
+            return Ok(true);
         }
-        let Some(token) = page["NextToken"].as_str() else { return Ok(None) };
+        let Some(token) = page["NextToken"].as_str() else { return Ok(false) };
         input["NextToken"] = token.into();
     }
+}
+
+fn is_change_to_alarm(history_item: &Value) -> bool {
+    // `HistoryData` is JSON within a string.
+    let Some(data) = history_item["HistoryData"].as_str() else { return false };
+    data.parse::<Value>().is_ok_and(|change| change["newState"]["stateValue"] == "ALARM")
 }
 
 async fn call(invocation: &Invocation, region: &Region, action: &str, input: &Value) -> Result<Value> {

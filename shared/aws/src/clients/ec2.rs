@@ -50,8 +50,7 @@ pub(crate) async fn describe(
             .map_err(|failure| failure.into_error(&format!("call the EC2 action {action} in {region}")))?;
 
         found.extend(elements(&response.body, path).map_err(|error| unreadable(&error))?);
-        let root = elements(&response.body, &[]).map_err(|error| unreadable(&error))?.pop();
-        match root.and_then(|mut root| root.remove("nextToken")).filter(|next| !next.is_empty()) {
+        match next_page_token(&response.body).map_err(|error| unreadable(&error))? {
             None => return Ok(found),
             Some(next) if next == token => return Err(unreadable(&"EC2 returned the same page again")),
             Some(next) => token = next,
@@ -59,28 +58,38 @@ pub(crate) async fn describe(
     }
 }
 
+/// Returns the `nextToken` of a response, or `None` on the last page.
+fn next_page_token(xml: &[u8]) -> Result<Option<String>, Unreadable> {
+    let Some(mut root) = elements(xml, &[])?.pop() else { return Ok(None) };
+    Ok(root.remove("nextToken").filter(|token| !token.is_empty()))
+}
+
 /// Returns the fields of all elements at a path below the root.
 fn elements(xml: &[u8], path: &[&str]) -> Result<Vec<Fields>, Unreadable> {
-    fn collect(value: &Value, path: &[&str], found: &mut Vec<Fields>) {
-        if let Value::Array(items) = value {
-            // `xml::read` has turned the items into an array, so their name in the path is skipped.
-            let path = path.get(1..).unwrap_or_default();
-            for item in items {
-                collect(item, path, found);
-            }
-        } else if let Some((first, rest)) = path.split_first() {
-            collect(&value[*first], rest, found);
-        } else if let Value::Object(fields) = value {
-            // A child that has children itself is not a field.
-            let fields =
-                fields.iter().filter_map(|(name, text)| Some((name.clone(), text.as_str()?.to_owned())));
-            found.push(fields.collect());
-        }
-    }
-
     let mut found = Vec::new();
-    collect(&xml::read(xml)?, path, &mut found);
+    collect_elements(&xml::read(xml)?, path, &mut found);
     Ok(found)
+}
+
+fn collect_elements(value: &Value, path: &[&str], found: &mut Vec<Fields>) {
+    if let Value::Array(items) = value {
+        // `xml::read` has turned the `<item>` elements into an array, so the segment `item` of the path is skipped.
+        let rest = path.get(1..).unwrap_or_default();
+        for item in items {
+            collect_elements(item, rest, found);
+        }
+    } else if let Some((first, rest)) = path.split_first() {
+        collect_elements(&value[*first], rest, found);
+    } else if let Value::Object(children) = value {
+        let mut fields = Fields::new();
+        for (name, child) in children {
+            // A child that has children itself is not a field.
+            if let Some(text) = child.as_str() {
+                fields.insert(name.clone(), text.to_owned());
+            }
+        }
+        found.push(fields);
+    }
 }
 
 #[cfg(test)]

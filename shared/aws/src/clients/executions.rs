@@ -46,8 +46,9 @@ impl Executions {
 
     /// Returns what the input of an execution claims about who has started it, if the input can be read.
     pub async fn claims(&self, arn: &str) -> Option<Claims> {
-        let input = self.describe(arn).await.ok()??.input?;
-        Some(Claims::from_input(&input.parse().ok()?))
+        let Ok(Some(execution)) = self.describe(arn).await else { return None };
+        let input = execution.input?.parse().ok()?;
+        Some(Claims::from_input(&input))
     }
 
     /// Starts the execution that will have this ARN. Succeeds if it has been started before.
@@ -100,7 +101,7 @@ impl Executions {
     }
 }
 
-/// Returns the region of an ARN that begins with `arn:{partition}:states:{region}:`.
+/// Returns the region of an ARN of any service, if it has one.
 pub(crate) fn region_of(arn: &str) -> Option<&str> {
     Arn::parse(arn).map(|arn| arn.region).filter(|region| !region.is_empty())
 }

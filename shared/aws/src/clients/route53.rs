@@ -44,8 +44,8 @@ pub(crate) async fn hosted_zones(config: &SdkConfig, region: &Region) -> Result<
         };
         let page = cdkd_http::send(&config, Some("route53"), request, cdkd_http::query_error).await?.xml()?;
 
-        for zone in page.get("HostedZones").ok_or_else(Failure::unreadable)?.as_array().into_iter().flatten()
-        {
+        let zones = page.get("HostedZones").ok_or_else(Failure::unreadable)?;
+        for zone in zones.as_array().into_iter().flatten() {
             let id = zone["Id"].as_str().ok_or_else(Failure::unreadable)?;
             ids.push(id.trim_start_matches("/hostedzone/").to_owned());
         }

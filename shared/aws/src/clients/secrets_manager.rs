@@ -72,8 +72,13 @@ impl SecretsManager {
         stage: Option<&str>,
         version: Option<&str>,
     ) -> Result<SecretValue, Failure> {
-        let fields = [("SecretId", Some(id)), ("VersionStage", stage), ("VersionId", version)];
-        let input = fields.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+        let mut input = json!({ "SecretId": id });
+        if let Some(stage) = stage {
+            input["VersionStage"] = stage.into();
+        }
+        if let Some(version) = version {
+            input["VersionId"] = version.into();
+        }
         self.call("GetSecretValue", &input).await
     }
 

@@ -39,32 +39,46 @@ pub async fn with_wave_queue(
 
     let mut response = handler(payload, invocation.clone()).await?;
 
-    // Move the lists of the response into the queue. The first response that is too large creates the queue.
-    let Some(run) = Run::deserialize(&response["run"]).ok().or(run_of_payload) else { return Ok(response) };
-
-    let queue = match &stored_queue {
-        Some(queue) => Some(queue.clone()),
-        None => WaveQueue::from_response(&run.execution, &response, invocation.settings.stacks_per_wave)?,
-    };
-    let Some(mut queue) = queue else { return Ok(response) };
-
-    queue.take_lists_from(&mut response)?;
-    if stored_queue.as_ref() != Some(&queue) {
-        response["run"] = json!(write_queue(&invocation, run, &queue).await?);
+    let run_of_response = Run::deserialize(&response["run"]).ok();
+    if let Some(run) = run_of_response.or(run_of_payload) {
+        move_lists_to_queue(&invocation, run, stored_queue.as_ref(), &mut response).await?;
     }
     Ok(response)
 }
 
+/// Moves the stack lists of a response into the queue, and stores the queue if it has changed. The first response that is too large
+/// creates the queue. A small run has none, and its response stays as it is.
+async fn move_lists_to_queue(
+    invocation: &Invocation,
+    run: Run,
+    stored_queue: Option<&WaveQueue>,
+    response: &mut Value,
+) -> Result<()> {
+    let queue = match stored_queue {
+        Some(queue) => Some(queue.clone()),
+        None => WaveQueue::from_response(&run.execution, response, invocation.settings.stacks_per_wave)?,
+    };
+    let Some(mut queue) = queue else { return Ok(()) };
+
+    queue.take_lists_from(response)?;
+    if stored_queue != Some(&queue) {
+        response["run"] = json!(write_queue(invocation, run, &queue).await?);
+    }
+    Ok(())
+}
+
+/// The payload of the action `wave`.
 #[derive(Deserialize)]
 struct WavePayload {
     run: Run,
+    /// The pass over the stacks to which the last wave belonged, such as the deploy or the clean-up.
     phase: Pass,
     /// How the stacks of the last wave have ended.
     results: Vec<StackEnd>,
     /// Whether alarms have to be watched before the first clean-up.
     #[serde(default)]
     watch: bool,
-    /// Whether all deletes wait for the next run. No stack of the wave then gets `cleaned`, which allows it to delete.
+    /// Whether all deletes wait for the next run.
     #[serde(default, rename = "holdsBack")]
     holds_back: bool,
 }
@@ -91,10 +105,14 @@ pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value>
         return Ok(json!({ "run": run, "phase": phase, "items": [], "watch": true }));
     }
 
-    for item in &mut items {
-        item.cleaned &= !holds_back;
+    if holds_back {
+        // `cleaned` allows a stack to delete resources.
+        for item in &mut items {
+            item.cleaned = false;
+        }
     }
-    Ok(json!({ "run": write_queue(invocation, run, &queue).await?, "phase": phase, "items": items }))
+    let run = write_queue(invocation, run, &queue).await?;
+    Ok(json!({ "run": run, "phase": phase, "items": items }))
 }
 
 /// Reads the queue of a run. A small run has none.

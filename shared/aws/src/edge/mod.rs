@@ -111,7 +111,8 @@ where
     serve(&|payload, invocation| Box::pin(handler(payload, invocation)))
 }
 
-/// This is not generic, so that the runtime is compiled once and not for each function.
+/// Receives events from Lambda and passes them to the handler. This is not generic, so that the runtime is compiled once and not for each
+/// function.
 fn serve(
     handler: &dyn Fn(Value, Invocation) -> LocalBoxFuture<'static, Result<Value>>,
 ) -> Result<(), StartupError> {
@@ -119,6 +120,7 @@ fn serve(
     panics::install_hook();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
+        // The clients are created at the first event, so that an invalid setting is reported as the error of that event.
         let clients: OnceCell<(Rc<Aws>, Rc<Settings>)> = OnceCell::new();
         let clients = &clients;
         lambda_runtime::run(service_fn(move |event: LambdaEvent<Value>| async move {
@@ -172,26 +174,26 @@ pub fn connect() -> Result<(Rc<Aws>, Rc<Settings>)> {
     let settings = Settings::load()?;
     let http = Builder::new().tls_provider(Provider::Rustls(CryptoMode::Ring)).build_https();
     let credentials = EnvironmentVariableCredentialsProvider::new();
+
+    // The connections of a function that was frozen are dead. So connecting and each attempt have short
+    // time limits, and there are several attempts (requirement F6).
+    let timeouts = TimeoutConfig::builder()
+        .connect_timeout(Duration::from_secs(3))
+        .read_timeout(Duration::from_secs(20))
+        .operation_attempt_timeout(Duration::from_mins(1))
+        .build();
+    let retries = RetryConfig::standard()
+        .with_max_attempts(4)
+        .with_reconnect_mode(ReconnectMode::ReconnectOnTransientError);
+
     let mut config = SdkConfig::builder()
         .behavior_version(BehaviorVersion::v2026_01_12())
         .http_client(http)
         .sleep_impl(TokioSleep::new())
         .region(aws_config::Region::new(settings.region.to_string()))
         .credentials_provider(SharedCredentialsProvider::new(credentials))
-        // The connections of a function that was frozen are dead. So connecting and each attempt have short
-        // time limits, and there are several attempts (requirement F6).
-        .timeout_config(
-            TimeoutConfig::builder()
-                .connect_timeout(Duration::from_secs(3))
-                .read_timeout(Duration::from_secs(20))
-                .operation_attempt_timeout(Duration::from_mins(1))
-                .build(),
-        )
-        .retry_config(
-            RetryConfig::standard()
-                .with_max_attempts(4)
-                .with_reconnect_mode(ReconnectMode::ReconnectOnTransientError),
-        );
+        .timeout_config(timeouts)
+        .retry_config(retries);
     config.set_endpoint_url(settings::variable("AWS_ENDPOINT_URL"));
     let config = config.build();
     let aws = Aws::new(config, &settings, None);

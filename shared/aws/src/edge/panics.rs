@@ -46,9 +46,8 @@ pub(super) fn set_invocation(request_id: &str) {
 /// Sends the error without the async runtime, whose only thread is the one that has panicked.
 fn report(error: &Error) -> io::Result<()> {
     let request = REQUEST.lock().unwrap_or_else(PoisonError::into_inner).take();
-    let Some((request, api)) = request.zip(settings::variable("AWS_LAMBDA_RUNTIME_API")) else {
-        return Ok(());
-    };
+    let Some(request) = request else { return Ok(()) };
+    let Some(api) = settings::variable("AWS_LAMBDA_RUNTIME_API") else { return Ok(()) };
 
     let body = serde_json::to_string(&diagnostic(error))?;
     let mut lambda = TcpStream::connect(&api)?;

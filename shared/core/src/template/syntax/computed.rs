@@ -35,17 +35,34 @@ pub(super) fn computed_name(map: &Map<String, Value>) -> Option<(&str, &Value)> 
     name.is_object().then_some((function.as_str(), name))
 }
 
-/// Returns the logical id, the attribute and the expression of each computed policy.
-pub(super) fn computed_policies(
-    document: &Map<String, Value>,
-) -> impl Iterator<Item = (&str, &'static str, &Value)> {
-    let resources = document.get("Resources").and_then(Value::as_object).into_iter().flatten();
-    resources.flat_map(|(logical_id, resource)| {
-        POLICY_ATTRIBUTES.into_iter().filter_map(move |policy| {
-            let expression = resource.get(policy).filter(|value| value.is_object())?;
-            Some((logical_id.as_str(), policy, expression))
-        })
-    })
+/// A policy of a resource whose value is an expression.
+struct ComputedPolicy {
+    logical_id: String,
+    /// One of the [`POLICY_ATTRIBUTES`].
+    attribute: &'static str,
+    expression: Value,
+}
+
+pub(super) fn has_computed_policies(document: &Map<String, Value>) -> bool {
+    let Some(Value::Object(resources)) = document.get("Resources") else { return false };
+    resources.values().any(|resource| POLICY_ATTRIBUTES.into_iter().any(|name| resource[name].is_object()))
+}
+
+/// Removes the computed policies from the resources of a document, and returns them.
+fn take_computed_policies(document: &mut Map<String, Value>) -> Vec<ComputedPolicy> {
+    let mut policies = Vec::new();
+    let Some(Value::Object(resources)) = document.get_mut("Resources") else { return policies };
+    for (logical_id, resource) in resources {
+        let Value::Object(attributes) = resource else { continue };
+        for attribute in POLICY_ATTRIBUTES {
+            if attributes.get(attribute).is_some_and(Value::is_object)
+                && let Some(expression) = attributes.shift_remove(attribute)
+            {
+                policies.push(ComputedPolicy { logical_id: logical_id.clone(), attribute, expression });
+            }
+        }
+    }
+    policies
 }
 
 impl Template {
@@ -58,28 +75,19 @@ impl Template {
         bound: &BoundParameters,
         pseudo: &PseudoParameters,
     ) -> Result<()> {
-        let mut policies: Vec<(String, &str, Value)> = computed_policies(document)
-            .map(|(logical_id, policy, expression)| (logical_id.to_owned(), policy, expression.clone()))
-            .collect();
+        // The parser ignores computed policies. Each is written back below as a string, unless it is `AWS::NoValue`.
+        let policies = take_computed_policies(document);
         if policies.is_empty() && !any_map(document, &|map| computed_name(map).is_some()) {
             return Ok(());
         }
 
-        // The parser ignores computed policies. Each is removed here, and written back below unless it is `AWS::NoValue`.
-        for (logical_id, policy, _) in &policies {
-            if let Some(resource) = document["Resources"][logical_id].as_object_mut() {
-                resource.shift_remove(*policy);
-            }
-        }
-
-        // Names in conditions are computed first, because the conditions must be decided before the rest can
-        // be computed.
         let stack_location = TemplateLocation::stack(self.stack.as_str());
-
         // `uncomputed` is the template in which the expressions are evaluated. Its names and policies are not computed yet.
         let mut uncomputed = Self { unexpanded: None, ..self.parse_again(document)? };
-        let no_conditions = IndexMap::new();
         let lookups = Lookups::default();
+
+        // Names in conditions are computed first, because the conditions must be decided before the rest can be computed.
+        let no_conditions = IndexMap::new();
         let scope = Scope::before_deploy(&uncomputed, bound, &no_conditions, pseudo, &lookups);
         let mut in_conditions = Computation { scope, has_extensions, errors: Vec::new() };
         if let Some(Value::Object(entries)) = document.get_mut("Conditions") {
@@ -87,37 +95,20 @@ impl Template {
         }
         Error::all(in_conditions.errors)?;
 
-        for (name, expression) in document.get("Conditions").and_then(Value::as_object).into_iter().flatten()
-        {
-            uncomputed.conditions.insert(name.clone(), expression.clone());
+        if let Some(Value::Object(entries)) = document.get("Conditions") {
+            for (name, expression) in entries {
+                uncomputed.conditions.insert(name.clone(), expression.clone());
+            }
         }
 
         // Now the conditions can be decided. With them, the policies are computed, and then the names in properties and outputs.
         let conditions = conditions(&uncomputed, bound, pseudo)?;
         let scope = Scope::before_deploy(&uncomputed, bound, &conditions, pseudo, &lookups);
         let mut computation = Computation { scope, has_extensions, errors: Vec::new() };
-
-        let resources_location = stack_location.down("Resources");
-        for (logical_id, policy, expression) in &mut policies {
-            let at =
-                resources_location.clone().at(logical_id.as_str()).down(logical_id.as_str()).down(*policy);
-            computation.compute_names(expression, &at);
-            if let Some(text) = computation.evaluate_string(policy, expression, &at) {
-                document["Resources"][&*logical_id][*policy] = Value::String(text);
-            }
+        computation.compute_policies(policies, document, &stack_location.down("Resources"));
+        if let Some(Value::Object(resources)) = document.get_mut("Resources") {
+            computation.compute_names_in_properties(resources, self);
         }
-
-        for (logical_id, resource) in
-            document.get_mut("Resources").and_then(Value::as_object_mut).into_iter().flatten()
-        {
-            let at = self.properties_location(&LogicalId::unchecked(logical_id));
-            // This starts inside of `Properties`, because a resource whose only property is called `Ref` has
-            // no computed name.
-            if let Some(Value::Object(properties)) = resource.get_mut("Properties") {
-                computation.compute_names_in_map(properties, &at);
-            }
-        }
-
         if let Some(Value::Object(outputs)) = document.get_mut("Outputs") {
             computation.compute_names_in_map(outputs, &stack_location.down("Outputs"));
         }
@@ -135,6 +126,34 @@ struct Computation<'c> {
 }
 
 impl Computation<'_> {
+    /// Evaluates the policies, and writes their values to the resources of the document.
+    fn compute_policies(
+        &mut self,
+        policies: Vec<ComputedPolicy>,
+        document: &mut Map<String, Value>,
+        resources_location: &TemplateLocation,
+    ) {
+        for ComputedPolicy { logical_id, attribute, mut expression } in policies {
+            let at =
+                resources_location.clone().at(logical_id.as_str()).down(logical_id.as_str()).down(attribute);
+            self.compute_names(&mut expression, &at);
+            if let Some(text) = self.evaluate_string(attribute, &expression, &at) {
+                document["Resources"][logical_id.as_str()][attribute] = Value::String(text);
+            }
+        }
+    }
+
+    fn compute_names_in_properties(&mut self, resources: &mut Map<String, Value>, template: &Template) {
+        for (logical_id, resource) in resources {
+            let at = template.properties_location(&LogicalId::unchecked(logical_id));
+            // This starts inside of `Properties`, because a resource whose only property is called `Ref` has
+            // no computed name.
+            if let Some(Value::Object(properties)) = resource.get_mut("Properties") {
+                self.compute_names_in_map(properties, &at);
+            }
+        }
+    }
+
     fn compute_names_in_map(&mut self, entries: &mut Map<String, Value>, at: &TemplateLocation) {
         for (key, item) in entries.iter_mut() {
             self.compute_names(item, &at.down(key.as_str()));
@@ -152,27 +171,33 @@ impl Computation<'_> {
             }
             Value::Object(map) => {
                 self.compute_names_in_map(map, at);
-                let Some((function, expression)) = computed_name(map) else { return };
-                let function = function.to_owned();
-                let expression = expression.clone();
-                let at = at.down(function.as_str());
-                if !self.has_extensions {
-                    let message = format!("`{function}` needs a literal name");
-                    self.errors.push(
-                        Error::new(Code::InvalidIntrinsic, message)
-                            .hint(format!("to compute the name, add the transform `{LANGUAGE_EXTENSIONS}`"))
-                            .detail("fragment", function)
-                            .location(&at),
-                    );
-                } else if let Some(text) = self.evaluate_string(&function, &expression, &at) {
-                    match map.get_mut(&function) {
-                        Some(Value::Array(items)) => items[0] = Value::String(text),
-                        Some(name) => *name = Value::String(text),
-                        None => {}
-                    }
-                }
+                self.compute_name_of_call(map, at);
             }
             _ => {}
+        }
+    }
+
+    /// If the map is a `Ref` or an `Fn::GetAtt` with a computed name, replaces that name by its value.
+    fn compute_name_of_call(&mut self, call: &mut Map<String, Value>, at: &TemplateLocation) {
+        let Some((function, expression)) = computed_name(call) else { return };
+        let function = function.to_owned();
+        let at = at.down(function.as_str());
+        if !self.has_extensions {
+            let message = format!("`{function}` needs a literal name");
+            self.errors.push(
+                Error::new(Code::InvalidIntrinsic, message)
+                    .hint(format!("to compute the name, add the transform `{LANGUAGE_EXTENSIONS}`"))
+                    .detail("fragment", function)
+                    .location(&at),
+            );
+            return;
+        }
+
+        let Some(name) = self.evaluate_string(&function, expression, &at) else { return };
+        match call.get_mut(&function) {
+            Some(Value::Array(name_and_attribute)) => name_and_attribute[0] = Value::String(name),
+            Some(argument) => *argument = Value::String(name),
+            None => {}
         }
     }
 

@@ -1,9 +1,9 @@
 //! Expands loops: `"Fn::ForEach::Name": [identifier, collection, {key: fragment}]` produces an entry for each
-//! element of the collection.
+//! element of the collection. For example, `["N", ["A", "B"], {"Topic${N}": …}]` produces `TopicA` and `TopicB`.
 //!
 //! A loop may be an entry of `Resources`, `Outputs` or `Conditions`, or a key in properties. Its collection
-//! may depend on a parameter. So [`Template::expand`] is called after parameters are bound, and all other
-//! functions of this module require a template without loops.
+//! may depend on a parameter. So [`Template::expand`] is called after parameters are bound, and before
+//! anything else in the template is evaluated.
 //!
 //! Source: AWS CloudFormation User Guide, "`Fn::ForEach`" (transform `AWS::LanguageExtensions`).
 
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use super::computed::{computed_name, computed_policies};
+use super::computed::{computed_name, has_computed_policies};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::template::evaluate::evaluate;
 use crate::template::{BoundParameters, Lookups, PseudoParameters, Scope, Template};
@@ -31,8 +31,7 @@ const MAX_ENTRIES: usize = 20_000;
 
 /// Whether a document contains anything that may be a loop, a computed name or a computed policy.
 pub(super) fn needs_expansion(document: &Map<String, Value>) -> bool {
-    any_map(document, &|map| has_loop(map) || computed_name(map).is_some())
-        || computed_policies(document).next().is_some()
+    any_map(document, &|map| has_loop(map) || computed_name(map).is_some()) || has_computed_policies(document)
 }
 
 pub(crate) fn has_loop(map: &Map<String, Value>) -> bool {
@@ -121,6 +120,14 @@ struct Expansion<'e> {
     errors: Vec<Error>,
 }
 
+/// The three arguments of `Fn::ForEach`.
+struct Loop {
+    identifier: String,
+    collection: Value,
+    /// The entries that are repeated for each element of the collection.
+    fragment: Map<String, Value>,
+}
+
 /// The identifiers of the enclosing loops, each with its current value.
 type LoopVariables = Vec<(String, String)>;
 
@@ -202,38 +209,24 @@ impl Expansion<'_> {
         map: &mut Map<String, Value>,
         at: &TemplateLocation,
     ) {
-        let syntax_hint =
-            "write the loop as `\"Fn::ForEach::Name\": [identifier, collection, {key: fragment}]`";
-        let parts = match argument {
-            Value::Array(parts) => <[Value; 3]>::try_from(parts).ok(),
-            _ => None,
+        let Some(Loop { identifier, mut collection, fragment }) = self.parse_loop(key, argument, at) else {
+            return;
         };
-        let Some([Value::String(identifier), mut collection, Value::Object(fragment)]) = parts else {
-            let message = format!("`{key}` takes an identifier, a collection and the entries to repeat");
-            return self.add_error(message, at, syntax_hint);
-        };
-        let loop_name = key.strip_prefix(LOOP_PREFIX).unwrap_or_default();
-        let is_alphanumeric =
-            |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric());
-        if !is_alphanumeric(loop_name) || !is_alphanumeric(&identifier) {
-            let message =
-                format!("the name and the identifier of `{key}` must consist of letters and digits");
-            return self.add_error(message, at, syntax_hint);
-        }
-        let is_taken = self.template.parameters.contains_key(&identifier)
-            || self.template.resources.contains_key(identifier.as_str())
-            || variables.iter().any(|(outer, _)| *outer == identifier);
-        if is_taken {
+        if self.is_identifier_taken(&identifier, variables) {
             let message = format!(
                 "the identifier `{identifier}` of `{key}` is already used by a parameter, a resource or a loop"
             );
             return self.add_error(message, at, "choose another identifier");
         }
 
-        // The collection may use the variables of outer loops. `1` and `2` are the positions of the collection and the fragment in the
-        // loop.
-        self.expand_value(&mut collection, variables, &at.down("1"));
-        let Some(elements) = self.evaluate_collection(key, &collection, &at.down("1")) else { return };
+        // These are the positions in the argument of the loop.
+        let collection_location = at.down("1");
+        let fragment_location = at.down("2");
+
+        // The collection may use the variables of outer loops.
+        self.expand_value(&mut collection, variables, &collection_location);
+        let Some(elements) = self.evaluate_collection(key, &collection, &collection_location) else { return };
+
         for element in elements {
             let Some(remaining) = self.remaining_entries.checked_sub(fragment.len().max(1)) else {
                 let message = format!("the loops of the template produce more than {MAX_ENTRIES} entries");
@@ -242,12 +235,43 @@ impl Expansion<'_> {
             self.remaining_entries = remaining;
             variables.push((identifier.clone(), element));
             let mut entries = fragment.clone();
-            self.expand_map(&mut entries, variables, &at.down("2"));
+            self.expand_map(&mut entries, variables, &fragment_location);
             variables.pop();
             for (name, item) in entries {
                 self.insert_entry(map, name, item, at);
             }
         }
+    }
+
+    /// Checks the form of the loop `key`. Returns `None` after an error.
+    fn parse_loop(&mut self, key: &str, argument: Value, at: &TemplateLocation) -> Option<Loop> {
+        let syntax_hint =
+            "write the loop as `\"Fn::ForEach::Name\": [identifier, collection, {key: fragment}]`";
+        let parts = match argument {
+            Value::Array(parts) => <[Value; 3]>::try_from(parts).ok(),
+            _ => None,
+        };
+        let Some([Value::String(identifier), collection, Value::Object(fragment)]) = parts else {
+            let message = format!("`{key}` takes an identifier, a collection and the entries to repeat");
+            self.add_error(message, at, syntax_hint);
+            return None;
+        };
+
+        let loop_name = key.strip_prefix(LOOP_PREFIX).unwrap_or_default();
+        if !is_alphanumeric(loop_name) || !is_alphanumeric(&identifier) {
+            let message =
+                format!("the name and the identifier of `{key}` must consist of letters and digits");
+            self.add_error(message, at, syntax_hint);
+            return None;
+        }
+        Some(Loop { identifier, collection, fragment })
+    }
+
+    /// Whether a parameter, a resource or an enclosing loop has this name.
+    fn is_identifier_taken(&self, identifier: &str, variables: &LoopVariables) -> bool {
+        self.template.parameters.contains_key(identifier)
+            || self.template.resources.contains_key(identifier)
+            || variables.iter().any(|(outer, _)| outer == identifier)
     }
 
     /// Evaluates the collection of a loop. It must be a list of strings that are known before the deploy.
@@ -260,20 +284,21 @@ impl Expansion<'_> {
         let conditions = IndexMap::new();
         let lookups = Lookups::default();
         let scope = Scope::before_deploy(self.template, self.bound, &conditions, self.pseudo, &lookups);
-        let node = evaluate(collection, &scope, at).map_err(|error| self.errors.push(error)).ok()?;
+        let node = match evaluate(collection, &scope, at) {
+            Ok(node) => node,
+            Err(error) => {
+                self.errors.push(error);
+                return None;
+            }
+        };
+
         if let Some(reason) = node.unknown() {
             let message =
                 format!("the collection of `{key}` must be known before the deploy; it is {reason}");
             self.add_error(message, at, "loop over a list, a parameter or a mapping");
             return None;
         }
-        let items: Option<Vec<String>> = match &node {
-            Node::List(items) => {
-                items.iter().map(|item| item.scalar_text()?.as_plain().map(str::to_owned)).collect()
-            }
-            _ => None,
-        };
-        let Some(items) = items else {
+        let Some(items) = as_strings(&node) else {
             let hint = "a parameter is a list if its type is `CommaDelimitedList` or `List<…>`";
             self.add_error(format!("the collection of `{key}` must be a list of strings"), at, hint);
             return None;
@@ -286,6 +311,21 @@ impl Expansion<'_> {
         }
         Some(items)
     }
+}
+
+fn is_alphanumeric(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric())
+}
+
+/// Returns the items of a list as strings. Returns `None` unless the node is a list of known scalars without secrets.
+fn as_strings(node: &Node) -> Option<Vec<String>> {
+    let Node::List(items) = node else { return None };
+    let mut strings = Vec::new();
+    for item in items {
+        let text = item.scalar_text()?;
+        strings.push(text.as_plain()?.to_owned());
+    }
+    Some(strings)
 }
 
 /// Returns the value of a loop variable if the map is `{"Ref": identifier}`.

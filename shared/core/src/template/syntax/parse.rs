@@ -98,7 +98,8 @@ impl Template {
                         resources.map(|(name, resource)| (LogicalId::unchecked(&name), resource)).collect();
                 }
                 "Outputs" => template.outputs = reader.read_entries(value, &at, Reader::read_output),
-                // The macro of SAM takes this section away. Until then, it must not hide imports and exports.
+                // The macro of SAM removes this section. It is accepted so that the imports and exports of a template can be read before
+                // the macro has run.
                 "Globals" if has_macros => {}
                 "Hooks" => reader.add_unsupported("the section `Hooks`", &at),
                 other if other.starts_with("Fn::") => reader.add_unsupported(&format!("`{other}`"), &at),
@@ -107,16 +108,20 @@ impl Template {
         }
         Error::all(reader.errors)?;
 
-        // Some attributes and macros need CloudFormation, which then deploys that one resource. They are copied into its properties, unless
-        // the whole template is marked as deployed by CloudFormation (see `cloudformation_only`).
-        note_macros(&mut template.resources, &template.transform);
-        if template.metadata[BY_CLOUDFORMATION] == true {
-            remove_attributes(&mut template.resources);
-        } else {
-            // This is what `AWS::StackName` returns in a nested stack.
-            copy_attributes_into_properties(&mut template.resources, &flatten(stack));
-        }
+        prepare_cloudformation_only_features(&mut template);
         Ok(template)
+    }
+}
+
+/// Some resource attributes and macros work only in CloudFormation, which then deploys that one resource. This copies them into the
+/// properties of the resource, unless CloudFormation deploys the whole template (see `cloudformation_only`).
+fn prepare_cloudformation_only_features(template: &mut Template) {
+    note_macros(&mut template.resources, &template.transform);
+    if template.metadata[BY_CLOUDFORMATION] == true {
+        remove_attributes(&mut template.resources);
+    } else {
+        // The flattened name is what `AWS::StackName` returns in a nested stack.
+        copy_attributes_into_properties(&mut template.resources, &flatten(template.stack.as_str()));
     }
 }
 
@@ -226,12 +231,8 @@ impl Reader {
                 self.add_unsupported(&format!("`{name}`"), &at);
                 continue;
             }
-            // CloudFormation takes punctuation in the names of conditions (cfn-lint issue 4007), also colons.
             let is_condition = at.path.first().is_some_and(|section| section == "Conditions");
-            let is_allowed = |letter: char| {
-                letter.is_ascii_alphanumeric() || is_condition && letter.is_ascii_punctuation()
-            };
-            if name.is_empty() || name.len() > 255 || !name.chars().all(is_allowed) {
+            if !is_valid_entry_name(&name, is_condition) {
                 let allowed =
                     if is_condition { "letters, digits and punctuation marks" } else { "letters and digits" };
                 let message = format!("the name `{name}` must consist of 1 to 255 {allowed}");
@@ -255,9 +256,6 @@ impl Reader {
         value: Value,
         at: &TemplateLocation,
     ) -> Option<IndexMap<String, Map<String, Value>>> {
-        fn is_scalar(value: &Value) -> bool {
-            matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_))
-        }
         let mut mapping = IndexMap::new();
         for (top_level_key, values) in self.object(value, at)? {
             let at = at.down(top_level_key.as_str());
@@ -267,7 +265,7 @@ impl Reader {
             }
             let Some(values) = self.object(values, &at) else { continue };
             for (second_level_key, value) in &values {
-                if !(is_scalar(value) || value.as_array().is_some_and(|items| items.iter().all(is_scalar))) {
+                if !is_valid_mapping_value(value) {
                     let expected = "a string, a number, a boolean or a list of them";
                     self.add_wrong_type(expected, value, &at.down(second_level_key));
                 }
@@ -307,16 +305,7 @@ impl Reader {
             let at = &at.down(key.as_str());
             match key.as_str() {
                 "Type" => resource.type_name = self.string(value, at).unwrap_or_default().into(),
-                "Properties" => {
-                    if let Some(name) = value.as_object().and_then(|map| {
-                        map.keys().find(|property| {
-                            property.starts_with("Fn::") && !property.starts_with(LOOP_PREFIX)
-                        })
-                    }) {
-                        self.add_unsupported(&format!("`{name}` around all properties of a resource"), at);
-                    }
-                    resource.properties = self.object(value, at).unwrap_or_default().into();
-                }
+                "Properties" => resource.properties = self.read_properties(value, at).into(),
                 "DependsOn" => resource.depends_on = self.read_depends_on(value, at),
                 "Condition" => resource.condition = self.string(value, at),
                 "DeletionPolicy" => resource.deletion_policy = self.read_policy(&value, at),
@@ -343,6 +332,15 @@ impl Reader {
         Some(resource)
     }
 
+    fn read_properties(&mut self, value: Value, at: &TemplateLocation) -> Map<String, Value> {
+        let properties = self.object(value, at).unwrap_or_default();
+        let function = properties.keys().find(|key| key.starts_with("Fn::") && !key.starts_with(LOOP_PREFIX));
+        if let Some(name) = function {
+            self.add_unsupported(&format!("`{name}` around all properties of a resource"), at);
+        }
+        properties
+    }
+
     fn read_depends_on(&mut self, value: Value, at: &TemplateLocation) -> Vec<String> {
         match value {
             Value::String(name) => vec![name],
@@ -366,7 +364,10 @@ impl Reader {
         let policy = value.as_str().and_then(DeletionPolicy::parse);
         if policy.is_none() {
             let known_policies = DeletionPolicy::ALL.map(|policy| format!("`{}`", policy.name())).join(", ");
-            let found = value.as_str().map_or_else(|| kind(value).to_owned(), |name| format!("`{name}`"));
+            let found = match value {
+                Value::String(name) => format!("`{name}`"),
+                other => kind(other).to_owned(),
+            };
             let name = at.path.last().map_or("a policy", String::as_str);
             self.add_error(format!("`{name}` must be one of {known_policies}, not {found}"), at);
         }
@@ -401,6 +402,28 @@ impl Reader {
         }
         Some(output)
     }
+}
+
+fn is_valid_entry_name(name: &str, is_condition: bool) -> bool {
+    if name.is_empty() || name.len() > 255 {
+        return false;
+    }
+    if is_condition {
+        // CloudFormation accepts punctuation, including colons, in the names of conditions (cfn-lint issue 4007).
+        return name.chars().all(|c| c.is_ascii_alphanumeric() || c.is_ascii_punctuation());
+    }
+    name.chars().all(|c| c.is_ascii_alphanumeric())
+}
+
+fn is_valid_mapping_value(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().all(is_scalar),
+        other => is_scalar(other),
+    }
+}
+
+fn is_scalar(value: &Value) -> bool {
+    matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_))
 }
 
 #[cfg(test)]

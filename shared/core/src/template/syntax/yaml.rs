@@ -10,12 +10,12 @@ use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Tag};
 use crate::error::{Code, Error, Result};
 use crate::json::{MAX_DEPTH, too_deep, without_trailing_commas};
 
-/// Returns a template as JSON. One that begins as JSON does keeps its bytes, except for trailing commas, which CloudFormation allows.
+/// Returns a template as JSON. A template that is JSON already only loses its trailing commas, which CloudFormation allows.
 ///
 /// # Errors
 /// Returns `InvalidTemplate` with the line. The message quotes nothing, because a template may contain a secret.
 pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
-    if template.trim_ascii_start().first().is_none_or(|first| b"{[".contains(first)) {
+    if !is_yaml(&template) {
         return Ok(without_trailing_commas(template));
     }
     let text = String::from_utf8(template).map_err(|_| {
@@ -25,23 +25,30 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
          UTF-8",
         )
     })?;
+    yaml_to_json(&text)
+}
 
+/// A template counts as YAML unless it is empty or begins like JSON.
+fn is_yaml(template: &[u8]) -> bool {
+    !matches!(template.trim_ascii_start().first(), None | Some(b'{' | b'['))
+}
+
+fn yaml_to_json(text: &str) -> Result<Vec<u8>> {
     // The collections that have begun but not ended, the outermost first. Each complete value is added to the last one.
     let mut open_collections: Vec<Collection> = Vec::new();
-    for event in Parser::new_from_str(&text) {
+    for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| invalid_yaml("a syntax error", error.marker().line()))?;
+        let expects_key = open_collections.last().is_some_and(Collection::wants_key);
 
         // An event that completes a value yields it. All other events continue the loop.
         let value = match event {
-            Event::Scalar { value, .. } if open_collections.last().is_some_and(Collection::wants_key) => {
+            Event::Scalar { value, .. } if expects_key => {
                 if let Some(mapping) = open_collections.last_mut() {
                     mapping.key = Some(value.to_string());
                 }
                 continue;
             }
-            Event::SequenceStart { .. } | Event::MappingStart { .. }
-                if open_collections.last().is_some_and(Collection::wants_key) =>
-            {
+            Event::SequenceStart { .. } | Event::MappingStart { .. } if expects_key => {
                 return Err(invalid_yaml("a key that is not a string", span.start.line()));
             }
             Event::SequenceStart { .. } | Event::MappingStart { .. }
@@ -63,10 +70,10 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
             Event::Scalar { value, tag, .. } => {
                 wrap_in_call(tag.as_deref().and_then(function_of_tag), json!(value))
             }
-            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => open_collections
-                .pop()
-                .map(|ended| wrap_in_call(ended.function, ended.value))
-                .unwrap_or_default(),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => match open_collections.pop() {
+                Some(ended) => wrap_in_call(ended.function, ended.value),
+                None => Value::Null,
+            },
             Event::Alias { .. } => {
                 let alias = "an alias, which CloudFormation does not allow either,";
                 return Err(invalid_yaml(alias, span.start.line()));
@@ -120,12 +127,13 @@ fn function_of_tag(tag: &Tag) -> Option<String> {
 /// Returns a call of `function` with the `argument`, or the argument alone if there is no function.
 fn wrap_in_call(function: Option<String>, argument: Value) -> Value {
     let Some(function) = function else { return argument };
-    let resource_and_attribute = if function == "Fn::GetAtt" {
-        argument.as_str().and_then(|text| text.split_once('.')).map(|parts| json!(parts))
-    } else {
-        None
-    };
-    Value::Object(Map::from_iter([(function, resource_and_attribute.unwrap_or(argument))]))
+    if function == "Fn::GetAtt"
+        && let Some(text) = argument.as_str()
+        && let Some((resource, attribute)) = text.split_once('.')
+    {
+        return json!({ "Fn::GetAtt": [resource, attribute] });
+    }
+    Value::Object(Map::from_iter([(function, argument)]))
 }
 
 /// Reads a scalar without quotes. A number with a leading zero, such as the id of an account, stays a text.
@@ -134,7 +142,10 @@ fn parse_plain_scalar(text: &str) -> Value {
         "" | "~" | "null" | "Null" | "NULL" => Value::Null,
         "true" | "True" | "TRUE" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => true.into(),
         "false" | "False" | "FALSE" | "no" | "No" | "NO" | "off" | "Off" | "OFF" => false.into(),
-        _ => serde_json::from_str(text).map_or_else(|_| text.into(), Value::Number),
+        _ => match serde_json::from_str(text) {
+            Ok(number) => Value::Number(number),
+            Err(_) => text.into(),
+        },
     }
 }
 

@@ -1,4 +1,4 @@
-//! Resolves imports between the stacks of one tree (requirement E40).
+//! Resolves imports between the stacks of one *tree*: a stack and all stacks that are nested in it (requirement E40).
 //!
 //! For example, the nested stack `Api` imports `TableArn`, which its sibling `Data` exports. No record has that export before the first
 //! deploy, so its value is evaluated from the template of `Data`, like an output of a nested stack. The parent's resource `Api` also
@@ -21,15 +21,16 @@ pub(super) struct Export {
 }
 
 impl StackTree<'_> {
-    /// Finds the names that the stacks of the tree export, if some of them are nested. Names that depend on
-    /// resources are left out. [`StackTree::check`] reports errors in them.
+    /// Finds the names that the stacks of the tree export. A tree without nested stacks needs none. Names that depend on resources are
+    /// left out. So is a stack whose outputs fail to evaluate; [`StackTree::check`] reports that error.
     pub(super) fn find_exports(&self) -> IndexMap<ExportName, Export> {
         let mut exports = IndexMap::new();
         if self.stacks.len() < 2 {
             return exports;
         }
         for path in self.stacks.keys() {
-            for (output, value) in self.scope(path, ValueSources::nothing(), outputs).unwrap_or_default() {
+            let evaluated_outputs = self.scope(path, ValueSources::nothing(), outputs).unwrap_or_default();
+            for (output, value) in evaluated_outputs {
                 if let Some(name) = value.export_name {
                     exports.insert(name, Export { path: path.clone(), output });
                 }
@@ -55,24 +56,38 @@ impl StackTree<'_> {
             let reads = reads(&stack.template, &bound, &stack.conditions, &stack.pseudo)?;
             for (name, locations) in &reads.exports {
                 let Some(export) = self.export_of_other_stack(path, name) else { continue };
+                dependencies.extend(self.dependencies_of_import(path, locations, export)?);
+            }
+        }
+        Ok(dependencies)
+    }
 
-                // If a stack is nested in the common stack, the resource that contains it stands for it. If it is the common stack itself,
-                // the resources that import, or that the export refers to, are used.
-                let common_stack = innermost_common_stack(path, &export.path);
-                let exporters = match child_towards(&common_stack, &export.path) {
-                    Some(nested_stack_resource) => vec![nested_stack_resource],
-                    None => self.resources_behind_export(export)?,
-                };
-                for location in locations {
-                    let importer = match (child_towards(&common_stack, path), &location.logical_id) {
-                        (Some(nested_stack_resource), _) => nested_stack_resource,
-                        (None, Some(logical_id)) => path.join(logical_id),
-                        // The import is in an output, and outputs are evaluated after all resources.
-                        (None, None) => continue,
-                    };
-                    dependencies
-                        .extend(exporters.iter().map(|exporter| (importer.clone(), exporter.clone())));
-                }
+    /// Returns the pairs of importer and exporter for one export, which `importing_stack` imports at `locations`.
+    ///
+    /// A stack that is nested in the common stack is represented by the nested stack resource that contains it. The common stack itself
+    /// is represented by its resources that import the value, or to which the export refers.
+    fn dependencies_of_import(
+        &self,
+        importing_stack: &StackPath,
+        locations: &[TemplateLocation],
+        export: &Export,
+    ) -> Result<Vec<(ResourceAddress, ResourceAddress)>> {
+        let common_stack = innermost_common_stack(importing_stack, &export.path);
+        let exporters = match child_towards(&common_stack, &export.path) {
+            Some(nested_stack_resource) => vec![nested_stack_resource],
+            None => self.resources_behind_export(export)?,
+        };
+
+        let mut dependencies = Vec::new();
+        for location in locations {
+            let importer = match (child_towards(&common_stack, importing_stack), &location.logical_id) {
+                (Some(nested_stack_resource), _) => nested_stack_resource,
+                (None, Some(logical_id)) => importing_stack.join(logical_id),
+                // The import is in an output, and outputs are evaluated after all resources.
+                (None, None) => continue,
+            };
+            for exporter in &exporters {
+                dependencies.push((importer.clone(), exporter.clone()));
             }
         }
         Ok(dependencies)

@@ -20,20 +20,7 @@ use crate::value::{Piece, Reason, Text};
 impl StackTree<'_> {
     /// Lets the stacks of the tree import each other's exports whose names depend on resources.
     pub(super) fn link_late_names(&mut self) {
-        let mut exports_by_pattern: IndexMap<ExportName, Vec<Export>> = IndexMap::new();
-        for path in self.stacks.keys().filter(|path| !path.is_root()) {
-            for (output, name) in self.computed_names(path, ValueSources::nothing()) {
-                if let Some(pattern) = to_pattern(&name) {
-                    exports_by_pattern
-                        .entry(pattern)
-                        .or_default()
-                        .push(Export { path: path.clone(), output });
-                }
-            }
-        }
-
-        // Different parts of one unknown value get the same placeholder. So a pattern that occurs twice identifies neither export.
-        exports_by_pattern.retain(|_, exports| exports.len() == 1);
+        let exports_by_pattern = self.exports_with_unique_patterns();
         if exports_by_pattern.is_empty() {
             return;
         }
@@ -47,20 +34,39 @@ impl StackTree<'_> {
             self.stacks.keys().filter(|path| !path.is_root()).cloned().collect();
         for path in nested_paths {
             // The check of the tree reports what cannot be evaluated.
-            if let Ok(template) = self.with_patterns(&path) {
+            if let Ok(template) = self.template_with_import_patterns(&path) {
                 self.stacks[&path].template = std::borrow::Cow::Owned(template);
             }
         }
     }
 
+    /// Returns the exports of nested stacks whose names depend on resources. Each pattern in the result has exactly one export.
+    fn exports_with_unique_patterns(&self) -> IndexMap<ExportName, Vec<Export>> {
+        let mut exports_by_pattern: IndexMap<ExportName, Vec<Export>> = IndexMap::new();
+        for path in self.stacks.keys().filter(|path| !path.is_root()) {
+            for (output, name) in self.computed_export_names(path, ValueSources::nothing()) {
+                if let Some(pattern) = to_pattern(&name) {
+                    exports_by_pattern
+                        .entry(pattern)
+                        .or_default()
+                        .push(Export { path: path.clone(), output });
+                }
+            }
+        }
+
+        // Different parts of one unknown value get the same placeholder. So a pattern that occurs twice identifies neither export.
+        exports_by_pattern.retain(|_, exports| exports.len() == 1);
+        exports_by_pattern
+    }
+
     /// Returns the export names of a stack that are computed by expressions, as far as `sources` has the values for them.
     pub(crate) fn known_export_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<ExportName> {
-        let names = self.computed_names(path, sources);
+        let names = self.computed_export_names(path, sources);
         names.iter().filter_map(|(_, name)| name.as_plain()).map(ExportName::from).collect()
     }
 
     /// Returns the outputs whose export names are expressions, each with that name.
-    fn computed_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<(String, Text)> {
+    fn computed_export_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<(String, Text)> {
         let names_in_scope = |scope: &Scope<'_>| {
             let mut names = Vec::new();
             for (output_name, output) in &scope.template.outputs {
@@ -77,12 +83,9 @@ impl StackTree<'_> {
     }
 
     /// Returns a copy of a stack's template in which each import of a late name is replaced by an import of its pattern.
-    fn with_patterns(&self, path: &StackPath) -> Result<Template> {
+    fn template_with_import_patterns(&self, path: &StackPath) -> Result<Template> {
         self.scope(path, ValueSources::nothing(), |scope| {
-            let pattern_for = |argument: &Value| {
-                let pattern = to_pattern(&computed_text(argument, scope)?)?;
-                self.export_of_other_stack(path, &pattern).is_some().then_some(pattern)
-            };
+            let pattern_for = |argument: &Value| self.imported_pattern(path, argument, scope);
 
             let mut template = scope.template.clone();
             for resource in template.resources.values_mut() {
@@ -93,6 +96,14 @@ impl StackTree<'_> {
             }
             Ok(template)
         })
+    }
+
+    /// Returns the pattern of the argument of an `Fn::ImportValue`, if another stack of the tree has an export with that pattern.
+    fn imported_pattern(&self, path: &StackPath, argument: &Value, scope: &Scope<'_>) -> Option<ExportName> {
+        let name = computed_text(argument, scope)?;
+        let pattern = to_pattern(&name)?;
+        let is_exported = self.export_of_other_stack(path, &pattern).is_some();
+        is_exported.then_some(pattern)
     }
 }
 
@@ -108,15 +119,19 @@ fn computed_text(expression: &Value, scope: &Scope<'_>) -> Option<Text> {
 fn to_pattern(name: &Text) -> Option<ExportName> {
     // A name without an unknown part needs no pattern.
     name.unknown()?;
-    let parts = name.pieces().iter().map(|piece| match piece {
-        Piece::Plain(text) => Some(text.clone()),
-        Piece::Unknown(Reason::Pending { address, attribute: None }) => Some(format!("${{{address}}}")),
-        Piece::Unknown(Reason::Pending { address, attribute: Some(attribute) }) => {
-            Some(format!("${{{address}.{attribute}}}"))
-        }
-        Piece::Unknown(_) | Piece::Secret(_) => None,
-    });
-    parts.collect::<Option<String>>().map(ExportName::from)
+
+    let mut parts = Vec::new();
+    for piece in name.pieces() {
+        parts.push(match piece {
+            Piece::Plain(text) => text.clone(),
+            Piece::Unknown(Reason::Pending { address, attribute: None }) => format!("${{{address}}}"),
+            Piece::Unknown(Reason::Pending { address, attribute: Some(attribute) }) => {
+                format!("${{{address}.{attribute}}}")
+            }
+            Piece::Unknown(_) | Piece::Secret(_) => return None,
+        });
+    }
+    Some(ExportName::from(parts.concat()))
 }
 
 /// Replaces the argument of each `Fn::ImportValue` for which `new_name` returns a name.
