@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use super::provenance::fingerprint;
+use crate::address::ResourceAddress;
 use crate::name::{ExportName, ResourceType};
 use crate::references::deleted::DeletedResources;
 use crate::references::exports::References;
