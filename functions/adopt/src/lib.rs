@@ -80,27 +80,6 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     }
 }
 
-/// Adds to an error how to roll back the adoption of the stacks that CloudFormation has not given up yet.
-async fn add_rollback_hint(error: Error, invocation: &Invocation, stacks: &[StackTreeIds]) -> Error {
-    let mut unfinished_names = Vec::new();
-    for stack in stacks {
-        let Some(name) = stack.ids.first().map(|id| stack_name(id)) else { continue };
-        // A stack that cannot be checked counts as not given up.
-        if invocation.cloudformation.has_resources(&stack.region, name).await.unwrap_or(true) {
-            unfinished_names.push(name);
-        }
-    }
-
-    let Some(first_stack) = stacks.first() else { return error };
-    if unfinished_names.is_empty() {
-        return error;
-    }
-
-    let retry_hint = error.hint_text().unwrap_or("start the adoption again").to_owned();
-    let rollback_hint = how_to_roll_back(unfinished_names.iter().copied(), first_stack.region.as_str());
-    error.hint(format!("{retry_hint}; {rollback_hint}")).detail(UNFINISHED_STACKS, unfinished_names)
-}
-
 /// Fails with a list of everything that prevents the adoption.
 async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -> Result<Response> {
     // The survey is what the run has found out about the stacks before it changes anything.
@@ -108,6 +87,7 @@ async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -
     let mut obstacles: Vec<Error> = survey.obstacles.iter().map(Cause::to_error).collect();
     // `survey.texts` are the app's strings with non-ASCII characters, which CloudFormation does not return correctly.
     obstacles.extend(invocation.cloudformation.obstacles_to_retention(&run, stacks, &survey.texts).await?);
+    // This fails if there is any obstacle.
     list_obstacles(obstacles)?;
     Ok(Response { status: Status::Done, run })
 }
@@ -160,13 +140,7 @@ async fn advance_until_done(
         // in a row, the importers must be stacks outside the adoption.
         let all_refused_this_round = refusals.len() == stacks_in_round;
         if all_refused_this_round && all_refused_last_round {
-            let message = format!(
-                "cdkd has adopted the resources, but cannot delete their old CloudFormation stacks, because other stacks \
-                 import from them: {}",
-                refusals.join("; ")
-            );
-            return Err(Error::new(Code::CannotAdopt, message)
-                .hint("run the adoption again, and name the importing stacks too"));
+            return Err(still_imported_error(&refusals));
         }
         all_refused_last_round = all_refused_this_round;
         if invocation.time_left(TIME_MARGIN) < POLL_INTERVAL {
@@ -174,6 +148,15 @@ async fn advance_until_done(
         }
         system::sleep(POLL_INTERVAL).await;
     }
+}
+
+fn still_imported_error(refusals: &[String]) -> Error {
+    let message = format!(
+        "cdkd has adopted the resources, but cannot delete their old CloudFormation stacks, because other stacks \
+         import from them: {}",
+        refusals.join("; ")
+    );
+    Error::new(Code::CannotAdopt, message).hint("run the adoption again, and name the importing stacks too")
 }
 
 /// Deletes a CloudFormation stack and then its nested stacks. Deleting the parent retains the nested stacks, like all
@@ -186,13 +169,16 @@ async fn delete_with_nested_stacks(
 ) -> Result<StackProgress> {
     let Some(root_id) = stack.ids.first() else { return Ok(StackProgress::Done) };
     let key = RecordKey::new(stack_name(root_id).parse()?, stack.region.clone());
-    // The records of the stack and its nested stacks as one record, without changes from the journal.
-    let record = invocation.state.records().tree(&key, &[]).await?.merged();
+    let no_journal_changes = &[];
+    // `merged` combines the records of the stack and its nested stacks into one.
+    let record = invocation.state.records().tree(&key, no_journal_changes).await?.merged();
+
     let mut refusals = Vec::new();
     for (position, stack_id) in stack.ids.iter().enumerate() {
-        // The first id is the root stack. Only its outputs can stay in a proxy stack.
-        let kept_outputs = if position == 0 { stack.kept_outputs.as_slice() } else { &[] };
-        match invocation
+        let is_root = position == 0;
+        // Only the outputs of the root stack can stay in a proxy stack.
+        let kept_outputs = if is_root { stack.kept_outputs.as_slice() } else { &[] };
+        let progress = invocation
             .cloudformation
             .delete_retaining_stack(
                 run,
@@ -202,13 +188,34 @@ async fn delete_with_nested_stacks(
                 kept_outputs,
                 updated_stacks,
             )
-            .await?
-        {
+            .await?;
+        match progress {
             StackProgress::Done => {}
             // Nested stacks may import from each other.
-            StackProgress::Imported(refusal) if position > 0 => refusals.push(refusal),
+            StackProgress::Imported(refusal) if !is_root => refusals.push(refusal),
             progress => return Ok(progress),
         }
     }
     Ok(if refusals.is_empty() { StackProgress::Done } else { StackProgress::Imported(refusals.join("; ")) })
+}
+
+/// Adds to an error how to roll back the adoption of the stacks that CloudFormation has not given up yet.
+async fn add_rollback_hint(error: Error, invocation: &Invocation, stacks: &[StackTreeIds]) -> Error {
+    let mut unfinished_names = Vec::new();
+    for stack in stacks {
+        let Some(name) = stack.ids.first().map(|id| stack_name(id)) else { continue };
+        // A stack that cannot be checked counts as not given up.
+        if invocation.cloudformation.has_resources(&stack.region, name).await.unwrap_or(true) {
+            unfinished_names.push(name);
+        }
+    }
+
+    let Some(first_stack) = stacks.first() else { return error };
+    if unfinished_names.is_empty() {
+        return error;
+    }
+
+    let retry_hint = error.hint_text().unwrap_or("start the adoption again").to_owned();
+    let rollback_hint = how_to_roll_back(unfinished_names.iter().copied(), first_stack.region.as_str());
+    error.hint(format!("{retry_hint}; {rollback_hint}")).detail(UNFINISHED_STACKS, unfinished_names)
 }

@@ -39,38 +39,13 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
     let marker = invocation.assets.read_marker(region).await?;
     let storage = marker.as_ref().map(|marker| &marker.storage);
     refuse_if_used(invocation, region, storage, payload.include_state_bucket).await?;
-    let mut to_delete = Vec::new();
-    let created_by_cdkd = match storage {
-        Some(storage) => invocation.assets.made_storage(region, storage).await?,
-        None => MadeStorage::default(),
+
+    let region_storage = match storage {
+        Some(storage) => Some(RegionStorage::inspect(invocation, region, storage).await?),
+        None => None,
     };
-
-    // A region may also have a bucket to which the handlers of custom resources send their responses.
-    let responses_bucket_name =
-        if storage.is_some() { invocation.settings.responses_bucket(region) } else { None };
-    let responses_bucket =
-        match responses_bucket_name.as_deref().map(|name| Bucket::for_responses(invocation, name, region)) {
-            Some(bucket) if bucket.is_own().await? => Some(bucket),
-            _ => None,
-        };
-
-    // Describe what has to be deleted.
-    if let Some(storage) = storage {
-        if responses_bucket.is_some() {
-            to_delete.extend(responses_bucket_name.iter().map(|name| format!("the bucket {name}")));
-        }
-
-        if created_by_cdkd.bucket {
-            to_delete.push(format!("the asset bucket {} with all its objects", storage.bucket));
-        }
-        if created_by_cdkd.repository {
-            to_delete.push(format!("the repository {} with its images", storage.repository));
-        }
-        to_delete.push(format!("the marker that switches asset storage on for {region}"));
-    }
-
-    let kept_storage_sentence =
-        storage.map(|storage| sentence_about_kept_storage(created_by_cdkd, storage)).unwrap_or_default();
+    let mut to_delete = region_storage.as_ref().map(RegionStorage::describe_deletes).unwrap_or_default();
+    let kept_storage_sentence = region_storage.as_ref().map(RegionStorage::describe_kept).unwrap_or_default();
     if payload.include_state_bucket {
         to_delete.push(format!("the state bucket {} with all versions", invocation.settings.state_bucket));
     }
@@ -88,41 +63,226 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
     }
 
     // Emptying a large bucket may take several invocations.
-    let has_time = || !invocation.time_left(TIME_MARGIN).is_zero();
-    let unfinished_response = || {
-        Ok(
-            json!({ "message": "Not done yet: invoke the function again with the same payload.", "done": false, "would": to_delete }),
-        )
-    };
+    if let Some(region_storage) = &region_storage
+        && region_storage.delete().await? == Deletion::OutOfTime
+    {
+        return Ok(unfinished_response(&to_delete));
+    }
+    if payload.include_state_bucket
+        && empty_and_delete(invocation, &state_bucket).await? == Deletion::OutOfTime
+    {
+        return Ok(unfinished_response(&to_delete));
+    }
+    Ok(
+        json!({ "message": format!("Deleted: {}.{kept_storage_sentence}", to_delete.join(", ")), "done": true, "deleted": to_delete }),
+    )
+}
 
-    if let Some(storage) = storage {
-        let asset_bucket = invocation.assets.bucket(&storage.bucket, region);
-        // The asset bucket is deleted only if cdkd has created it, and it still exists.
-        let asset_bucket = (created_by_cdkd.bucket && asset_bucket.exists().await?).then_some(asset_bucket);
-        for bucket in responses_bucket.into_iter().chain(asset_bucket) {
-            // `empty` deletes the objects, and returns `false` if the time ran out first.
-            if !bucket.empty(has_time).await? {
-                return unfinished_response();
+fn unfinished_response(to_delete: &[String]) -> Value {
+    let message = "Not done yet: invoke the function again with the same payload.";
+    json!({ "message": message, "done": false, "would": to_delete })
+}
+
+/// How a deletion has ended.
+#[derive(PartialEq, Eq)]
+enum Deletion {
+    Done,
+    OutOfTime,
+}
+
+/// The asset storage of one region, and which of its parts cdkd may delete.
+struct RegionStorage<'a> {
+    invocation: &'a Invocation,
+    region: &'a Region,
+    storage: &'a Storage,
+    created_by_cdkd: MadeStorage,
+    /// The bucket to which the handlers of custom resources send their responses, if the account has one in the region.
+    responses_bucket: Option<String>,
+}
+
+impl<'a> RegionStorage<'a> {
+    async fn inspect(invocation: &'a Invocation, region: &'a Region, storage: &'a Storage) -> Result<Self> {
+        let created_by_cdkd = invocation.assets.made_storage(region, storage).await?;
+        let mut responses_bucket = None;
+        if let Some(name) = invocation.settings.responses_bucket(region) {
+            let is_own = Bucket::for_responses(invocation, &name, region).is_own().await?;
+            if is_own {
+                responses_bucket = Some(name);
             }
-            bucket.delete().await?;
+        }
+        Ok(Self { invocation, region, storage, created_by_cdkd, responses_bucket })
+    }
+
+    /// Describes each thing that [`Self::delete`] deletes.
+    fn describe_deletes(&self) -> Vec<String> {
+        let Self { region, storage, .. } = self;
+        let mut descriptions = Vec::new();
+        if let Some(name) = &self.responses_bucket {
+            descriptions.push(format!("the bucket {name}"));
+        }
+        if self.created_by_cdkd.bucket {
+            descriptions.push(format!("the asset bucket {} with all its objects", storage.bucket));
+        }
+        if self.created_by_cdkd.repository {
+            descriptions.push(format!("the repository {} with its images", storage.repository));
+        }
+        descriptions.push(format!("the marker that switches asset storage on for {region}"));
+        descriptions
+    }
+
+    /// Returns a sentence that names the storage that is kept, or an empty text if there is none.
+    fn describe_kept(&self) -> String {
+        let mut kept = Vec::new();
+        if !self.created_by_cdkd.bucket {
+            kept.push(format!("the bucket {}", self.storage.bucket));
+        }
+        if !self.created_by_cdkd.repository {
+            kept.push(format!("the repository {}", self.storage.repository));
+        }
+        if kept.is_empty() {
+            return String::new();
+        }
+        format!(
+            " This storage is kept with all its contents, because cdkd did not create it: {}.",
+            kept.join(", ")
+        )
+    }
+
+    /// Deletes the buckets, then the repository, and last the marker.
+    async fn delete(&self) -> Result<Deletion> {
+        let Self { invocation, region, storage, created_by_cdkd, .. } = *self;
+        let mut buckets = Vec::new();
+        if let Some(name) = &self.responses_bucket {
+            buckets.push(Bucket::for_responses(invocation, name, region));
+        }
+        let asset_bucket = invocation.assets.bucket(&storage.bucket, region);
+        if created_by_cdkd.bucket && asset_bucket.exists().await? {
+            buckets.push(asset_bucket);
+        }
+        for bucket in &buckets {
+            if empty_and_delete(invocation, bucket).await? == Deletion::OutOfTime {
+                return Ok(Deletion::OutOfTime);
+            }
         }
 
         if created_by_cdkd.repository {
             Repository::new(&invocation.assets, &storage.repository, region).delete().await?;
         }
-        // Deletes all versions of the marker. `false` means that the current version is not kept either.
-        invocation.aws.store.purge(&invocation.settings.state_bucket, &marker::key(region), false).await?;
-    }
 
-    if payload.include_state_bucket {
-        if !state_bucket.empty(has_time).await? {
-            return unfinished_response();
-        }
-        state_bucket.delete().await?;
+        let state_bucket = &invocation.settings.state_bucket;
+        let keeps_current_version = false;
+        invocation.aws.store.purge(state_bucket, &marker::key(region), keeps_current_version).await?;
+        Ok(Deletion::Done)
     }
-    Ok(
-        json!({ "message": format!("Deleted: {}.{kept_storage_sentence}", to_delete.join(", ")), "done": true, "deleted": to_delete }),
-    )
+}
+
+async fn empty_and_delete(invocation: &Invocation, bucket: &Bucket<'_>) -> Result<Deletion> {
+    let has_time = || !invocation.time_left(TIME_MARGIN).is_zero();
+    let is_empty = bucket.empty(has_time).await?;
+    if !is_empty {
+        return Ok(Deletion::OutOfTime);
+    }
+    bucket.delete().await?;
+    Ok(Deletion::Done)
+}
+
+/// Fails while something may still need the storage: a record or a CloudFormation stack that names it, an unreadable
+/// record, or a run in progress. With `deletes_state_bucket`, any record and any other region's asset storage also
+/// prevent the delete.
+async fn refuse_if_used(
+    invocation: &Invocation,
+    region: &Region,
+    storage: Option<&Storage>,
+    deletes_state_bucket: bool,
+) -> Result<()> {
+    let bucket = &invocation.settings.state_bucket;
+
+    // Records under every prefix count, because two installations may share the bucket and the storage.
+    let all_objects = invocation.aws.store.list(bucket, "").await?;
+    let keys_ending_with = |suffix: &str| -> Vec<String> {
+        let keys = all_objects.iter().map(|object| object.key.as_str());
+        keys.filter(|key| key.ends_with(suffix)).map(str::to_owned).collect()
+    };
+
+    refuse_if_locked(region, &keys_ending_with("/lock.json"))?;
+
+    let record_keys = keys_ending_with("/state.json");
+    if deletes_state_bucket {
+        refuse_if_any_record(region, &record_keys)?;
+        refuse_if_other_regions_have_storage(invocation, region).await?;
+    }
+    if let Some(storage) = storage {
+        refuse_if_records_use_storage(invocation, region, &record_keys, storage).await?;
+        refuse_if_cloudformation_uses_storage(invocation, region, storage).await?;
+    }
+    Ok(())
+}
+
+fn refuse_if_locked(region: &Region, lock_keys: &[String]) -> Result<()> {
+    if lock_keys.is_empty() {
+        return Ok(());
+    }
+    let shown_names = first_names(lock_keys);
+    let message = format!(
+        "the storage cannot be deleted while stacks are locked by a deploy or destroy: {}",
+        shown_names.join(", ")
+    );
+    let hint = format!(
+        "wait until the stacks are unlocked, and run this command again; {} shows who has locked them",
+        NextCommand::status()
+    );
+    Err(in_use_error(region, message, shown_names, &hint))
+}
+
+fn refuse_if_any_record(region: &Region, record_keys: &[String]) -> Result<()> {
+    if record_keys.is_empty() {
+        return Ok(());
+    }
+    let shown_names = first_names(record_keys);
+    let message = format!(
+        "the state bucket cannot be deleted, because it still holds the state of {}: {}",
+        several(record_keys.len(), "stack"),
+        shown_names.join(", ")
+    );
+    let hint = format!("destroy these stacks first; {} lists them", NextCommand::status());
+    Err(in_use_error(region, message, shown_names, &hint))
+}
+
+async fn refuse_if_other_regions_have_storage(invocation: &Invocation, region: &Region) -> Result<()> {
+    let other_regions = regions_with_markers(invocation).await?.into_iter().filter(|other| other != region);
+    let other_regions: Vec<String> = other_regions.map(|other| other.to_string()).collect();
+    let Some(first_region) = other_regions.first() else { return Ok(()) };
+
+    let message = format!(
+        "the state bucket cannot be deleted while other regions still have asset storage: {}",
+        other_regions.join(", ")
+    );
+    let hint = format!(
+        "destroy the storage of each region first, beginning with {}",
+        NextCommand::destroy_bootstrap(first_region)
+    );
+    Err(in_use_error(region, message, other_regions, &hint))
+}
+
+async fn refuse_if_records_use_storage(
+    invocation: &Invocation,
+    region: &Region,
+    record_keys: &[String],
+    storage: &Storage,
+) -> Result<()> {
+    let records_using_storage = records_that_may_use(invocation, record_keys, storage).await?;
+    if records_using_storage.is_empty() {
+        return Ok(());
+    }
+    let shown_names = first_names(&records_using_storage);
+    let message = format!(
+        "nothing was deleted, because {} may still use the asset storage of {region}: {}",
+        several(records_using_storage.len(), "stack"),
+        shown_names.join(", ")
+    );
+    let hint = "deploy these stacks with `--use-cdk-bootstrap-assets` (`useCdkBootstrapAssets` in the input of the execution), which moves \
+         their assets to the storage of `cdk bootstrap`; or destroy the stacks";
+    Err(in_use_error(region, message, shown_names, hint))
 }
 
 /// Returns the keys of the records that mention the storage, or that cannot be parsed.
@@ -148,125 +308,32 @@ async fn records_that_may_use(
     Ok(keys_of_possible_users)
 }
 
-/// Returns a sentence that names the storage that is kept, or an empty text if there is none.
-fn sentence_about_kept_storage(created_by_cdkd: MadeStorage, storage: &Storage) -> String {
-    let bucket = (!created_by_cdkd.bucket).then(|| format!("the bucket {}", storage.bucket));
-    let repository = (!created_by_cdkd.repository).then(|| format!("the repository {}", storage.repository));
-    let kept: Vec<String> = bucket.into_iter().chain(repository).collect();
-    match kept.as_slice() {
-        [] => String::new(),
-        kept => format!(
-            " This storage is kept with all its contents, because cdkd did not create it: {}.",
-            kept.join(", ")
-        ),
-    }
-}
-
-/// Fails while something may still need the storage: a record or a CloudFormation stack that names it, an unreadable
-/// record, or a run in progress. With `deletes_state_bucket`, any record and any other region's asset storage also
-/// prevent the delete.
-async fn refuse_if_used(
+async fn refuse_if_cloudformation_uses_storage(
     invocation: &Invocation,
     region: &Region,
-    storage: Option<&Storage>,
-    deletes_state_bucket: bool,
+    storage: &Storage,
 ) -> Result<()> {
-    let bucket = &invocation.settings.state_bucket;
-    let refuse = |message: String, blockers: Vec<String>, hint: &str| {
-        Err(Error::new(Code::AssetStorageInUse, message)
-            .hint(hint)
-            .detail("region", region.as_str())
-            .detail("by", blockers))
-    };
-
-    // Records under every prefix count, because two installations may share the bucket and the storage.
-    let all_objects = invocation.aws.store.list(bucket, "").await?;
-    let keys_ending_with = |suffix: &str| -> Vec<String> {
-        let keys = all_objects.iter().map(|object| object.key.as_str());
-        keys.filter(|key| key.ends_with(suffix)).map(str::to_owned).collect()
-    };
-
-    let lock_keys = keys_ending_with("/lock.json");
-    if !lock_keys.is_empty() {
-        let shown_names = lock_keys.iter().take(MAX_NAMES_IN_REFUSAL).cloned().collect::<Vec<_>>();
-        return refuse(
-            format!(
-                "the storage cannot be deleted while stacks are locked by a deploy or destroy: {}",
-                shown_names.join(", ")
-            ),
-            shown_names,
-            &format!(
-                "wait until the stacks are unlocked, and run this command again; {} shows who has locked \
-                them",
-                NextCommand::status()
-            ),
-        );
+    let cloudformation_stacks = invocation.cloudformation.users_of(region, storage).await?;
+    if cloudformation_stacks.is_empty() {
+        return Ok(());
     }
+    let shown_names: Vec<String> = cloudformation_stacks.into_keys().take(MAX_NAMES_IN_REFUSAL).collect();
+    let message = format!(
+        "nothing was deleted, because CloudFormation stacks still refer to the asset storage of {region}: {}",
+        shown_names.join(", ")
+    );
+    let hint = "deploy these stacks with `cdk deploy`, which moves their assets to the storage of `cdk bootstrap`; then \
+         run this command again";
+    Err(in_use_error(region, message, shown_names, hint))
+}
 
-    let record_keys = keys_ending_with("/state.json");
-    if deletes_state_bucket && !record_keys.is_empty() {
-        let shown_names = record_keys.iter().take(MAX_NAMES_IN_REFUSAL).cloned().collect::<Vec<_>>();
-        return refuse(
-            format!(
-                "the state bucket cannot be deleted, because it still holds the state of {}: {}",
-                several(record_keys.len(), "stack"),
-                shown_names.join(", ")
-            ),
-            shown_names,
-            &format!("destroy these stacks first; {} lists them", NextCommand::status()),
-        );
-    }
+fn first_names(names: &[String]) -> Vec<String> {
+    names.iter().take(MAX_NAMES_IN_REFUSAL).cloned().collect()
+}
 
-    if deletes_state_bucket {
-        let other_regions =
-            regions_with_markers(invocation).await?.into_iter().filter(|other| other != region);
-        let other_regions: Vec<String> = other_regions.map(|other| other.to_string()).collect();
-        if let Some(first_region) = other_regions.first() {
-            let hint = format!(
-                "destroy the storage of each region first, beginning with {}",
-                NextCommand::destroy_bootstrap(first_region)
-            );
-            return refuse(
-                format!(
-                    "the state bucket cannot be deleted while other regions still have asset storage: {}",
-                    other_regions.join(", ")
-                ),
-                other_regions,
-                &hint,
-            );
-        }
-    }
-
-    let Some(storage) = storage else { return Ok(()) };
-    let records_using_storage = records_that_may_use(invocation, &record_keys, storage).await?;
-    if records_using_storage.is_empty() {
-        let cloudformation_stacks = invocation.cloudformation.users_of(region, storage).await?;
-        let shown_names: Vec<String> = cloudformation_stacks.into_keys().take(MAX_NAMES_IN_REFUSAL).collect();
-        if shown_names.is_empty() {
-            return Ok(());
-        }
-
-        let message = format!(
-            "nothing was deleted, because CloudFormation stacks still refer to the asset storage of {region}: {}",
-            shown_names.join(", ")
-        );
-        return refuse(
-            message,
-            shown_names,
-            "deploy these stacks with `cdk deploy`, which moves their assets to the storage of `cdk bootstrap`; then \
-             run this command again",
-        );
-    }
-
-    let shown_names = records_using_storage.iter().take(MAX_NAMES_IN_REFUSAL).cloned().collect::<Vec<_>>();
-    refuse(
-        format!(
-            "nothing was deleted, because {} may still use the asset storage of {region}: {}",
-            several(records_using_storage.len(), "stack"),
-            shown_names.join(", ")
-        ),
-        shown_names,
-        "deploy these stacks with `--use-cdk-bootstrap-assets` (`useCdkBootstrapAssets` in the input of the execution), which moves \
-         their assets to the storage of `cdk bootstrap`; or destroy the stacks",
-    )
+fn in_use_error(region: &Region, message: String, blockers: Vec<String>, hint: &str) -> Error {
+    Error::new(Code::AssetStorageInUse, message)
+        .hint(hint)
+        .detail("region", region.as_str())
+        .detail("by", blockers)
 }

@@ -10,7 +10,7 @@ use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::error::Cause;
-use cdkd_core::name::Region;
+use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::revision::lost::without_state_bucket;
 use cdkd_core::{Code, Error, Result};
 use futures::stream::{self, StreamExt as _};
@@ -36,27 +36,9 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
     };
 
     let listed_records = invocation.catalog.list().await?.records;
-    let reads = listed_records.iter().map(|(key, _)| async move {
-        let object = invocation.aws.store.get(&settings.state_bucket, &key.state(&settings.prefix)).await;
-        (key, object)
-    });
-    let mut reads = stream::iter(reads).buffer_unordered(MAX_CONCURRENT_READS);
-
-    let mut count_by_version: BTreeMap<String, u64> = BTreeMap::new();
-    let mut unreadable: Vec<String> = Vec::new();
-    while let Some((key, object)) = reads.next().await {
-        let Some(object) = object? else { continue };
-        match serde_json::from_slice::<Value>(&object.body) {
-            // A record of version 1 does not say its version.
-            Ok(Value::Object(record)) => {
-                let version = record.get("version").and_then(Value::as_u64).unwrap_or(1);
-                *count_by_version.entry(version.to_string()).or_default() += 1;
-            }
-            _ => unreadable.push(key.to_string()),
-        }
-    }
-    unreadable.sort();
-    unreadable.truncate(MAX_UNREADABLE_LISTED);
+    let record_keys = listed_records.iter().map(|(key, _)| key).collect();
+    let RecordVersions { count_by_version, unreadable } =
+        count_record_versions(invocation, record_keys).await?;
     let regions = describe_regions(invocation).await?;
     let info = StorageInfo {
         message: asset_storage_summary(&regions),
@@ -77,6 +59,39 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
     Ok(json!(info))
 }
 
+struct RecordVersions {
+    count_by_version: BTreeMap<String, u64>,
+    /// The first keys, in sorted order, of the records that cannot be parsed.
+    unreadable: Vec<String>,
+}
+
+/// Reads the records, and counts them by the version of their format.
+async fn count_record_versions(invocation: &Invocation, keys: Vec<&RecordKey>) -> Result<RecordVersions> {
+    let settings = &invocation.settings;
+    let reads = keys.into_iter().map(|key| async move {
+        let object = invocation.aws.store.get(&settings.state_bucket, &key.state(&settings.prefix)).await;
+        (key, object)
+    });
+    let mut reads = stream::iter(reads).buffer_unordered(MAX_CONCURRENT_READS);
+
+    let mut count_by_version: BTreeMap<String, u64> = BTreeMap::new();
+    let mut unreadable: Vec<String> = Vec::new();
+    while let Some((key, object)) = reads.next().await {
+        let Some(object) = object? else { continue };
+        match serde_json::from_slice::<Value>(&object.body) {
+            // A record of version 1 does not say its version.
+            Ok(Value::Object(record)) => {
+                let version = record.get("version").and_then(Value::as_u64).unwrap_or(1);
+                *count_by_version.entry(version.to_string()).or_default() += 1;
+            }
+            _ => unreadable.push(key.to_string()),
+        }
+    }
+    unreadable.sort();
+    unreadable.truncate(MAX_UNREADABLE_LISTED);
+    Ok(RecordVersions { count_by_version, unreadable })
+}
+
 fn asset_storage_summary(regions: &[RegionInfo]) -> String {
     let names: Vec<&str> = regions.iter().map(|region_info| region_info.region.as_str()).collect();
     match names.as_slice() {
@@ -94,7 +109,6 @@ pub(crate) async fn regions_with_markers(invocation: &Invocation) -> Result<Vec<
 }
 
 /// Describes each region that has a marker. An error in one region becomes part of that region's description.
-/// Describes each region that has a marker.
 async fn describe_regions(invocation: &Invocation) -> Result<Vec<RegionInfo>> {
     let mut regions = Vec::new();
     for region in regions_with_markers(invocation).await? {

@@ -49,6 +49,12 @@ pub(crate) struct Payload {
     include_state_bucket: bool,
 }
 
+impl Payload {
+    fn wants_asset_storage(&self) -> bool {
+        self.assets != Some(false) && !self.use_cdk_bootstrap_assets
+    }
+}
+
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Action {
@@ -61,14 +67,25 @@ enum Action {
 /// Handles one request. The module documentation describes the input.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let warnings = check_fields(&payload, &forms::BOOTSTRAP)?;
-    let mut payload: Payload = parse_payload(payload, "bootstrap")
+    let payload: Payload = parse_payload(payload, "bootstrap")
         .map_err(|error| error.hint("`action` is `create`, `info` or `destroy`"))?;
-    if payload.use_cdk_bootstrap_assets {
-        payload.assets = Some(false);
-    }
 
-    let region: Region =
-        payload.region.as_deref().map_or_else(|| Ok(invocation.settings.region.clone()), str::parse)?;
+    let region = target_region(&payload, &invocation)?;
+
+    let response = match payload.action {
+        Action::Create => create(&payload, &invocation, &region).await,
+        Action::Info => info::info(&invocation).await,
+        Action::Destroy => destroy::destroy(&payload, &invocation, &region).await,
+    }?;
+    Ok(with_warnings(response, &warnings))
+}
+
+/// Returns the region that the payload names, or else the region of the installation.
+fn target_region(payload: &Payload, invocation: &Invocation) -> Result<Region> {
+    let region: Region = match &payload.region {
+        Some(name) => name.parse()?,
+        None => invocation.settings.region.clone(),
+    };
     if region.partition() != invocation.settings.region.partition() {
         return Err(Error::new(
             Code::InvalidInput,
@@ -79,13 +96,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         )
         .hint("install cdkd in that partition"));
     }
-
-    let response = match payload.action {
-        Action::Create => create(&payload, &invocation, &region).await,
-        Action::Info => info::info(&invocation).await,
-        Action::Destroy => destroy::destroy(&payload, &invocation, &region).await,
-    }?;
-    Ok(with_warnings(response, &warnings))
+    Ok(region)
 }
 
 /// Creates the state bucket and, unless the payload switches it off, the asset storage.
@@ -96,21 +107,13 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     // This call only checks the names, without a marker (`None`), so that invalid ones are refused before any AWS call.
     // The second call below refuses names that contradict the marker, before anything is created.
     choose_storage(None, requested_bucket, requested_repository, account, region)?;
-    let has_asset_options =
-        payload.asset_bucket.is_some() || payload.container_repo.is_some() || payload.blob_mounting;
-    if payload.assets == Some(false) && has_asset_options {
-        return Err(Error::new(
-            Code::InvalidInput,
-            "the payload switches asset storage off with `assets: false`, but also has a name or a setting for that storage",
-        )
-        .hint("remove `assetBucket`, `containerRepo` and `blobMounting` from the payload; or remove `assets` to create the storage"));
-    }
+    refuse_contradicting_options(payload)?;
 
     let state_bucket = Bucket::for_state(invocation).await?;
     let has_state_bucket = state_bucket.exists().await?;
     let marker = if has_state_bucket { invocation.assets.read_marker(region).await? } else { None };
     let storage = choose_storage(marker.as_ref(), requested_bucket, requested_repository, account, region)?;
-    if payload.assets != Some(false) {
+    if payload.wants_asset_storage() {
         check_not_reserved(&storage, &invocation.settings.reserved_buckets())?;
     }
 
@@ -129,7 +132,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
         "settings": bucket_settings,
     });
 
-    if payload.assets == Some(false) {
+    if !payload.wants_asset_storage() {
         if payload.use_cdk_bootstrap_assets && marker.is_none() {
             // Records that the region keeps the storage of `cdk bootstrap`.
             invocation.assets.opt_out(region).await?;
@@ -143,6 +146,19 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     response["assets"] = create_asset_storage(payload, invocation, region, &storage, marker).await?;
     response["message"] = json!(asset_storage_is_on_message(region, &storage));
     Ok(response)
+}
+
+fn refuse_contradicting_options(payload: &Payload) -> Result<()> {
+    let has_asset_options =
+        payload.asset_bucket.is_some() || payload.container_repo.is_some() || payload.blob_mounting;
+    if !payload.wants_asset_storage() && has_asset_options {
+        return Err(Error::new(
+            Code::InvalidInput,
+            "the payload switches asset storage off with `assets: false`, but also has a name or a setting for that storage",
+        )
+        .hint("remove `assetBucket`, `containerRepo` and `blobMounting` from the payload; or remove `assets` to create the storage"));
+    }
+    Ok(())
 }
 
 /// Creates the bucket and the repository, and then the marker that names them.
@@ -199,7 +215,7 @@ async fn preview_create(
     if !has_state_bucket {
         planned_actions.push(format!("create the state bucket {}", invocation.settings.state_bucket));
     }
-    if payload.assets != Some(false) {
+    if payload.wants_asset_storage() {
         if !invocation.assets.bucket(&storage.bucket, region).exists().await? {
             planned_actions.push(format!("create the asset bucket {}", storage.bucket));
         }
@@ -207,6 +223,7 @@ async fn preview_create(
         if !Repository::new(&invocation.assets, &storage.repository, region).exists().await? {
             planned_actions.push(format!("create the repository {}", storage.repository));
         }
+        // An error may mean that another account owns the bucket. A create then goes on without it.
         if let Some(name) = invocation.settings.responses_bucket(region)
             && Bucket::for_responses(invocation, &name, region).exists().await.is_ok_and(|exists| !exists)
         {

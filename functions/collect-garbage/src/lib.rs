@@ -99,15 +99,14 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     used_hashes.extend(invocation.cloudformation.users_of(&region, storage).await?.into_values().flatten());
     let protection = Protection { used: &used_hashes, keep: &payload.keep, older_than, now };
     let reasons_to_keep: Vec<Option<Reason>> = assets.iter().map(|asset| protection.reason(asset)).collect();
-    let unused: Vec<&StoredAsset> = assets
-        .iter()
-        .zip(&reasons_to_keep)
-        .filter(|(_, reason)| reason.is_none())
-        .map(|(asset, _)| asset)
-        .collect();
+    let mut unused = Vec::new();
+    for (asset, reason_to_keep) in assets.iter().zip(&reasons_to_keep) {
+        if reason_to_keep.is_none() {
+            unused.push(asset);
+        }
+    }
 
-    // An asset with a reason is protected. Each other asset gets a verdict here, which is a `Reason` too: marked, due (marked a
-    // day ago or earlier) or deleted.
+    // Each unused asset gets a verdict, which is a `Reason` too: marked, due (marked at least a day ago) or deleted.
     let verdicts = if payload.dry_run {
         invocation.garbage.read_marks(&region).await?.update(&names(&unused), now)
     } else {
@@ -161,7 +160,7 @@ async fn mark_and_delete(
     margin: Duration,
 ) -> Result<Vec<Reason>> {
     let unused_names = names(unused);
-    let mut undeleted_images = BTreeSet::new();
+    let mut undeleted_images: BTreeSet<String> = BTreeSet::new();
     loop {
         // Each round updates the marks, and deletes one batch of the assets that are due. When time is short, the
         // batch is empty, which ends the loop.
@@ -181,32 +180,29 @@ async fn mark_and_delete(
             })
             .await?;
         if batch.is_empty() {
-            let verdicts = unused_names.iter().zip(verdicts);
-
-            // An image that is still there is marked again by the next invocation.
-            return Ok(verdicts
-                .map(
-                    |(name, verdict)| if undeleted_images.contains(*name) { Reason::Marked } else { verdict },
-                )
-                .collect());
+            // An image that could not be deleted counts as marked, because the next invocation marks it again.
+            for (name, verdict) in unused_names.iter().zip(&mut verdicts) {
+                if undeleted_images.contains(*name) {
+                    *verdict = Reason::Marked;
+                }
+            }
+            return Ok(verdicts);
         }
 
         let deletion = delete_assets(invocation, region, storage, &batch);
-        undeleted_images.extend(system::timeout(DELETE_TIMEOUT, deletion).await.map_err(|_| {
-            Error::new(
-                Code::ServiceUnavailable,
-                format!(
-                    "the deletion of {} unused assets in {region} did not finish \
-                in time",
-                    batch.len()
-                ),
-            )
-            .hint(
-                "no action is needed: the next garbage collection finds the remaining assets again, and \
-                 one that runs at least a day after that deletes them",
-            )
-        })??);
+        let Ok(outcome) = system::timeout(DELETE_TIMEOUT, deletion).await else {
+            return Err(deletion_timeout_error(region, batch.len()));
+        };
+        undeleted_images.extend(outcome?);
     }
+}
+
+fn deletion_timeout_error(region: &Region, asset_count: usize) -> Error {
+    let message = format!("the deletion of {asset_count} unused assets in {region} did not finish in time");
+    Error::new(Code::ServiceUnavailable, message).hint(
+        "no action is needed: the next garbage collection finds the remaining assets again, and \
+         one that runs at least a day after that deletes them",
+    )
 }
 
 /// Deletes assets. Returns the names of the images that have to stay for now.
@@ -219,8 +215,17 @@ async fn delete_assets(
     let (images, objects): (Vec<&StoredAsset>, Vec<_>) = assets.iter().partition(|asset| asset.is_image);
     let objects = names(&objects);
     invocation.aws.store.remove_objects(&storage.bucket, &objects).await?;
-    // Remove the objects from the index of published assets, which would otherwise grow forever. Images are too few
-    // to matter.
+    remove_from_published_index(invocation, storage, &objects).await?;
+    Repository::new(&invocation.assets, &storage.repository, region).delete_images(&names(&images)).await
+}
+
+/// Removes deleted objects from the index of published assets, which would otherwise grow forever. Images are too few
+/// to matter.
+async fn remove_from_published_index(
+    invocation: &Invocation,
+    storage: &Storage,
+    objects: &[&str],
+) -> Result<()> {
     let index_key = PublishedAssets::object_key(&storage.bucket);
     let remove_from_index = async |index: Option<&[u8]>| {
         let Some(before) = index.map(PublishedAssets::parse) else { return Ok(None) };
@@ -229,7 +234,7 @@ async fn delete_assets(
         Ok((after != before).then(|| after.to_bytes()))
     };
     invocation.aws.store.change(&invocation.settings.runs_bucket, &index_key, remove_from_index).await?;
-    Repository::new(&invocation.assets, &storage.repository, region).delete_images(&names(&images)).await
+    Ok(())
 }
 
 /// Writes the report, and returns a summary of it.
@@ -242,10 +247,9 @@ async fn write_report(
 ) -> Result<Value> {
     let counts = count(assets.iter().zip(reasons.iter().copied()));
     let count_with_reason = |reason: Reason| counts.get(&reason).map_or(0, |count| count.assets);
-    let deleted = count_with_reason(Reason::Deleted);
+    let deleted = several(count_with_reason(Reason::Deleted), "asset");
     let due = count_with_reason(Reason::Due);
     let marked = count_with_reason(Reason::Marked);
-    let deleted = several(deleted, "asset");
     let done = payload.dry_run || due == 0;
     let message = if payload.dry_run {
         let due = several(due, "asset");
@@ -269,14 +273,9 @@ async fn write_report(
         reason: *reason,
     });
 
+    let report = Report { region, dry_run: payload.dry_run, counts: &counts, assets: entries.collect() };
     let report_key = format!("garbage/{region}/{}.json", invocation.request_id);
-    invocation
-        .runs
-        .write_json(
-            &report_key,
-            &Report { region, dry_run: payload.dry_run, counts: &counts, assets: entries.collect() },
-        )
-        .await?;
+    invocation.runs.write_json(&report_key, &report).await?;
     Ok(
         json!({ "message": message, "done": done, "dryRun": payload.dry_run, "counts": counts, "report": report_key }),
     )

@@ -16,11 +16,13 @@ use cdkd_core::provider::single_resource_stack::deleted_by_hand;
 use cdkd_core::stack_plan::changes::snapshots::{marked_for_renewal, published_function, showing};
 use cdkd_core::stack_plan::live::compare::changed_properties;
 use cdkd_core::stack_plan::live::owners::accept_items;
+use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::state::{Change, Deploy, Record, ResourceState};
 use cdkd_core::{Result, schema};
+use serde_json::Value;
 
-use crate::check::{Checker, observed_of, resources};
-use crate::findings::Seen;
+use crate::check::{Checker, observed_of, split_resources};
+use crate::findings::{Findings, ReadOutcome};
 use crate::reading::StackReading;
 
 /// Accepts the drift of all resources of a stack. The resources are read again under the lock, because a deploy may
@@ -33,121 +35,40 @@ pub(crate) async fn accept(checker: &Checker<'_>) -> Result<()> {
 /// Reads the resources, updates the record, and saves the observations. The caller holds the stack's lock.
 async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let mut records = session.record().await?;
-    let (resources, _) = resources(&records.record, checker.account(), &checker.key.region);
-    let (mut observations, _) = checker.read_observations().await?;
+    let resources = split_resources(&records.record, checker.account(), &checker.key.region).readable;
+    let (mut observations, _etag) = checker.read_observations().await?;
     let other_stacks = OtherStacks::new(checker.invocation);
     let reading = StackReading::begin(checker, &records.record, &observations).await;
-    let seen = reading.see_all(&resources, &other_stacks).await;
+    let outcomes = reading.read_and_compare_all(&resources, &other_stacks).await;
     drop(reading);
 
-    // Lambda versions and API deployments that keep an old secret value or hand-patched code until they are replaced.
-    let mut snapshots_to_renew: Vec<ResourceAddress> = Vec::new();
+    let mut new_states = NewStates::new(&records.record);
     let mut live_models = Vec::new();
-    // The resource states that change, or `None` for a resource that does not exist any more.
-    let mut new_states: BTreeMap<&ResourceAddress, Option<ResourceState>> = BTreeMap::new();
-
-    // Work out the new state of each resource that has drifted. `resources` has an entry for each part, so an entry starts from
-    // the state that earlier parts have left in `new_states`.
-    for (resource, seen) in resources.iter().zip(seen) {
-        let id = &resource.address;
-        let state_so_far = || new_states.get(id).cloned().unwrap_or_else(|| records.record.resource(id));
-        match seen {
-            Seen::Deleted => {
-                let mut state = state_so_far();
-
-                // A resource in a CloudFormation stack of its own stays on record, because that stack still exists. Its state
-                // loses the updatable properties, so that the next deploy sees a change and creates the resource again.
-                if let Some(state) = state.as_mut().filter(|state| state.stack().is_some()) {
-                    let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-                    if let Some(remaining_properties) = deleted_by_hand(&schema, state.properties().clone()) {
-                        state.set_properties(remaining_properties);
-                        new_states.insert(id, Some(state.clone()));
-                    }
-                    continue;
-                }
-                if let Some(state) = &mut state {
-                    state.remove_part(&resource.identifier, &resource.type_name);
-                    // This mark matters only if other parts remain, because the state is dropped otherwise. Every part has this
-                    // property.
-                    state.add_changed_by_hand(["PolicyDocument"]);
-                }
-                // A resource that cdkd deploys in parts stays on record with those that exist.
-                let has_remaining_parts = |state: &ResourceState| {
-                    !resource.part.is_empty() && !state.cloud_control_parts().is_empty()
-                };
-                new_states.insert(id, state.filter(has_remaining_parts));
-            }
-            Seen::Exists(findings) => {
-                // `drifted` are the differences from the deployed properties. `outdated_properties` names the properties that still have
-                // the old value of a rotated secret.
-                let drifted = &findings.differences.deployed;
-                let mut outdated_properties: Vec<String> =
-                    findings.outdated.iter().map(|text| text.source.property()).collect();
-                if !outdated_properties.is_empty() && published_function(&records.record, id).is_some() {
-                    // The resource is a Lambda version. The properties belong to its function, which already has the
-                    // current values.
-                    snapshots_to_renew.push(id.clone());
-                    outdated_properties.clear();
-                }
-                if findings.has_frozen_patch || !findings.frozen_settings.is_empty() {
-                    snapshots_to_renew.push(id.clone());
-                }
-
-                // `showing` returns the snapshots, such as Lambda versions, that have captured an outdated property.
-                snapshots_to_renew.extend(showing(&records.record, id, &outdated_properties));
-
-                if (!drifted.is_empty() || !outdated_properties.is_empty())
-                    && let Some(mut state) = state_so_far()
-                {
-                    state.add_changed_by_hand(changed_properties(drifted));
-                    state.add_changed_by_hand(outdated_properties.iter().map(String::as_str));
-                    accept_items(&mut state, &observed_of(resource, &findings.model), drifted);
-                    new_states.insert(id, Some(state));
-                }
+    for (resource, outcome) in resources.iter().zip(outcomes) {
+        match outcome {
+            ReadOutcome::Deleted => new_states.accept_deletion(resource),
+            ReadOutcome::Exists(findings) => {
+                new_states.accept_changes(resource, &findings);
                 live_models.push((resource, findings.model));
             }
-            Seen::NotCompared(_) => {}
+            ReadOutcome::NotCompared(_) => {}
         }
     }
-
-    // The mark makes the next deploy replace the version or the API deployment.
-    for address in &snapshots_to_renew {
-        let state = new_states.get(address).cloned().unwrap_or_else(|| records.record.resource(address));
-        new_states.insert(address, state.map(|state| marked_for_renewal(&state, &records.record)));
-    }
+    new_states.mark_snapshots_for_renewal();
 
     // Update the observations (the remembered AWS state), so that later checks compare with what was just accepted.
     for (resource, model) in live_models {
-        let mut resource = resource.clone();
-        if let Some(Some(state)) = new_states.get(&resource.address) {
-            // `accepted` names the properties whose drift the next deploy reverts.
-            resource.accepted = state.changed_by_hand().map(str::to_owned).collect();
-        }
+        let resource = new_states.with_accepted_properties(resource);
         observations.set(&resource, observed_of(&resource, &model));
     }
 
-    // The record remembers the physical names of the deleted resources, so that the next deploy can reuse them.
-    let names_of_deleted = new_states
-        .iter()
-        .filter(|(_, state)| state.is_none())
-        .filter_map(|(id, _)| Some(((*id).to_owned(), records.record.resource(id)?.former_names()?)));
-    let former_names: Vec<_> = names_of_deleted.collect();
-
     // Write the changes to the journal and the record, and then the observations.
-    let mut changes = Vec::new();
-    for (address, state) in new_states {
-        changes.push(match state {
-            Some(state) => Change::Put { address: address.to_owned(), state },
-            None => Change::Remove { address: address.to_owned() },
-        });
-    }
-    changes.extend(mark_properties_naming_deleted(&records.record, &changes));
+    let former_names = new_states.names_of_deleted();
+    let changes = new_states.into_changes();
     if !changes.is_empty() {
         session.change(&mut records, changes).await?;
         if let Some(mut deploy) = records.record.deploy() {
-            deploy
-                .former_names
-                .extend(former_names.into_iter().map(|(address, names)| (address.into(), names)));
+            deploy.former_names.extend(former_names);
             records.record.set_deploy(&Deploy { has_accepted_changes: true, ..deploy });
         }
         records.save().await?;
@@ -156,6 +77,127 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let object_key = observations::object_key(&checker.invocation.settings.prefix, checker.key);
     let bucket = &checker.invocation.state;
     bucket.change_derived(&object_key, async |_| Ok(Some(observations.to_bytes()))).await.map(drop)
+}
+
+/// Collects the states that the drifted resources get in the record.
+struct NewStates<'r> {
+    record: &'r Record,
+    /// The states that change, or `None` for a resource that does not exist any more.
+    states: BTreeMap<ResourceAddress, Option<ResourceState>>,
+    /// Lambda versions and API deployments that keep an old secret value or a change made by hand until they are replaced.
+    snapshots_to_renew: Vec<ResourceAddress>,
+}
+
+impl<'r> NewStates<'r> {
+    fn new(record: &'r Record) -> Self {
+        Self { record, states: BTreeMap::new(), snapshots_to_renew: Vec::new() }
+    }
+
+    /// Returns the state of a resource with the changes so far, such as those for its earlier parts.
+    fn current_state(&self, address: &ResourceAddress) -> Option<ResourceState> {
+        match self.states.get(address) {
+            Some(new_state) => new_state.clone(),
+            None => self.record.resource(address),
+        }
+    }
+
+    /// Accepts that a resource, or one part of it, was deleted by hand.
+    fn accept_deletion(&mut self, resource: &Resource) {
+        let address = &resource.address;
+        let Some(mut state) = self.current_state(address) else {
+            self.states.insert(address.clone(), None);
+            return;
+        };
+
+        // A resource in a CloudFormation stack of its own stays on record, because that stack still exists. Its state
+        // loses the updatable properties, so that the next deploy sees a change and creates the resource again.
+        if state.stack().is_some() {
+            let schema = schema::lookup(&resource.type_name).unwrap_or_default();
+            if let Some(remaining_properties) = deleted_by_hand(&schema, state.properties().clone()) {
+                state.set_properties(remaining_properties);
+                self.states.insert(address.clone(), Some(state));
+            }
+            return;
+        }
+
+        // A resource with several parts stays on record with those that still exist. Every part has a `PolicyDocument`.
+        state.remove_part(&resource.identifier, &resource.type_name);
+        state.add_changed_by_hand(["PolicyDocument"]);
+        let has_remaining_parts = !resource.part.is_empty() && !state.cloud_control_parts().is_empty();
+        self.states.insert(address.clone(), has_remaining_parts.then_some(state));
+    }
+
+    /// Accepts the properties of an existing resource that were changed by hand, or have the old value of a rotated secret.
+    fn accept_changes(&mut self, resource: &Resource, findings: &Findings) {
+        let address = &resource.address;
+        let mut outdated_properties: Vec<String> =
+            findings.outdated.iter().map(|text| text.source.property()).collect();
+        if !outdated_properties.is_empty() && published_function(self.record, address).is_some() {
+            // The resource is a Lambda version. The properties belong to its function, which already has the
+            // current values.
+            self.snapshots_to_renew.push(address.clone());
+            outdated_properties.clear();
+        }
+        if findings.has_frozen_patch || !findings.frozen_settings.is_empty() {
+            self.snapshots_to_renew.push(address.clone());
+        }
+        let snapshots_with_outdated_properties = showing(self.record, address, &outdated_properties);
+        self.snapshots_to_renew.extend(snapshots_with_outdated_properties);
+
+        let drifted = &findings.differences.deployed;
+        if drifted.is_empty() && outdated_properties.is_empty() {
+            return;
+        }
+        let Some(mut state) = self.current_state(address) else { return };
+        state.add_changed_by_hand(changed_properties(drifted));
+        state.add_changed_by_hand(outdated_properties.iter().map(String::as_str));
+        accept_items(&mut state, &observed_of(resource, &findings.model), drifted);
+        self.states.insert(address.clone(), Some(state));
+    }
+
+    /// Marks the outdated Lambda versions and API deployments, so that the next deploy replaces them.
+    fn mark_snapshots_for_renewal(&mut self) {
+        for address in std::mem::take(&mut self.snapshots_to_renew) {
+            let marked_state =
+                self.current_state(&address).map(|state| marked_for_renewal(&state, self.record));
+            self.states.insert(address, marked_state);
+        }
+    }
+
+    /// Returns the resource with the names of the properties whose drift the next deploy reverts.
+    fn with_accepted_properties(&self, resource: &Resource) -> Resource {
+        let mut resource = resource.clone();
+        if let Some(Some(state)) = self.states.get(&resource.address) {
+            resource.accepted = state.changed_by_hand().map(str::to_owned).collect();
+        }
+        resource
+    }
+
+    /// Returns the physical names of the deleted resources by address, so that the next deploy can reuse them.
+    fn names_of_deleted(&self) -> Vec<(String, Value)> {
+        let mut names_by_address = Vec::new();
+        for (address, new_state) in &self.states {
+            if new_state.is_none()
+                && let Some(recorded_state) = self.record.view(address)
+                && let Some(names) = recorded_state.former_names()
+            {
+                names_by_address.push((address.clone().into(), names));
+            }
+        }
+        names_by_address
+    }
+
+    fn into_changes(self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for (address, state) in self.states {
+            changes.push(match state {
+                Some(state) => Change::Put { address, state },
+                None => Change::Remove { address },
+            });
+        }
+        changes.extend(mark_properties_naming_deleted(self.record, &changes));
+        changes
+    }
 }
 
 /// Returns changes that mark the custom resource properties which name a deleted resource. The next deploy then invokes
@@ -168,12 +210,10 @@ fn mark_properties_naming_deleted(record: &Record, changes: &[Change]) -> Vec<Ch
 
     let mut marking_changes = Vec::new();
     for (address, recorded) in record.resource_states() {
-        let property_names: Vec<&str> = deleted
-            .clone()
-            .flat_map(|(deleted_address, deleted_state)| {
-                properties_that_name(recorded, deleted_address, deleted_state)
-            })
-            .collect();
+        let mut property_names: Vec<&str> = Vec::new();
+        for (deleted_address, deleted_state) in deleted.clone() {
+            property_names.extend(properties_that_name(recorded, deleted_address, deleted_state));
+        }
         if !property_names.is_empty() {
             let mut state = recorded.clone();
             state.add_changed_by_hand(property_names);

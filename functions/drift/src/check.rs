@@ -21,27 +21,16 @@ use cdkd_core::run::Run;
 use cdkd_core::stack_plan::live::compare::observed;
 use cdkd_core::stack_plan::live::resource::{Resource, readable_resources};
 use cdkd_core::state::Record;
+use cdkd_core::state::lock::Lock;
 use cdkd_core::{Code, Error, NextCommand, Result, provider, schema};
 use serde_json::Value;
 
 use crate::accept::accept;
-use crate::findings::{Seen, deleted};
+use crate::findings::{ReadOutcome, deleted};
 use crate::reading::StackReading;
 
 /// How long before its time limit an invocation begins no further stack.
 const MARGIN: Duration = Duration::from_secs(15);
-
-/// Returns the error for a stack whose resources cannot all be read within one invocation.
-fn too_large_error(key: &RecordKey) -> Error {
-    let message = format!(
-        "the drift check of {key} could not read all resources within the time limit of the Lambda function `cdkd-drift`"
-    );
-    Error::new(Code::DriftCheckIncomplete, message).hint(format!(
-        "check this stack alone with {}; if that fails too, raise the installation's parameter \
-            `FunctionTimeLimit`",
-        NextCommand::drift([key])
-    ))
-}
 
 /// Checks as many of the batch's remaining stacks as the time allows.
 pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
@@ -61,59 +50,28 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
     let time_for_result = (invocation.time_left(Duration::ZERO) / 5).min(Duration::from_secs(5));
     for (position, key) in stacks.iter().enumerate().skip(first_unchecked) {
         // Each invocation checks at least one stack, so that the batch finishes even with a short time limit.
-        if position > first_unchecked && invocation.time_left(MARGIN).is_zero() {
+        let may_postpone = position > first_unchecked;
+        if may_postpone && invocation.time_left(MARGIN).is_zero() {
             break;
         }
 
         let checker = Checker { invocation, run: &batch.run, key, rates: &rates, values: &secret_values };
         let started_at = system::now();
-        let lock_deadline = settings::now() + if accepts_drift { LOCK_TIMEOUT } else { Duration::ZERO };
-
         // To accept drift, wait for a stack that another run is changing. A mere check reports it as busy.
-        let mut stack = loop {
-            let result =
-                system::timeout(invocation.time_left(time_for_result), checker.compare_stack(&other_stacks))
-                    .await;
-            let stack = match result {
-                Ok(Ok(stack)) => stack,
-                Ok(Err(error)) => CheckedStack::failed(key.clone(), &error),
-                Err(_) => CheckedStack::failed(key.clone(), &too_large_error(key)),
-            };
-
-            if !stack.busy || settings::now() >= lock_deadline {
-                break stack;
-            }
-            // Taking the lock frees a stack whose run has died.
-            if Box::pin(Session::alone(invocation, &batch.run, key, async |_| Ok(()))).await.is_err() {
-                system::sleep(settings::jitter(Duration::from_secs(1))).await;
-            }
-        };
+        let longest_wait = if accepts_drift { LOCK_TIMEOUT } else { Duration::ZERO };
+        let mut stack = checker.compare_when_free(&other_stacks, longest_wait, time_for_result).await;
 
         // Accepting reads all resources again, so it needs about as long as the check did.
-        let lacks_time_to_accept = invocation.time_left(time_for_result)
-            < if accepts_drift { system::since(started_at) } else { Duration::ZERO };
-        if position > first_unchecked
-            && (lacks_time_to_accept || invocation.time_left(time_for_result).is_zero())
-        {
-            // The next invocation has more time.
+        let time_left = invocation.time_left(time_for_result);
+        let lacks_time_to_accept = accepts_drift && time_left < system::since(started_at);
+        let is_out_of_time = time_left.is_zero() || lacks_time_to_accept;
+        if may_postpone && is_out_of_time {
+            // The next invocation checks this stack again, with more time.
             break;
         }
 
-        if accepts_drift && stack.busy {
-            let message = format!(
-                "the drift of {key} could not be accepted, because another cdkd command is working on \
-                 the stack and has locked it"
-            );
-            let error = Error::new(Code::StackLocked, message)
-                .hint("run this command again when the other command has finished");
-            stack.error = Some((&error).into());
-        }
-
-        if accepts_drift && !stack.changed.is_empty() {
-            match accept(&checker).await {
-                Ok(()) => stack.accepted = true,
-                Err(error) => stack.error = Some((&error).into()),
-            }
+        if accepts_drift {
+            checker.accept_drift(&mut stack).await;
         }
         checked_stacks.push(stack);
     }
@@ -137,6 +95,50 @@ impl Checker<'_> {
         &self.invocation.settings.account
     }
 
+    /// Compares the stack, and tries again for up to `longest_wait` while another run is changing it. `margin` is the time
+    /// to keep free at the end of the invocation. An error becomes part of the result.
+    async fn compare_when_free(
+        &self,
+        other_stacks: &OtherStacks<'_>,
+        longest_wait: Duration,
+        margin: Duration,
+    ) -> CheckedStack {
+        let Self { invocation, run, key, .. } = *self;
+        let deadline = settings::now() + longest_wait;
+        loop {
+            let comparison =
+                system::timeout(invocation.time_left(margin), self.compare_stack(other_stacks)).await;
+            let stack = match comparison {
+                Ok(Ok(stack)) => stack,
+                Ok(Err(error)) => CheckedStack::failed(key.clone(), &error),
+                Err(_timed_out) => CheckedStack::failed(key.clone(), &too_large_error(key)),
+            };
+            if !stack.busy || settings::now() >= deadline {
+                return stack;
+            }
+
+            // Taking the lock frees a stack whose run has died.
+            let is_still_locked =
+                Box::pin(Session::alone(invocation, run, key, async |_| Ok(()))).await.is_err();
+            if is_still_locked {
+                system::sleep(settings::jitter(Duration::from_secs(1))).await;
+            }
+        }
+    }
+
+    /// Accepts the drift that the check has found, and notes the outcome in `stack`.
+    async fn accept_drift(&self, stack: &mut CheckedStack) {
+        if stack.busy {
+            stack.error = Some((&locked_error(self.key)).into());
+        }
+        if !stack.changed.is_empty() {
+            match accept(self).await {
+                Ok(()) => stack.accepted = true,
+                Err(error) => stack.error = Some((&error).into()),
+            }
+        }
+    }
+
     /// Compares the stack with its record, and updates its observations.
     async fn compare_stack(&self, others: &OtherStacks<'_>) -> Result<CheckedStack> {
         let mut checked = CheckedStack::new(self.key.clone());
@@ -147,22 +149,23 @@ impl Checker<'_> {
 
         // The stack may have been destroyed since it was listed.
         let Some(record) = tree.merged() else { return Ok(checked) };
-        let (resources, not_compared) = resources(&record, self.account(), &self.key.region);
+        let SplitResources { readable: resources, not_compared } =
+            split_resources(&record, self.account(), &self.key.region);
         checked.not_compared = not_compared;
         checked.accepted_earlier = record.deploy().is_some_and(|deploy| deploy.has_accepted_changes);
         let (observations, etag) = self.read_observations().await?;
         let reading = StackReading::begin(self, &record, &observations).await;
-        let seen = reading.see_all(&resources, others).await;
+        let outcomes = reading.read_and_compare_all(&resources, others).await;
 
         // Build the next observations: drop the resources that have left the stack, and mask the secrets.
         let mut updated = observations.clone();
         updated.retain(&resources);
         updated.hide(&reading.secrets);
 
-        for (resource, seen) in resources.iter().zip(seen) {
-            match seen {
-                Seen::Deleted => checked.changed.push(deleted(resource)),
-                Seen::Exists(findings) => {
+        for (resource, outcome) in resources.iter().zip(outcomes) {
+            match outcome {
+                ReadOutcome::Deleted => checked.changed.push(deleted(resource)),
+                ReadOutcome::Exists(findings) => {
                     if observations.observed(resource).is_none() {
                         updated.set(resource, observed_of(resource, &findings.model));
                     }
@@ -170,7 +173,7 @@ impl Checker<'_> {
                     checked.not_compared.extend(findings.not_compared);
                     updated.set_code_hash(resource, findings.code_hash);
                 }
-                Seen::NotCompared(entry) => {
+                ReadOutcome::NotCompared(entry) => {
                     checked.not_compared.push(entry);
                     continue;
                 }
@@ -186,11 +189,7 @@ impl Checker<'_> {
             return Ok(checked);
         }
 
-        // The result is void if a run has touched the stack meanwhile. A run in progress holds the lock, and a finished one has
-        // changed the record. A run that has rolled back since the check began shows only in `earlier_lock`.
-        let lock = records.read_lock(self.key).await?;
-        let is_locked = lock.iter().chain(&earlier_lock).any(|lock| !lock.has_expired(settings::now()));
-        if is_locked || records.tree(self.key, &[]).await?.merged().as_ref() != Some(&record) {
+        if self.has_run_interfered(earlier_lock.as_ref(), &record).await? {
             return Ok(CheckedStack { busy: true, ..CheckedStack::new(self.key.clone()) });
         }
 
@@ -200,6 +199,20 @@ impl Checker<'_> {
             self.invocation.state.replace_derived(&object_key, updated.to_bytes(), etag.as_deref()).await?;
         }
         Ok(checked)
+    }
+
+    /// Whether a run has touched the stack since `earlier_lock` and `record` were read, which makes a comparison void.
+    async fn has_run_interfered(&self, earlier_lock: Option<&Lock>, record: &Record) -> Result<bool> {
+        // A run in progress holds the lock. A run that has rolled back since the check began shows only in `earlier_lock`.
+        let records = self.invocation.state.records();
+        let current_lock = records.read_lock(self.key).await?;
+        if current_lock.iter().chain(earlier_lock).any(|lock| !lock.has_expired(settings::now())) {
+            return Ok(true);
+        }
+
+        // A finished run has changed the record.
+        let current_record = records.tree(self.key, &[]).await?.merged();
+        Ok(current_record.as_ref() != Some(record))
     }
 
     /// Returns the stack's observations, and the `ETag` of their document if it exists.
@@ -214,13 +227,15 @@ impl Checker<'_> {
     }
 }
 
+pub(crate) struct SplitResources {
+    /// The resources to read. One that cdkd deploys in several parts has an entry for each part.
+    pub readable: Vec<Resource>,
+    pub not_compared: Vec<NotCompared>,
+}
+
 /// Splits the resources of a record into those that can be read from AWS and those that cannot be compared.
-pub(crate) fn resources(
-    record: &Record,
-    account: &Account,
-    region: &Region,
-) -> (Vec<Resource>, Vec<NotCompared>) {
-    let mut resources = Vec::new();
+pub(crate) fn split_resources(record: &Record, account: &Account, region: &Region) -> SplitResources {
+    let mut readable = Vec::new();
     let mut not_compared = Vec::new();
     let deploy = record.deploy().unwrap_or_default();
     for (logical_id, state) in record.resource_states() {
@@ -230,7 +245,7 @@ pub(crate) fn resources(
             parts => parts,
         };
         match parts {
-            Ok(parts) => resources.extend(parts.into_iter().map(|mut part| {
+            Ok(parts) => readable.extend(parts.into_iter().map(|mut part| {
                 part.identifier = provider::located(&part.identifier, account, region);
                 part.with_defaults()
             })),
@@ -245,11 +260,31 @@ pub(crate) fn resources(
             }
         }
     }
-    (resources, not_compared)
+    SplitResources { readable, not_compared }
 }
 
 /// Returns the part of a resource's live model that is stored as its observation.
 pub(crate) fn observed_of(resource: &Resource, model: &Value) -> Value {
     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
     observed(&schema, &resource.deployed, model)
+}
+
+/// Returns the error for a stack whose resources cannot all be read within one invocation.
+fn too_large_error(key: &RecordKey) -> Error {
+    let message = format!(
+        "the drift check of {key} could not read all resources within the time limit of the Lambda function `cdkd-drift`"
+    );
+    Error::new(Code::DriftCheckIncomplete, message).hint(format!(
+        "check this stack alone with {}; if that fails too, raise the installation's parameter \
+            `FunctionTimeLimit`",
+        NextCommand::drift([key])
+    ))
+}
+
+fn locked_error(key: &RecordKey) -> Error {
+    let message = format!(
+        "the drift of {key} could not be accepted, because another cdkd command is working on \
+         the stack and has locked it"
+    );
+    Error::new(Code::StackLocked, message).hint("run this command again when the other command has finished")
 }

@@ -25,7 +25,7 @@ impl StackReading<'_> {
             // `deployed` lists the properties that the template sets, but that have another value in AWS.
             Ok(CodeComparison::Differs) => findings.differences.deployed.push(difference()),
             Ok(CodeComparison::Unknown(reason)) => findings.skip(resource, CODE, reason),
-            Err(error) => findings.skip_after(resource, CODE, &error),
+            Err(error) => findings.skip_after_error(resource, CODE, &error),
         }
     }
 
@@ -35,12 +35,14 @@ impl StackReading<'_> {
         let version = published.version;
         let deployed_source = CodeSource::from_state(published.function_state)?;
 
-        // Nothing is compared if the function's own code was not, for which the report already has the reason. Nor is a
-        // version that may be pinned to earlier code (`follows_code` is false).
         let function_findings = published.function_findings?;
-        if !function_findings.is_code_compared
-            || !follows_code(&version.address, self.record.view(&version.address)?)
-        {
+        if !function_findings.is_code_compared {
+            // The report already says why the function's own code was not compared.
+            return None;
+        }
+        let may_be_pinned_to_earlier_code =
+            !follows_code(&version.address, self.record.view(&version.address)?);
+        if may_be_pinned_to_earlier_code {
             return None;
         }
 
@@ -52,7 +54,7 @@ impl StackReading<'_> {
             // The version was published while its function had code that was patched by hand.
             Ok(CodeComparison::Differs) => version_findings.has_frozen_patch = true,
             Ok(CodeComparison::Unknown(reason)) => version_findings.skip(version, CODE, reason),
-            Err(error) => version_findings.skip_after(version, CODE, &error),
+            Err(error) => version_findings.skip_after_error(version, CODE, &error),
         }
         Some(version_findings)
     }

@@ -14,7 +14,7 @@ use cdkd_core::{Code, Error};
 use serde_json::Value;
 
 /// The result of reading a resource from AWS.
-pub(crate) enum Seen {
+pub(crate) enum ReadOutcome {
     Deleted,
     Exists(Box<Findings>),
     NotCompared(NotCompared),
@@ -50,7 +50,7 @@ impl Findings {
     }
 
     /// Notes that a property was not compared because of an error.
-    pub fn skip_after(&mut self, resource: &Resource, property: &str, error: &Error) {
+    pub fn skip_after_error(&mut self, resource: &Resource, property: &str, error: &Error) {
         // Neither more permissions nor a retry helps if the secret is gone or belongs to another account.
         let is_lasting =
             [Code::SecretNotFound, Code::IntrinsicResolutionRefusalError].contains(&error.code());
@@ -62,12 +62,22 @@ impl Findings {
         });
     }
 
+    /// Adds the result of a comparison that is made only for Lambda versions.
+    pub fn add_version_findings(&mut self, version_findings: Self) {
+        self.outdated.extend(version_findings.outdated);
+        self.has_frozen_patch |= version_findings.has_frozen_patch;
+        self.frozen_settings.extend(version_findings.frozen_settings);
+        self.not_compared.extend(version_findings.not_compared);
+    }
+
     /// Returns what the report says about the resource, if anything has changed.
     pub fn changes(&self, resource: &Resource) -> Option<ChangedResource> {
         let mut changed = unchanged(resource);
         changed.differences = self.differences.clone();
         changed.differences.deployed.extend(self.outdated.iter().map(OutdatedText::difference));
-        changed.differences.deployed.extend(self.has_frozen_patch.then(code::difference));
+        if self.has_frozen_patch {
+            changed.differences.deployed.push(code::difference());
+        }
         changed.differences.deployed.extend(self.frozen_settings.iter().cloned());
         changed.undeliverable = self.undeliverable.iter().map(OutdatedText::difference).collect();
         (changed != unchanged(resource)).then_some(changed)

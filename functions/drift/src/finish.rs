@@ -16,7 +16,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     let plan = invocation.runs.documents(run).read::<CheckPlan>().await?;
     let mut report = Report { stacks: Vec::new(), warnings: plan.warnings.clone() };
     for batch in 0..plan.batches {
-        report.stacks.extend(checked_in(invocation, run, batch).await?);
+        report.stacks.extend(results_of_batch(invocation, run, batch).await?);
     }
     report.stacks.sort_by(|a, b| a.key.cmp(&b.key));
     if let Err(error) = find_consumers(invocation, &mut report.stacks).await {
@@ -32,17 +32,18 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
         tracing::warn!(drifted, "resources have drifted from their templates");
     }
 
-    let [document, text] = ["report.json", "report.txt"].map(|name| run.document(&format!("drift/{name}")));
-    invocation.runs.write_json(&document, &report.document(&run.execution)).await?;
-    invocation.runs.write_text(&text, report.text()).await?;
-    Ok(match report.respond(plan.fail, &document, &text) {
+    let json_key = run.document("drift/report.json");
+    let text_key = run.document("drift/report.txt");
+    invocation.runs.write_json(&json_key, &report.document(&run.execution)).await?;
+    invocation.runs.write_text(&text_key, report.text()).await?;
+    Ok(match report.respond(plan.fail, &json_key, &text_key) {
         Ok(response) => json!({ "answer": response }),
         Err(error) => json!({ "error": error.code().name(), "cause": error.cause().to_string() }),
     })
 }
 
 /// Returns the results of a batch. A stack that no invocation reached is reported as failed.
-async fn checked_in(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<CheckedStack>> {
+async fn results_of_batch(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<CheckedStack>> {
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
     let mut checked =

@@ -47,9 +47,10 @@ async fn delete_stale_observations(invocation: &Invocation, stacks: &BTreeSet<Re
     let keys_in_use: BTreeSet<String> =
         stacks.iter().map(|key| observations::object_key(&settings.prefix, key)).collect();
     for object in invocation.aws.store.list(&settings.state_bucket, &folder).await? {
-        if observations::is_baseline_key(&settings.prefix, &object.key) && !keys_in_use.contains(&object.key)
-        {
-            invocation.aws.store.purge(&settings.state_bucket, &object.key, false).await?;
+        let has_observations = observations::is_baseline_key(&settings.prefix, &object.key);
+        if has_observations && !keys_in_use.contains(&object.key) {
+            let keeps_current_version = false;
+            invocation.aws.store.purge(&settings.state_bucket, &object.key, keeps_current_version).await?;
         }
     }
     Ok(())

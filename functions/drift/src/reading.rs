@@ -15,7 +15,7 @@ use cdkd_core::drift::not_compared::NotCompared;
 use cdkd_core::drift::observations::Observations;
 use cdkd_core::drift::secrets::{StackSecrets, secrets_of};
 use cdkd_core::stack_plan::changes::snapshots::published_function;
-use cdkd_core::stack_plan::live::compare::compare;
+use cdkd_core::stack_plan::live::compare::{Differences, compare};
 use cdkd_core::stack_plan::live::owners::{
     concern_lists, listed_in, with_lists_of_others, without_other_resources,
 };
@@ -26,7 +26,7 @@ use cdkd_core::{Result, direct_calls, schema};
 use serde_json::Value;
 
 use crate::check::Checker;
-use crate::findings::{Findings, Seen, unreadable};
+use crate::findings::{Findings, ReadOutcome, unreadable};
 
 /// How many resources of a stack are read at the same time.
 const MAX_CONCURRENT_READS: usize = 32;
@@ -35,7 +35,7 @@ const RECHECK_DELAY: Duration = Duration::from_secs(2);
 
 /// One pass over the resources of a stack and of its nested stacks.
 ///
-/// [`Self::begin`] prepares the pass, and [`Self::see_all`] carries it out. A *model* is a resource's properties as
+/// [`Self::begin`] prepares the pass, and [`Self::read_and_compare_all`] carries it out. A *model* is a resource's properties as
 /// AWS returns them.
 pub(crate) struct StackReading<'r> {
     pub checker: &'r Checker<'r>,
@@ -62,21 +62,21 @@ pub(crate) struct PublishedVersion<'v> {
 }
 
 impl<'v> PublishedVersion<'v> {
-    /// Returns `None` unless `version` is a Lambda version whose function is among `resources`. `seen` has the result
+    /// Returns `None` unless `version` is a Lambda version whose function is among `resources`. `outcomes` has the result
     /// for each of `resources`.
     fn find(
         record: &'v Record,
         version: &'v Resource,
         resources: &'v [Resource],
-        seen: &'v [Seen],
+        outcomes: &'v [ReadOutcome],
     ) -> Option<Self> {
         let (address, function_state) = published_function(record, &version.address)?;
-        let (function, seen) =
-            resources.iter().zip(seen).find(|(resource, _)| resource.address == *address)?;
+        let (function, function_outcome) =
+            resources.iter().zip(outcomes).find(|(resource, _)| resource.address == *address)?;
 
-        let function_findings = match seen {
-            Seen::Exists(findings) => Some(&**findings),
-            Seen::Deleted | Seen::NotCompared(_) => None,
+        let function_findings = match function_outcome {
+            ReadOutcome::Exists(findings) => Some(&**findings),
+            ReadOutcome::Deleted | ReadOutcome::NotCompared(_) => None,
         };
         Some(Self { version, function, function_state, function_findings })
     }
@@ -88,7 +88,11 @@ impl<'r> StackReading<'r> {
         let invocation = checker.invocation;
         let region = &checker.key.region;
         let secret_read = checker.values.read_all(&secrets_of(record), region, &[]).await;
-        let redactor = secret_read.ok().filter(|values| values.lost.is_empty()).map(|values| values.redactor);
+        // The redactor is usable only if it knows all values that the secrets have had.
+        let redactor = match secret_read {
+            Ok(values) if values.lost.is_empty() => Some(values.redactor),
+            _ => None,
+        };
 
         Self {
             checker,
@@ -102,15 +106,25 @@ impl<'r> StackReading<'r> {
     }
 
     /// Returns what AWS has for each of the resources, in their order.
-    pub async fn see_all(&self, resources: &[Resource], other_stacks: &OtherStacks<'_>) -> Vec<Seen> {
+    pub async fn read_and_compare_all(
+        &self,
+        resources: &[Resource],
+        other_stacks: &OtherStacks<'_>,
+    ) -> Vec<ReadOutcome> {
         let reads = resources.iter().map(|resource| async move {
-            let seen = self.read_and_compare(resource, other_stacks).await;
-            seen.unwrap_or_else(|error| Seen::NotCompared(unreadable(resource, &error)))
+            let outcome = self.read_and_compare(resource, other_stacks).await;
+            outcome.unwrap_or_else(|error| ReadOutcome::NotCompared(unreadable(resource, &error)))
         });
-        let mut seen_resources = concurrently(MAX_CONCURRENT_READS, reads).await;
+        let mut outcomes = concurrently(MAX_CONCURRENT_READS, reads).await;
 
         // A Lambda version is compared after its function, because the comparison needs the function's findings.
-        let versions = self.published_versions(resources, &seen_resources);
+        self.compare_versions(resources, &mut outcomes).await;
+        outcomes
+    }
+
+    /// Compares the secrets, the code and the settings of each Lambda version, and adds the results to its outcome.
+    async fn compare_versions(&self, resources: &[Resource], outcomes: &mut [ReadOutcome]) {
+        let versions = self.published_versions(resources, outcomes);
         let reads = versions
             .iter()
             .map(|version| async move { self.compare_secrets_of_version(version.as_ref()?).await });
@@ -124,42 +138,29 @@ impl<'r> StackReading<'r> {
             .map(|version| async move { self.compare_settings_of_version(version.as_ref()?).await });
         let setting_findings = concurrently(MAX_CONCURRENT_READS, reads).await;
 
-        for ((seen, secrets_of_version), code_of_version) in
-            seen_resources.iter_mut().zip(secret_findings).zip(code_findings)
-        {
-            let Seen::Exists(findings) = seen else { continue };
-            if let Some(secrets_of_version) = secrets_of_version {
-                findings.outdated.extend(secrets_of_version.outdated);
-                findings.not_compared.extend(secrets_of_version.not_compared);
-            }
-            if let Some(code_of_version) = code_of_version {
-                findings.has_frozen_patch = code_of_version.has_frozen_patch;
-                findings.not_compared.extend(code_of_version.not_compared);
-            }
-        }
-        for (seen, settings_of_version) in seen_resources.iter_mut().zip(setting_findings) {
-            if let (Seen::Exists(findings), Some(settings_of_version)) = (seen, settings_of_version) {
-                findings.frozen_settings = settings_of_version.frozen_settings;
-                findings.not_compared.extend(settings_of_version.not_compared);
-            }
-        }
-        seen_resources
+        add_to_outcomes(outcomes, secret_findings);
+        add_to_outcomes(outcomes, code_findings);
+        add_to_outcomes(outcomes, setting_findings);
     }
 
     /// Returns an entry for each resource, which is `None` unless the resource is a Lambda version.
     fn published_versions<'v>(
         &'v self,
         resources: &'v [Resource],
-        seen: &'v [Seen],
+        outcomes: &'v [ReadOutcome],
     ) -> Vec<Option<PublishedVersion<'v>>> {
         resources
             .iter()
-            .map(|resource| PublishedVersion::find(self.record, resource, resources, seen))
+            .map(|resource| PublishedVersion::find(self.record, resource, resources, outcomes))
             .collect()
     }
 
     /// Reads one resource, and compares it with the record.
-    async fn read_and_compare(&self, resource: &Resource, other_stacks: &OtherStacks<'_>) -> Result<Seen> {
+    async fn read_and_compare(
+        &self,
+        resource: &Resource,
+        other_stacks: &OtherStacks<'_>,
+    ) -> Result<ReadOutcome> {
         let state = self.record.view(&resource.address);
         let schedule = state.and_then(Schedule::from_state);
         let mut live_model = self.read_live_model(resource, schedule.as_ref()).await?;
@@ -169,34 +170,20 @@ impl<'r> StackReading<'r> {
             live_model = self.read_live_model(resource, schedule.as_ref()).await?;
         }
 
-        let Some(mut model) = live_model else { return Ok(Seen::Deleted) };
+        let Some(mut model) = live_model else { return Ok(ReadOutcome::Deleted) };
         if direct_calls::lacks_cloud_control(&resource.type_name) {
             let reason = "AWS only reports that it exists";
-            return Ok(Seen::NotCompared(NotCompared::new(
+            return Ok(ReadOutcome::NotCompared(NotCompared::new(
                 resource.name(),
                 resource.type_name.clone(),
                 reason,
             )));
         }
 
-        let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-        let earlier_observation = self.observations.observed(resource);
-
-        // Compares the model after removing the list items that belong to the `listed` resources.
-        let mut compare_without = |listed: &[Resource]| {
-            without_other_resources(resource, &mut model, listed);
-            compare(
-                &schema,
-                &with_lists_of_others(resource, listed).expected(earlier_observation),
-                earlier_observation,
-                &model,
-            )
-        };
-
         // List items that are resources of their own are not drift. Other stacks are read only if a list still differs.
-        let mut differences = compare_without(&self.listed);
+        let mut differences = self.compare_without_listed(resource, &mut model, &self.listed);
         if concern_lists(&resource.type_name, &differences.deployed) {
-            differences = compare_without(other_stacks.listed().await?);
+            differences = self.compare_without_listed(resource, &mut model, other_stacks.listed().await?);
         }
 
         // Changes to the traffic of a Lambda alias are drift, unless CodeDeploy may have made them.
@@ -209,7 +196,21 @@ impl<'r> StackReading<'r> {
             self.compare_code(resource, state, &mut findings).await;
         }
         self.secrets.hide(&mut findings.model);
-        Ok(Seen::Exists(Box::new(findings)))
+        Ok(ReadOutcome::Exists(Box::new(findings)))
+    }
+
+    /// Removes from the model the list items that belong to the `listed` resources, and compares the rest with the record.
+    fn compare_without_listed(
+        &self,
+        resource: &Resource,
+        model: &mut Value,
+        listed: &[Resource],
+    ) -> Differences {
+        let schema = schema::lookup(&resource.type_name).unwrap_or_default();
+        let earlier_observation = self.observations.observed(resource);
+        without_other_resources(resource, model, listed);
+        let with_all_lists = with_lists_of_others(resource, listed);
+        compare(&schema, &with_all_lists.expected(earlier_observation), earlier_observation, model)
     }
 
     /// Reads a resource from AWS. Returns `None` if it does not exist. `schedule` is set for an EventBridge
@@ -227,5 +228,14 @@ impl<'r> StackReading<'r> {
             LiveResources { cloud: &cloud, services: &services, account: self.checker.account(), region };
 
         live.read_at_rate(invocation, rates, resource, schedule).await
+    }
+}
+
+/// Adds the findings about Lambda versions to their outcomes. Both lists have one entry for each resource.
+fn add_to_outcomes(outcomes: &mut [ReadOutcome], findings_by_resource: Vec<Option<Findings>>) {
+    for (outcome, version_findings) in outcomes.iter_mut().zip(findings_by_resource) {
+        if let (ReadOutcome::Exists(findings), Some(version_findings)) = (outcome, version_findings) {
+            findings.add_version_findings(version_findings);
+        }
     }
 }

@@ -41,10 +41,14 @@ impl StackReading<'_> {
     pub async fn compare_secrets_of_version(&self, published: &PublishedVersion<'_>) -> Option<Findings> {
         let version = published.version;
 
-        // The revert of an outdated function renews its version anyway.
         let mut texts = secret_texts(published.function_state);
         texts.retain(|text| text.property() == ENVIRONMENT);
-        if texts.is_empty() || !published.function_findings?.outdated.is_empty() {
+        if texts.is_empty() {
+            return None;
+        }
+        let is_function_outdated = !published.function_findings?.outdated.is_empty();
+        if is_function_outdated {
+            // Reverting the function's drift renews its version anyway.
             return None;
         }
 
@@ -55,7 +59,7 @@ impl StackReading<'_> {
                 let comparison = SecretComparison::new(published.function_state, published.function, &model);
                 findings.outdated = self.outdated_texts(version, &comparison, &texts, &mut findings).await;
             }
-            Err(error) => findings.skip_after(version, ENVIRONMENT, &error),
+            Err(error) => findings.skip_after_error(version, ENVIRONMENT, &error),
         }
         Some(findings)
     }
@@ -82,7 +86,7 @@ impl StackReading<'_> {
 
             match self.current_secrets.read_secrets(text.text.secrets()).await {
                 Ok(_) => readable.push(text),
-                Err(error) => findings.skip_after(resource, &text.location(), &error),
+                Err(error) => findings.skip_after_error(resource, &text.location(), &error),
             }
         }
         self.current_secrets.outdated_texts(comparison, &readable)

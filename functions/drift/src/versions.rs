@@ -1,4 +1,5 @@
-//! Checks whether a Lambda version has frozen a setting that was changed by hand. `reading` calls this for each version.
+//! Checks whether a Lambda version has frozen a setting that was changed by hand. A version keeps the settings that its
+//! function had when it was published, even after the function has been corrected. `reading` calls this for each version.
 
 use cdkd_core::drift::versions::frozen_settings;
 use cdkd_core::stack_plan::changes::snapshots::follows_code;
@@ -10,7 +11,8 @@ impl StackReading<'_> {
     /// Compares the settings of a function's current version. Returns `None` if the version may be pinned to earlier settings.
     pub async fn compare_settings_of_version(&self, published: &PublishedVersion<'_>) -> Option<Findings> {
         let version = published.version;
-        if !follows_code(&version.address, self.record.view(&version.address)?) {
+        let may_be_pinned = !follows_code(&version.address, self.record.view(&version.address)?);
+        if may_be_pinned {
             return None;
         }
 
@@ -21,7 +23,7 @@ impl StackReading<'_> {
                 self.secrets.hide_in(&mut differences);
                 findings.frozen_settings = differences.deployed;
             }
-            Err(error) => findings.skip_after(version, "Configuration", &error),
+            Err(error) => findings.skip_after_error(version, "Configuration", &error),
         }
         Some(findings)
     }

@@ -40,7 +40,8 @@ impl<'s> Watch<'s> {
         }
         self.next_poll.set(now + PAUSE);
         match Box::pin(self.find_problem(triggers)).await {
-            Ok(problem) => problem.map_or(Ok(()), |problem| Err(problem.during_deploy())),
+            Ok(None) => Ok(()),
+            Ok(Some(problem)) => Err(problem.during_deploy()),
             Err(error) => {
                 tracing::warn!(
                     error = error.message(),
@@ -56,6 +57,7 @@ impl<'s> Watch<'s> {
         let Session { invocation, run, .. } = self.session;
         let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
         let Some(since) = prepared.watched_since else { return Ok(None) };
-        alarms::first_problem(invocation, prepared.triggers.as_ref().unwrap_or(triggers), Some(since)).await
+        let watched_alarms = prepared.triggers.as_ref().unwrap_or(triggers);
+        alarms::first_problem(invocation, watched_alarms, Some(since)).await
     }
 }

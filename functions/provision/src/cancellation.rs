@@ -1,5 +1,7 @@
 //! Polls whether somebody has [cancelled](cdkd_core::run::cancellation) the deploy while `provision` runs a job, and
 //! tells the lifecycle engine, which makes the AWS calls. How the engine has to react depends on the job.
+//!
+//! *Early creates* are the creates that a new stack makes while its dependencies are still deploying.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -16,7 +18,7 @@ use crate::jobs::Job;
 
 /// Runs `work`, and meanwhile passes a cancellation on to `engine`. Work that ends within one polling interval causes
 /// no request.
-pub(crate) async fn while_watching<T>(
+pub(crate) async fn run_cancellable<T>(
     session: &Session,
     engine: &Engine<'_>,
     job: &Job<'_>,
@@ -26,13 +28,13 @@ pub(crate) async fn while_watching<T>(
         return work.await;
     }
 
-    match future::select(pin!(work), pin!(watch(session, engine, job))).await {
+    match future::select(pin!(work), pin!(forward_cancellation(session, engine, job))).await {
         Either::Left((done, _)) => done,
         Either::Right((never, _)) => match never {},
     }
 }
 
-async fn watch(session: &Session, engine: &Engine<'_>, job: &Job<'_>) -> Infallible {
+async fn forward_cancellation(session: &Session, engine: &Engine<'_>, job: &Job<'_>) -> Infallible {
     loop {
         system::sleep(INTERVAL).await;
         let Some(requested_at) = session.invocation.runs.cancelled_at(&session.run).await else { continue };
@@ -42,12 +44,13 @@ async fn watch(session: &Session, engine: &Engine<'_>, job: &Job<'_>) -> Infalli
             Job::Recover => engine.give_up_calls(Timestamp::MAX),
             // The next invocation finds the cancellation before its first step, and leaves the deletes to a later run.
             Job::CleanUp => engine.interrupt(),
+            // The stack has made only early creates. The job stops waiting for them one interval after the cancellation.
             Job::RollBack(rollback) if !rollback.has_had_turn() => {
                 engine.give_up_calls(requested_at + INTERVAL);
                 engine.cancel(requested_at);
             }
             Job::Apply | Job::RollBack(_) | Job::FinishRollback(_) => engine.cancel(requested_at),
-            // Early creates (made while the stack's dependencies still deploy) stop when those dependencies do.
+            // Early creates stop when the stack's dependencies do.
             Job::CreateEarly(_) | Job::PublishProxy => {}
         }
     }

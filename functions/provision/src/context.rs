@@ -44,6 +44,7 @@ pub(crate) fn rate(provider: ProviderKind, type_name: &ResourceType) -> &str {
         ProviderKind::SingleResourceStack | ProviderKind::TemporaryStack => "CloudFormation",
         ProviderKind::Service if direct_calls::children::has_own_rate(type_name) => type_name,
         ProviderKind::Service | ProviderKind::Custom => {
+            // The types of a service share a limiter, such as `AWS::IAM` for `AWS::IAM::Role`.
             type_name.rsplit_once("::").map_or(type_name, |(service, _)| service)
         }
     }
@@ -163,14 +164,12 @@ impl<'s> Context<'s> {
         }
 
         // The name is unique to the call. Without a call, it is unique to this session.
-        let call_id =
-            address.call.map(|call| call.client_token.as_str()).or_else(|| address.state?.response());
-        attribute_store::name(&format!(
-            "{} {} {}",
-            self.session.key,
-            address.identifier,
-            call_id.unwrap_or(&self.session.nonce)
-        ))
+        let call_id = match address.call {
+            Some(call) => Some(call.client_token.as_str()),
+            None => address.state.and_then(ResourceState::response),
+        };
+        let unique_id = call_id.unwrap_or(&self.session.nonce);
+        attribute_store::name(&format!("{} {} {unique_id}", self.session.key, address.identifier))
     }
 
     /// Reads a resource from AWS, and masks its secrets. Returns `None` if the resource does not exist.
@@ -188,27 +187,38 @@ impl<'s> Context<'s> {
         desired: &Value,
         undecided_values: &[UndecidedValue],
     ) -> Result<Vec<Comparison>> {
-        let mut model = Value::Null;
-        if let Some(address) = address {
-            match self.secrets.mask_response(self.read_unmasked(address).await, |model| model) {
-                Ok(live_model) => model = live_model.unwrap_or_default(),
-                Err(refused) if refused.is_retryable() => return Err(refused.error),
-                // A role may be allowed to update a resource that it cannot read. The comparison then uses only the
-                // secrets.
-                Err(_) => {}
-            }
-        }
+        let model = match address {
+            Some(address) => self.read_for_comparison(address).await?,
+            None => Value::Null,
+        };
 
-        // A bare mask does not name its secret, and may stand for any secret of the stack, so all of them are read. `lifted`
-        // returns the properties with their dynamic references parsed.
+        // A bare mask does not name its secret, and may stand for any secret of the stack.
         if undecided_values.iter().any(|value| has_bare_mask(&value.recorded)) {
-            let properties_of_all_resources =
-                Node::List(self.record.borrow().resource_states().map(|(_, state)| state.lifted()).collect());
-            for secret in properties_of_all_resources.secrets() {
-                self.secrets.reader.try_read([secret]).await?;
-            }
+            self.read_all_secrets_of_stack().await?;
         }
         self.secrets.reader.compare(undecided_values, model, desired).await
+    }
+
+    /// Returns the unmasked model of a resource, or `Null` if the resource does not exist or cannot be read.
+    async fn read_for_comparison(&self, address: Address<'_>) -> Result<Value> {
+        let response = self.read_unmasked(address).await;
+        // Only the message of an error is masked, because the comparison needs the secrets in the model.
+        match self.secrets.mask_response(response, |model| model) {
+            Ok(model) => Ok(model.unwrap_or_default()),
+            Err(refused) if refused.is_retryable() => Err(refused.error),
+            // A role may be allowed to update a resource that it cannot read. The comparison then uses only the secrets.
+            Err(_) => Ok(Value::Null),
+        }
+    }
+
+    async fn read_all_secrets_of_stack(&self) -> Result<()> {
+        // `lifted` returns the properties with their dynamic references parsed.
+        let properties_of_all_resources =
+            Node::List(self.record.borrow().resource_states().map(|(_, state)| state.lifted()).collect());
+        for secret in properties_of_all_resources.secrets() {
+            self.secrets.reader.try_read([secret]).await?;
+        }
+        Ok(())
     }
 
     async fn read_unmasked(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
@@ -231,5 +241,6 @@ impl<'s> Context<'s> {
 /// If the resource is an EventBridge Scheduler schedule in a group, returns it. Cloud Control does not find such
 /// schedules (requirement P23).
 pub(crate) fn schedule(address: Address<'_>) -> Option<Schedule> {
-    Some(Schedule { name: address.identifier.to_string(), ..Schedule::from_state(address.state?)? })
+    let recorded_schedule = Schedule::from_state(address.state?)?;
+    Some(Schedule { name: address.identifier.to_string(), ..recorded_schedule })
 }

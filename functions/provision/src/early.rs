@@ -58,21 +58,18 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
     if !round.plan.ready.is_empty() {
         // Check all earlier stacks first. One that has already failed rolls back without waiting for this stack, which must
         // therefore create nothing. `NextStep::Turn` ends the early creates, whether or not the turn ever comes.
-        round.poll_producers(&config.before(&stack.key()).into_iter().collect()).await?;
+        let earlier_stacks: BTreeSet<RecordKey> = config.before(&stack.key()).into_iter().collect();
+        round.poll_producers(&earlier_stacks).await?;
         if round.next_step.get() != Some(NextStep::Turn) {
-            let worked;
-            (worked, stack) =
+            let (worked, updated_stack) =
                 Box::pin(in_session(invocation, run, &stack, &Job::CreateEarly(&round))).await?;
+            stack = updated_stack;
             are_creates_done = matches!(worked, Worked::Done { .. });
         }
     }
 
-    // After the last round, only the stack's turn can follow. After any other, wait for the producers.
-    if are_creates_done && round.plan.is_last() {
-        round.next_step.set(Some(NextStep::Turn));
-    }
-    if are_creates_done && round.next_step.get().is_none() {
-        let _in_time = system::timeout(invocation.time_left(margin), round.poll_until_over()).await;
+    if are_creates_done {
+        round.wait_for_next_step(margin).await;
     }
 
     // `Outdated` makes the state machine plan another round, and `More` makes it invoke this function again.
@@ -85,6 +82,16 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
 }
 
 impl Round<'_> {
+    /// After the creates of the round, waits until it is known what follows, or until only `margin` is left.
+    async fn wait_for_next_step(&self, margin: Duration) {
+        if self.plan.is_last() {
+            // Only the stack's turn can follow the last round.
+            self.next_step.set(Some(NextStep::Turn));
+        } else if self.next_step.get().is_none() {
+            let _in_time = system::timeout(self.invocation.time_left(margin), self.poll_until_over()).await;
+        }
+    }
+
     /// Reads the progress of the given stacks, and decides from it whether the round is over.
     async fn poll_producers(&self, keys: &BTreeSet<RecordKey>) -> Result<()> {
         let mut producers = self.producers.borrow().clone();
@@ -187,9 +194,7 @@ impl Rollback {
 
     /// Returns the result at once if the stack has nothing to roll back. This avoids assuming the stack's role, which a
     /// failed producer may not have created.
-    ///
-    /// `is_record_empty` says whether the stack's record is empty.
-    pub fn without_calls(&self, session: &Session, is_record_empty: bool) -> Option<Worked> {
+    pub fn result_if_untouched(&self, session: &Session, is_record_empty: bool) -> Option<Worked> {
         let is_untouched = is_record_empty && session.found.open.is_empty() && !self.has_had_turn();
         is_untouched.then(|| Worked::Failed(self.error.clone(), self.state_on_success))
     }
@@ -210,26 +215,23 @@ impl Rollback {
     ) -> Result<Worked> {
         let session = host.exports.session;
         let error = self.error.clone();
-        if !config.deploy()?.options.rollback
-            && session.invocation.runs.cancelled_at(&session.run).await.is_none()
-        {
+        // A cancelled deploy is rolled back even if it has switched rollbacks off.
+        let must_roll_back = config.deploy()?.options.rollback
+            || session.invocation.runs.cancelled_at(&session.run).await.is_some();
+        if !must_roll_back {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         }
 
         if self.is_needed_by_later_stack {
-            let message = format!(
-                "{} was not rolled back after the deploy failed, because its resources may still be in \
-                 use: a stack that depends on them could not delete its own new resources",
-                stack.key()
-            );
-            let reason = Error::new(Code::StackHasActiveImportsError, message)
-                .hint("fix the failure, and deploy again. To give up instead, destroy both stacks");
+            let reason = still_needed_error(stack);
             return Ok(Worked::Failed(error.detail("rollback", reason.cause()), UnfinishedState::Failed));
         }
 
         if self.has_had_turn() {
             return Box::pin(roll_back(engine, host, config, stack, error, RollbackExtent::Whole)).await;
         }
+
+        // The stack has made only early creates, so the plan of their last round says what to roll back.
         let early_plan = session.invocation.runs.documents(&session.run).early_plan(stack).await?;
         // Without a plan, nothing was created. The record has only the nested stacks that the failed step has noted.
         let Some(plan) = early_plan.plan.clone().map(PlanDocument::into_plan) else {
@@ -245,4 +247,14 @@ impl Rollback {
             worked => Ok(worked),
         }
     }
+}
+
+fn still_needed_error(stack: &StackRef) -> Error {
+    let message = format!(
+        "{} was not rolled back after the deploy failed, because its resources may still be in \
+         use: a stack that depends on them could not delete its own new resources",
+        stack.key()
+    );
+    Error::new(Code::StackHasActiveImportsError, message)
+        .hint("fix the failure, and deploy again. To give up instead, destroy both stacks")
 }

@@ -51,13 +51,13 @@ impl Exports<'_> {
     }
 
     /// Withdraws the exports that name the resource which `step` replaces. Fails while a stack outside the run uses
-    /// that resource. `retract` then removes the exports from the proxy stack.
+    /// that resource. Then removes the exports from the proxy stack.
     pub async fn withdraw_replaced(&self, step: &Step, other_stacks_of_run: &[RecordKey]) -> Result<()> {
         let key = &self.session.key;
         let stacks_of_run = other_stacks_of_run.iter().chain([key]).cloned().collect();
         let intent = clean_up::withdrawal_of_replaced(key, step, &self.record.borrow());
         self.withdraw(&step.exports, intent, stacks_of_run).await?;
-        Box::pin(self.retract(&step.exports)).await
+        Box::pin(self.remove_from_proxy(&step.exports)).await
     }
 
     /// Runs the handshake that withdraws the exports `names`. Imports by `stacks_of_run` do not make it fail.
@@ -74,9 +74,8 @@ impl Exports<'_> {
             record_store: Mutex::new(&mut record_store),
             other_effects: CatalogEffects::new(&self.session.invocation),
         };
-        drive(&effect_handler, Handshake::new(vec![intent], stacks_of_run, DroppedExports::new()))
-            .await
-            .map(drop)
+        let handshake = Handshake::new(vec![intent], stacks_of_run, DroppedExports::new());
+        drive(&effect_handler, handshake).await.map(drop)
     }
 }
 
@@ -93,25 +92,32 @@ struct WithdrawalEffects<'a> {
 impl EffectHandler for WithdrawalEffects<'_> {
     fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
         Box::pin(async move {
-            // Only `Save` and `Index` concern this stack's own records.
-            let Effect::Save { draft, .. } = effect else {
-                let Effect::Index(_) = effect else { return self.other_effects.carry_out(effect).await };
-                self.record_store.lock().await.index().await;
-                return Ok(Reply::Done);
-            };
-
-            let mut record_store = self.record_store.lock().await;
-            record_store.record = self.record.borrow().clone();
-
-            // `Intent` marks the exports as going away. `Found`, the record as the run found it, undoes that after a refusal.
-            // Despite their names, both functions also serve the exports of a replaced resource.
-            match draft {
-                Draft::Intent => withdraw_held(&mut record_store, self.names),
-                Draft::Found => republish_held(&mut record_store, self.names),
+            match effect {
+                Effect::Save { draft, .. } => self.save(draft).await,
+                Effect::Index(_) => {
+                    self.record_store.lock().await.index().await;
+                    Ok(Reply::Done)
+                }
+                other_effect => self.other_effects.carry_out(other_effect).await,
             }
-            *self.record.borrow_mut() = record_store.record.clone();
-            let changed = record_store.save().await?;
-            Ok(Reply::Saved { changed, withdrawing: draft == Draft::Intent })
         })
+    }
+}
+
+impl WithdrawalEffects<'_> {
+    /// Saves the record with the exports withdrawn, or published again.
+    async fn save(&self, draft: Draft) -> Result<Reply> {
+        let mut record_store = self.record_store.lock().await;
+        record_store.record = self.record.borrow().clone();
+
+        // `Intent` marks the exports as going away. `Found`, the record as the run found it, undoes that after a refusal.
+        // Despite their names, both functions also serve the exports of a replaced resource.
+        match draft {
+            Draft::Intent => withdraw_held(&mut record_store, self.names),
+            Draft::Found => republish_held(&mut record_store, self.names),
+        }
+        *self.record.borrow_mut() = record_store.record.clone();
+        let changed = record_store.save().await?;
+        Ok(Reply::Saved { changed, withdrawing: draft == Draft::Intent })
     }
 }

@@ -78,11 +78,6 @@ pub(crate) struct AwsHost<'s> {
 
 impl<'s> AwsHost<'s> {
     pub fn new(context: &'s Context<'s>, records: StackRecordStore, config: &RunConfig) -> Self {
-        // A run without alarms of its own may still watch those of its followers. Empty triggers switch the polling on, and
-        // `Watch` takes the actual alarms from `prepared.json`.
-        let triggers = config.deploy().ok().and_then(|task| {
-            task.guards.triggers.clone().or_else(|| task.watches_followers().then(RollbackTriggers::default))
-        });
         Self {
             context,
             exports: Exports {
@@ -96,7 +91,7 @@ impl<'s> AwsHost<'s> {
                 .into_iter()
                 .filter(|key| *key != context.session.key)
                 .collect(),
-            alarm_watch: Watch::new(context.session, triggers),
+            alarm_watch: Watch::new(context.session, alarms_to_watch(config)),
             macros: ConfirmedMacros::default(),
             offered_values: OfferedValues::default(),
             service: ServiceProvider(context),
@@ -106,6 +101,68 @@ impl<'s> AwsHost<'s> {
             custom: CustomProvider::new(context),
         }
     }
+
+    /// Visits the records of the other stacks of this run. A destroy visits none, because those stacks go too.
+    async fn visit_stacks_of_run(&self, visit: &mut dyn FnMut(&RecordKey, &Record)) -> Result<()> {
+        let Session { invocation, run, .. } = self.context.session;
+        if run.operation == RunOperation::Destroy {
+            return Ok(());
+        }
+
+        let reads = self.other_stacks_of_run.iter().map(|key| invocation.state.records().tree(key, &[]));
+        let trees = try_concurrently(UNLIMITED, reads).await?;
+        for (key, tree) in self.other_stacks_of_run.iter().zip(trees) {
+            if let Some(record) = tree.merged() {
+                visit(key, &record);
+            }
+        }
+        Ok(())
+    }
+
+    /// Visits the records of the other stacks of the whole account.
+    async fn visit_stacks_of_account(
+        &self,
+        reach: Reach,
+        visit: &mut dyn FnMut(&RecordKey, &Record),
+    ) -> Result<()> {
+        let invocation = &self.context.session.invocation;
+        let keys = invocation.catalog.list().await?.into_keys();
+        let keys: Vec<_> = keys.filter(|key| self.is_in_reach(&root_stack_of(key), reach)).collect();
+        for batch in keys.chunks(MAX_RECORDS_IN_MEMORY) {
+            for (key, record) in invocation.state.records().read_all(batch.to_vec()).await {
+                match record {
+                    Ok(record) => visit(&key, &record),
+                    Err(error) => visit(&key, &owners::read_if_newer_version(invocation, &key, error).await?),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a search of the account covers the stack `root` and its nested stacks.
+    fn is_in_reach(&self, root: &RecordKey, reach: Reach) -> bool {
+        if *root == self.context.session.key {
+            return false;
+        }
+        // `StackCatalog` skips the other stacks of a destroy, because they go too. `EveryRecord` includes them, because
+        // they may retain their resources.
+        reach != Reach::StackCatalog || !self.is_destroyed_in_same_run(root)
+    }
+
+    fn is_destroyed_in_same_run(&self, key: &RecordKey) -> bool {
+        self.context.session.run.operation == RunOperation::Destroy && self.other_stacks_of_run.contains(key)
+    }
+}
+
+/// Returns the rollback alarms of a deploy, or `None` if the run watches none.
+fn alarms_to_watch(config: &RunConfig) -> Option<RollbackTriggers> {
+    let task = config.deploy().ok()?;
+    if let Some(triggers) = &task.guards.triggers {
+        return Some(triggers.clone());
+    }
+    // A run without alarms of its own may still watch those of its followers. Empty triggers switch the polling on, and
+    // `Watch` takes the actual alarms from `prepared.json`.
+    task.watches_followers().then(RollbackTriggers::default)
 }
 
 impl Host for AwsHost<'_> {
@@ -120,7 +177,8 @@ impl Host for AwsHost<'_> {
     fn locked_since(&self) -> Pending<'_, Result<Timestamp>> {
         let Session { invocation, key, .. } = self.context.session;
         Box::pin(async move {
-            Ok(invocation.state.records().read_lock(key).await?.map_or(Timestamp::EPOCH, |lock| lock.since()))
+            let lock = invocation.state.records().read_lock(key).await?;
+            Ok(lock.map_or(Timestamp::EPOCH, |lock| lock.since()))
         })
     }
 
@@ -167,9 +225,10 @@ impl Host for AwsHost<'_> {
             // The response may also repeat secrets that the resource has, but that a patch does not send. They are read only
             // so that they can be masked.
             let recorded_state = self.context.record.borrow().resource(&request.address);
+            let may_repeat_unsent_secrets =
+                request.operation != Operation::Delete && !request.provider.takes_all_properties();
             if let Some(recorded_state) = recorded_state
-                && request.operation != Operation::Delete
-                && !request.provider.takes_all_properties()
+                && may_repeat_unsent_secrets
             {
                 self.recognize_secrets(&recorded_state).await;
             }
@@ -209,10 +268,10 @@ impl Host for AwsHost<'_> {
             };
 
             let store_name = self.context.attribute_store(address);
-            let used = uses_of_exposed(&self.context.record.borrow(), state);
+            let exposed_uses = uses_of_exposed(&self.context.record.borrow(), state);
             let response = Response {
                 state,
-                used: &used,
+                used: &exposed_uses,
                 kept_response: KeptResponse { call: "", store: &store_name },
                 execution: &self.context.session.run.execution,
             };
@@ -289,50 +348,17 @@ impl Host for AwsHost<'_> {
         reach: Reach,
         visit: &'a mut dyn FnMut(&RecordKey, &Record),
     ) -> Pending<'a, Result<()>> {
-        let Session { invocation, run, key: own_key, .. } = self.context.session;
-        let is_destroy = run.operation == RunOperation::Destroy;
-        Box::pin(async move {
-            // The search covers only the other stacks of this run. In a destroy, all of them go too.
-            if reach == Reach::Run {
-                if is_destroy {
-                    return Ok(());
-                }
-                let reads =
-                    self.other_stacks_of_run.iter().map(|key| invocation.state.records().tree(key, &[]));
-                for (key, tree) in
-                    self.other_stacks_of_run.iter().zip(try_concurrently(UNLIMITED, reads).await?)
-                {
-                    if let Some(record) = tree.merged() {
-                        visit(key, &record);
-                    }
-                }
-                return Ok(());
-            }
-
-            // The search covers the whole account. `StackCatalog` skips the other stacks of a destroy, because they go too.
-            // `EveryRecord` includes them, because they may retain their resources.
-            let skips_stacks_of_run = is_destroy && reach == Reach::StackCatalog;
-            let is_to_visit = |root: RecordKey| {
-                root != *own_key && !(skips_stacks_of_run && self.other_stacks_of_run.contains(&root))
-            };
-            let keys = invocation.catalog.list().await?.into_keys();
-            let keys: Vec<_> = keys.filter(|key| is_to_visit(root_stack_of(key))).collect();
-            for batch in keys.chunks(MAX_RECORDS_IN_MEMORY) {
-                for (key, record) in invocation.state.records().read_all(batch.to_vec()).await {
-                    match record {
-                        Ok(record) => visit(&key, &record),
-                        Err(error) => visit(&key, &owners::read_newer(invocation, &key, error).await?),
-                    }
-                }
-            }
-            Ok(())
-        })
+        if reach == Reach::Run {
+            Box::pin(self.visit_stacks_of_run(visit))
+        } else {
+            Box::pin(self.visit_stacks_of_account(reach, visit))
+        }
     }
 
     fn other_stack<'a>(&'a self, key: &'a RecordKey) -> Pending<'a, Result<Option<Record>>> {
-        let Session { invocation, run, .. } = self.context.session;
+        let invocation = &self.context.session.invocation;
         Box::pin(async move {
-            if run.operation == RunOperation::Destroy && self.other_stacks_of_run.contains(key) {
+            if self.is_destroyed_in_same_run(key) {
                 return Ok(None);
             }
             Ok(invocation.state.records().tree(key, &[]).await?.merged())

@@ -14,6 +14,7 @@
 use cdkd_aws::store::stack::Session;
 use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, RollbackExtent, Worked};
+use cdkd_core::references::proxy::ProxyPlan;
 use cdkd_core::revision::history::RunKind;
 use cdkd_core::run::adoption::survey::ProbedAttributes;
 use cdkd_core::run::documents::begun::stack_id_of;
@@ -24,6 +25,7 @@ use cdkd_core::run::steps::alarm_monitoring::error_after_alarm;
 use cdkd_core::run::steps::apply::ends_invocation;
 use cdkd_core::run::steps::clean_up;
 use cdkd_core::run::{RunOperation, StackRef, cancellation};
+use cdkd_core::stack_plan::Plan;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Error, Result, stack_plan};
 
@@ -90,8 +92,10 @@ pub(crate) async fn work(
         }
         Job::CleanUp => match Box::pin(clean_up_after_deploy(engine, host, config, stack)).await {
             Ok(worked) => Ok(worked),
-            Err(error) => clean_up::after_failure(&error)
-                .map(|unfinished_state| Worked::Failed(error, unfinished_state)),
+            Err(error) => {
+                let unfinished_state = clean_up::after_failure(&error)?;
+                Ok(Worked::Failed(error, unfinished_state))
+            }
         },
     }
 }
@@ -104,7 +108,7 @@ async fn apply(
     stack: &StackRef,
 ) -> Result<Worked> {
     let exports = &host.exports;
-    let Session { invocation, run, key, found, .. } = exports.session;
+    let Session { invocation, run, key, .. } = exports.session;
 
     let planned = note_stack_id_and_read_plan(host, config, stack).await?;
     let deploy = config.deploy()?;
@@ -133,11 +137,25 @@ async fn apply(
         return applying.await;
     }
 
+    apply_with_proxy(host, stack, plan, proxy, applying).await
+}
+
+/// Opens the proxy stack, awaits `applying`, and restores the proxy stack if the stack was rolled back.
+async fn apply_with_proxy(
+    host: &AwsHost<'_>,
+    stack: &StackRef,
+    plan: &Plan,
+    proxy: &ProxyPlan,
+    applying: impl Future<Output = Result<Worked>>,
+) -> Result<Worked> {
+    let exports = &host.exports;
+    // If the journal has intents, an earlier invocation may have changed resources.
+    let may_have_changed_resources = exports.session.found.intents > 0;
+
     let worked = match Box::pin(exports.open_proxy(plan, proxy)).await {
         Ok(()) => applying.await?,
-        // `found` is the journal at the start of this invocation. If it has intents, an earlier invocation may have changed
-        // resources, so the stack must not be reported as rolled back.
-        Err(error) if ends_invocation(&error) || found.intents > 0 => return Err(error),
+        // The stack is reported as rolled back only if it is certain that nothing has changed.
+        Err(error) if ends_invocation(&error) || may_have_changed_resources => return Err(error),
         Err(error) => Worked::Failed(error, UnfinishedState::RolledBack),
     };
 

@@ -44,12 +44,12 @@ mod session;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::{CaughtError, parse_payload, respond};
+use cdkd_core::Result;
 use cdkd_core::lifecycle::{RollbackExtent, Worked};
 use cdkd_core::run::documents::alarms::{Interrupted, RolledBackStack};
 use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::{Run, StackRef};
-use cdkd_core::{Error, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -67,7 +67,7 @@ struct Payload {
     /// For `rollBack` and `undo`: whether the resources must stay, because a later stack could not be rolled back and
     /// may use them.
     #[serde(default, rename = "isNeeded")]
-    is_needed: bool,
+    is_needed_by_later_stack: bool,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -87,19 +87,20 @@ enum Action {
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let hint = "start the state machine `cdkd-deploy`, which invokes this function. `action` is one of recover, createEarly, apply, \
          rollBack, restore, undo, publishProxy, cleanUp";
-    let Payload { action, run, stack, error, is_needed } =
+    let Payload { action, run, stack, error, is_needed_by_later_stack } =
         parse_payload(payload, "provision").map_err(|error| error.hint(hint))?;
 
     let job = match action {
         Action::CreateEarly => return respond(&Box::pin(early::create(&invocation, &run, stack)).await?),
         Action::Recover => Job::Recover,
         Action::Apply => Job::Apply,
-        Action::RollBack => {
-            Job::RollBack(early::Rollback::new(&stack, error.as_ref().map(CaughtError::explain), is_needed))
-        }
+        Action::RollBack => Job::RollBack(early::Rollback::new(
+            &stack,
+            error.as_ref().map(CaughtError::explain),
+            is_needed_by_later_stack,
+        )),
         Action::Restore => Job::FinishRollback(RollbackExtent::Restore),
-        // `is_needed` means that the resources must stay, because a later stack may still use them.
-        Action::Undo if is_needed => Job::FinishRollback(RollbackExtent::WithoutDeletes),
+        Action::Undo if is_needed_by_later_stack => Job::FinishRollback(RollbackExtent::WithoutDeletes),
         Action::Undo => Job::FinishRollback(RollbackExtent::Whole),
         Action::PublishProxy => Job::PublishProxy,
         Action::CleanUp => Job::CleanUp,
@@ -114,18 +115,20 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     }
 
     let mut response = Response::from_work(work_outcome, stack);
-    let is_rolled_back = |error: &Error| UnfinishedState::from_error(error) == UnfinishedState::RolledBack;
-    // In a run that watches alarms (it has `watched_since`), a rolled-back stack stays locked, so that moves can still be
-    // rolled back. So the status becomes `Done`, and the stack's commit reports the error.
-    if let Some(error) = response.error.as_ref().map(CaughtError::explain).filter(is_rolled_back)
-        && documents
-            .read_if_written::<Prepared>()
-            .await?
-            .is_some_and(|prepared| prepared.watched_since.is_some())
+    // In a run that watches alarms, a rolled-back stack stays locked, so that moves can still be rolled back. So the
+    // status becomes `Done`, and the stack's commit reports the error.
+    if let Some(error) = response.error.as_ref().map(CaughtError::explain)
+        && UnfinishedState::from_error(&error) == UnfinishedState::RolledBack
+        && watches_alarms(&invocation, &run).await?
     {
         let rolled_back = RolledBackStack { execution: run.execution.clone(), error: error.cause() };
         response.stack = documents.write_of(&response.stack, &rolled_back).await?;
         response.status = Status::Done;
     }
     respond(&response)
+}
+
+async fn watches_alarms(invocation: &Invocation, run: &Run) -> Result<bool> {
+    let prepared = invocation.runs.documents(run).read_if_written::<Prepared>().await?;
+    Ok(prepared.is_some_and(|prepared| prepared.watched_since.is_some()))
 }

@@ -22,7 +22,7 @@ impl OfferedValues {
         let Session { invocation, run, key, .. } = exports.session;
         let documents = invocation.runs.documents(run);
         let mut stored = self.0.lock().await;
-        // After a failed write, the document is read again.
+        // The cache stays empty if this function fails, so that the next call reads the document again.
         let current = match stored.take() {
             Some(current) => Some(current),
             None => documents.read_own_for_stack(key).await?,
@@ -32,7 +32,8 @@ impl OfferedValues {
             execution: run.execution.clone(),
             values: Published::default(),
         });
-        if document.add(values) {
+        let has_new_values = document.add(values);
+        if has_new_values {
             // No export in the state record names these resources yet. If the run dies, only this mark makes a later
             // delete look for stacks that use them.
             if Safeguard::ExposeEarlyValues.is_on() {

@@ -18,16 +18,10 @@ pub(crate) async fn claim(session: &Session, identity: &ResourceIdentity) -> Res
     let key = own_claim.key(identity);
     let take_if_free = async |existing: Option<&[u8]>| {
         if let Some(existing) = existing {
-            let existing: Claim = format::read(existing).map_err(|error| {
-                error.into_error(
-                    &format!("`{key}`"),
-                    "delete that file from cdkd's S3 bucket for working files (the runs bucket), and deploy \
-                 again",
-                )
-            })?;
-            let lock = aws.store.get(&settings.state_bucket, &existing.stack.lock(&settings.prefix)).await?;
-            let lock = lock.map(|lock| Lock::parse(&lock.body, &existing.stack)).transpose()?;
-            if existing.excludes(&own_claim, lock.as_ref().and_then(Lock::execution)) {
+            let existing = parse_claim(existing, &key)?;
+            let lock = read_lock(&session.invocation, &existing.stack).await?;
+            let locking_run = lock.as_ref().and_then(Lock::execution);
+            if existing.excludes(&own_claim, locking_run) {
                 return Ok(None);
             }
         }
@@ -36,9 +30,26 @@ pub(crate) async fn claim(session: &Session, identity: &ResourceIdentity) -> Res
     aws.store.change(&settings.runs_bucket, &key, take_if_free).await
 }
 
+fn parse_claim(body: &[u8], key: &str) -> Result<Claim> {
+    let hint = "delete that file from cdkd's S3 bucket for working files (the runs bucket), and deploy again";
+    format::read(body).map_err(|error| error.into_error(&format!("`{key}`"), hint))
+}
+
+async fn read_lock(invocation: &Invocation, stack: &RecordKey) -> Result<Option<Lock>> {
+    let Invocation { aws, settings, .. } = invocation;
+    let object = aws.store.get(&settings.state_bucket, &stack.lock(&settings.prefix)).await?;
+    let Some(object) = object else { return Ok(None) };
+    let lock = Lock::parse(&object.body, stack)?;
+    Ok(Some(lock))
+}
+
 /// Handles the `error` of reading another stack's state record. If a newer cdkd version wrote the record, returns just
 /// its resources. Any other error is returned, because an unreadable record may own any resource.
-pub(crate) async fn read_newer(invocation: &Invocation, key: &RecordKey, error: Error) -> Result<Record> {
+pub(crate) async fn read_if_newer_version(
+    invocation: &Invocation,
+    key: &RecordKey,
+    error: Error,
+) -> Result<Record> {
     let Invocation { aws, settings, .. } = invocation;
     if error.code() != Code::UnsupportedStateVersion {
         return Err(error);

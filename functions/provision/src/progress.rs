@@ -19,7 +19,8 @@ use tokio::sync::OnceCell;
 /// next.
 const WRITE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Writes the progress of one invocation. [`Self::follow`] wraps the work, and [`Self::end`] the final save.
+/// Writes the progress of one invocation. [`Self::report_during_work`] wraps the work, and
+/// [`Self::report_during_save`] the final save.
 pub(crate) struct Reporter<'r> {
     session: &'r Session,
     log: &'r StepLog,
@@ -39,7 +40,7 @@ impl<'r> Reporter<'r> {
     }
 
     /// Runs `work`, and meanwhile writes its progress. The work never waits for a write.
-    pub async fn follow<T>(&self, work: impl Future<Output = T>) -> T {
+    pub async fn report_during_work<T>(&self, work: impl Future<Output = T>) -> T {
         match future::select(pin!(work), pin!(self.keep_writing())).await {
             Either::Left((work_result, _)) => work_result,
             Either::Right((never, _)) => match never {},
@@ -54,9 +55,8 @@ impl<'r> Reporter<'r> {
             let current = self.current_progress();
             // Unchanged progress is still written once if a step is running, because that step may have begun before
             // the first poll.
-            let is_up_to_date =
-                current == last_seen && (self.has_written.get() || current.running.is_empty());
-            if !is_up_to_date {
+            let has_unreported_step = !self.has_written.get() && !current.running.is_empty();
+            if current != last_seen || has_unreported_step {
                 self.write(current.clone()).await;
                 last_seen = current;
             }
@@ -65,7 +65,11 @@ impl<'r> Reporter<'r> {
 
     /// Runs `save`, and meanwhile writes the final progress. The write is awaited only if the stack
     /// `waits_for_other_stacks` next, because then nothing else reports its steps for a while.
-    pub async fn end<T>(&self, waits_for_other_stacks: bool, save: impl Future<Output = T>) -> T {
+    pub async fn report_during_save<T>(
+        &self,
+        waits_for_other_stacks: bool,
+        save: impl Future<Output = T>,
+    ) -> T {
         if !waits_for_other_stacks && !self.has_written.get() {
             return save.await;
         }

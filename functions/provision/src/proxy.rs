@@ -11,7 +11,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::references::proxy::ProxyStack;
-use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Worked;
 use cdkd_core::name::ExportName;
 use cdkd_core::references::export_state::republish_except;
@@ -22,6 +21,7 @@ use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::stack_plan::Plan;
 use cdkd_core::state::{ProxySettings, Record};
 use cdkd_core::{Code, Error, Result};
+use serde_json::Value;
 
 use crate::exports::Exports;
 
@@ -73,37 +73,24 @@ impl Exports<'_> {
         // The record says first that there may be a proxy stack, so that a later run finds it if this one
         // dies.
         self.note_proxy(earlier_settings.or(proxy.settings)).await?;
-        let imports_to_protect = proxy.settings.imports.then_some(&plan.imports.foreign_exports);
-        let imports = imports_to_protect.into_iter().flatten();
+
+        let protected_imports: Vec<(&ExportName, _)> =
+            if proxy.settings.imports { plan.imports.foreign_exports.iter().collect() } else { Vec::new() };
         let next_content = |present_content: &Proxy| {
             let mut next = present_content.unexporting(&proxy.leaving, &self.record.borrow());
-            next.imports.extend(imports.clone().map(|(name, _)| name.clone()));
+            next.imports.extend(protected_imports.iter().map(|&(name, _)| name.clone()));
             next
         };
-
         let outputs = self.proxy().change(&next_content).await?;
-        // The proxy stack shows each import as an output. Compare it with the plan, because the value may have
-        // changed before the import began to protect it. CloudFormation may garble non-ASCII values, so those are
-        // skipped.
-        for (name, planned_import) in
-            imports.clone().filter(|(_, planned_import)| planned_import.value.is_ascii())
-        {
-            let import_output = outputs
-                .as_array()
-                .into_iter()
-                .flatten()
-                .find(|output| output["OutputKey"] == output_of_import(name));
-            if import_output.is_none_or(|output| output["OutputValue"] != planned_import.value) {
-                let message = format!("the CloudFormation export `{name}` changed after this deploy read it");
-                return Err(Error::new(Code::ProducerBeingDestroyedError, message)
-                    .hint("deploy again to use the new value"));
-            }
+
+        for &(name, planned_import) in &protected_imports {
+            check_import_is_unchanged(&outputs, name, &planned_import.value)?;
         }
         Ok(())
     }
 
     /// Removes exports from the proxy stack before the resources that they name are replaced.
-    pub async fn retract(&self, names: &[ExportName]) -> Result<()> {
+    pub async fn remove_from_proxy(&self, names: &[ExportName]) -> Result<()> {
         // CloudFormation changes a stack for one caller at a time.
         let _exclusive_access = self.records.lock().await;
         if self.record.borrow().proxy().exports {
@@ -121,14 +108,12 @@ impl Exports<'_> {
         let published_records: Vec<&Record> = records.all_records().map(|(_, record)| record).collect();
         let next_content = |present_content: &Proxy| {
             let mut left_out = plan.coordination.exports_kept_until_clean_up.clone();
-            let present_exports = present_content.exports();
-            left_out.extend(
-                proxy
-                    .arriving
-                    .iter()
-                    .filter(|name| !is_clean_up && !present_exports.contains_key(name.as_str()))
-                    .cloned(),
-            );
+            if !is_clean_up {
+                let present_exports = present_content.exports();
+                let not_yet_here =
+                    proxy.arriving.iter().filter(|name| !present_exports.contains_key(name.as_str()));
+                left_out.extend(not_yet_here.cloned());
+            }
             present_content
                 .publishing(proxy, &published_records)
                 .without(&left_out)
@@ -139,38 +124,38 @@ impl Exports<'_> {
 
     /// After a rollback: gives the proxy stack the content of the deployed revision again. The next deploy does so if this fails.
     pub async fn restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) {
-        let restoring = async {
-            let record = self.record.borrow().clone();
-            if !record.was_deployed() && record.is_empty() {
-                return self.proxy().change(&|_| Proxy::default()).await.map(drop);
-            }
-
-            // Rebuild the records as they were when the run began: only the exports that were withdrawn then stay
-            // withdrawn.
-            let begun =
-                self.session.invocation.runs.documents(&self.session.run).read_of::<Begun>(stack).await?;
-            let as_at_start_of_run = |(path, record): (&StackPath, &Record)| {
-                let mut record = record.clone();
-                republish_except(&mut record, begun.withdrawn(path));
-                record
-            };
-
-            let records_at_start: Vec<Record> =
-                self.records.lock().await.all_records().map(as_at_start_of_run).collect();
-            let records_at_start: Vec<&Record> = records_at_start.iter().collect();
-            self.proxy()
-                .change(&|present_content| present_content.rolled_back(proxy, &records_at_start))
-                .await?;
-            self.note_proxy(record.proxy().without(proxy.added)).await
-        };
-
-        if let Err(error) = restoring.await {
+        if let Err(error) = self.try_restore_proxy(stack, proxy).await {
             tracing::warn!(
                 error = error.message(),
                 "after the rollback, the stack's exports were not restored in CloudFormation; the \
                 next deploy restores them"
             );
         }
+    }
+
+    async fn try_restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) -> Result<()> {
+        let record = self.record.borrow().clone();
+        if !record.was_deployed() && record.is_empty() {
+            return self.proxy().change(&|_| Proxy::default()).await.map(drop);
+        }
+
+        let records_at_start = self.records_at_start_of_run(stack).await?;
+        let records_at_start: Vec<&Record> = records_at_start.iter().collect();
+        self.proxy().change(&|present_content| present_content.rolled_back(proxy, &records_at_start)).await?;
+        self.note_proxy(record.proxy().without(proxy.added)).await
+    }
+
+    /// Returns copies of the records in which an export is withdrawn only if it already was when the run began.
+    async fn records_at_start_of_run(&self, stack: &StackRef) -> Result<Vec<Record>> {
+        let begun = self.session.invocation.runs.documents(&self.session.run).read_of::<Begun>(stack).await?;
+        let records = self.records.lock().await;
+        let mut records_at_start = Vec::new();
+        for (path, record) in records.all_records() {
+            let mut record = record.clone();
+            republish_except(&mut record, begun.withdrawn(path));
+            records_at_start.push(record);
+        }
+        Ok(records_at_start)
     }
 
     /// After the deletes: removes the imports that no resource uses any more.
@@ -212,4 +197,21 @@ impl Exports<'_> {
         }
         Ok(worked)
     }
+}
+
+/// Fails if an imported value has changed between the plan and the moment when the proxy stack began to protect it.
+/// The proxy stack shows each import as one of its `outputs`.
+fn check_import_is_unchanged(outputs: &Value, name: &ExportName, planned_value: &str) -> Result<()> {
+    // CloudFormation may garble non-ASCII values, so they cannot be compared.
+    if !planned_value.is_ascii() {
+        return Ok(());
+    }
+
+    let output_key = output_of_import(name);
+    let output = outputs.as_array().into_iter().flatten().find(|output| output["OutputKey"] == output_key);
+    if output.is_some_and(|output| output["OutputValue"] == planned_value) {
+        return Ok(());
+    }
+    let message = format!("the CloudFormation export `{name}` changed after this deploy read it");
+    Err(Error::new(Code::ProducerBeingDestroyedError, message).hint("deploy again to use the new value"))
 }

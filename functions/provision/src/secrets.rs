@@ -18,6 +18,7 @@ use cdkd_core::name::ResourceType;
 use cdkd_core::provider::custom_attributes::{NO_ECHO, Response};
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, identifiers};
 use cdkd_core::resource_types::facts;
+use cdkd_core::schema::TypeSchema;
 use cdkd_core::secrets::placeholders;
 use cdkd_core::secrets::redactor::SecretFlow;
 use cdkd_core::stack_plan::masked_but_for_marks;
@@ -25,7 +26,7 @@ use cdkd_core::state::ResourceState;
 use cdkd_core::value::Node;
 use cdkd_core::{Kind, Result, schema};
 use indexmap::IndexMap;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 /// The secrets that an invocation has read.
 pub(crate) struct Secrets {
@@ -103,15 +104,17 @@ impl Secrets {
     pub async fn recognize(&self, state: &ResourceState) {
         for secret in state.lifted().secrets() {
             if self.reader.read_secrets([secret]).await.is_err() {
-                let types_of_parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
-                for type_name in types_of_parts.chain([state.type_name().to_owned()]) {
-                    self.properties_with_unreadable_secret
-                        .borrow_mut()
-                        .entry(type_name)
-                        .or_default()
-                        .push(state.properties().clone());
-                }
+                self.note_unreadable_secret_of(state);
             }
+        }
+    }
+
+    /// Notes that models of the resource's type, and of the types of its parts, may contain an unreadable secret.
+    fn note_unreadable_secret_of(&self, state: &ResourceState) {
+        let types_of_parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
+        let mut properties_by_type = self.properties_with_unreadable_secret.borrow_mut();
+        for type_name in types_of_parts.chain([state.type_name().to_owned()]) {
+            properties_by_type.entry(type_name).or_default().push(state.properties().clone());
         }
     }
 
@@ -157,7 +160,8 @@ impl Secrets {
         response: &Response<'_>,
     ) -> Result<Value> {
         // An unreadable secret cannot be found in the data, so all values are masked, unless the handler has set `NoEcho`.
-        if self.has_sent_unreadable_secret.get() && !flow.given.is_empty() && data.get(NO_ECHO).is_none() {
+        let may_contain_unreadable_secret = self.has_sent_unreadable_secret.get() && !flow.given.is_empty();
+        if may_contain_unreadable_secret && data.get(NO_ECHO).is_none() {
             // The data is not the model of a resource type, so no type name applies.
             return Ok(self.mask_model(&data, "", flow));
         }
@@ -168,33 +172,11 @@ impl Secrets {
     pub fn mask_model(&self, model: &Value, type_name: &str, flow: &SecretFlow) -> Value {
         let recorded_properties =
             self.properties_with_unreadable_secret.borrow().get(type_name).cloned().unwrap_or_default();
-        if flow.given.is_empty() || !self.has_sent_unreadable_secret.get() && recorded_properties.is_empty() {
-            return self.reader.redactor_for(flow).value(model, None);
+        let has_unreadable_secret = self.has_sent_unreadable_secret.get() || !recorded_properties.is_empty();
+        if has_unreadable_secret && !flow.given.is_empty() {
+            return mask_all_but_identifiers(model, type_name, &recorded_properties);
         }
-        // A secret is unreadable, so any property may contain it. Only properties that identify the resource never do.
-        // `masked_but_for_marks` masks the others, except for the tags of cdkd and CloudFormation that mark the owner.
-        let schema = schema::lookup(type_name).unwrap_or_default();
-        let schema_identifiers =
-            schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
-        let is_arn_or_id =
-            |path: &&schema::PropertyPath| path.top().ends_with("Arn") || path.top().ends_with("Id");
-        let identifying_paths = schema_identifiers.chain(schema.read_only.iter().filter(is_arn_or_id));
-        let identifying_properties: Vec<&str> = identifying_paths.map(schema::PropertyPath::top).collect();
-        let properties = model.as_object().into_iter().flatten();
-        let masked_properties = properties.map(|(name, value)| {
-            // The rules of a security group have no secrets, and have to be known to change them.
-            let is_safe =
-                identifying_properties.contains(&name.as_str()) || facts(type_name).has_traffic_rules();
-            (
-                name.clone(),
-                if is_safe {
-                    value.clone()
-                } else {
-                    masked_but_for_marks(&schema, name, value, &recorded_properties)
-                },
-            )
-        });
-        Value::Object(masked_properties.collect())
+        self.reader.redactor_for(flow).value(model, None)
     }
 
     /// Returns the body of a call with the plaintexts of its secrets, which exists only in memory and for
@@ -203,19 +185,54 @@ impl Secrets {
         let node = Node::from_document(&intent.body)?;
         let schema = if node.secrets().is_empty() { None } else { schema::lookup(&intent.type_name) };
         self.reader.body(&node, &intent.versions, |body| {
-            let Some(schema) = schema else { return };
-            match body {
-                // The body of an update is a JSON Patch. Each value is converted as the property that it sets.
-                Value::Array(operations) => {
-                    for operation in operations {
-                        let Some(name) = schema::patched(operation) else { continue };
-                        let mut property = json!({ name.as_str(): operation["value"].take() });
-                        schema::coerce(&schema, &mut property);
-                        operation["value"] = property[name.as_str()].take();
-                    }
-                }
-                properties => schema::coerce(&schema, properties),
+            if let Some(schema) = schema {
+                coerce_body(&schema, body);
             }
         })
+    }
+}
+
+/// Masks a model in which any property may contain an unreadable secret, except those that identify the resource.
+fn mask_all_but_identifiers(model: &Value, type_name: &str, recorded_properties: &[Value]) -> Value {
+    let schema = schema::lookup(type_name).unwrap_or_default();
+    let identifying_names = identifying_properties(&schema);
+    let mut masked_model = Map::new();
+    for (name, value) in model.as_object().into_iter().flatten() {
+        // The rules of a security group have no secrets, and have to be known to change them.
+        let is_safe = identifying_names.contains(&name.as_str()) || facts(type_name).has_traffic_rules();
+        let stored_value = if is_safe {
+            value.clone()
+        } else {
+            // This keeps the tags of cdkd and CloudFormation that mark the owner.
+            masked_but_for_marks(&schema, name, value, recorded_properties)
+        };
+        masked_model.insert(name.clone(), stored_value);
+    }
+    Value::Object(masked_model)
+}
+
+/// Returns the names of a type's identifiers, and of its read-only ARNs and ids.
+fn identifying_properties(schema: &TypeSchema) -> Vec<&str> {
+    let identifier_paths =
+        schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
+    let mut names: Vec<&str> = identifier_paths.map(schema::PropertyPath::top).collect();
+    let read_only_names = schema.read_only.iter().map(schema::PropertyPath::top);
+    names.extend(read_only_names.filter(|name| name.ends_with("Arn") || name.ends_with("Id")));
+    names
+}
+
+/// Converts the values in the body of a call to the JSON types that the schema demands.
+fn coerce_body(schema: &TypeSchema, body: &mut Value) {
+    match body {
+        // The body of an update is a JSON Patch. Each value is converted as the property that it sets.
+        Value::Array(operations) => {
+            for operation in operations {
+                let Some(name) = schema::patched(operation) else { continue };
+                let mut property = json!({ name.as_str(): operation["value"].take() });
+                schema::coerce(schema, &mut property);
+                operation["value"] = property[name.as_str()].take();
+            }
+        }
+        properties => schema::coerce(schema, properties),
     }
 }

@@ -23,7 +23,7 @@ use cdkd_core::run::steps::begin::note_first_ownership;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::timestamp::Timestamp;
 
-use crate::cancellation::while_watching;
+use crate::cancellation::run_cancellable;
 use crate::context::Context;
 use crate::host::AwsHost;
 use crate::jobs::{Job, work};
@@ -45,52 +45,10 @@ pub(crate) async fn in_session(
     let documents = invocation.runs.documents(run);
 
     let session_future = Session::work_on(invocation, run, stack, async |session| {
-        let mut records = session.record().await?;
-        if let Job::RollBack(rollback) = job
-            && let Some(worked) = rollback.without_calls(session, records.record.is_empty())
-        {
-            // Leaving the session declares that the journal's changes are in the record, so they must be saved.
-            if !session.found.changes.is_empty() {
-                records.save().await?;
-            }
-            return Ok(Ok((worked, stack.clone())));
-        }
-
-        let config = documents.read::<RunConfig>().await?;
-        if !matches!(job, Job::Apply) {
-            // `prepared.json` lists the locks that `prepare` has read, so that a scan of other stacks can skip them.
-            documents.recall_locks_of_large_run().await;
-        }
-
-        let acting = Box::pin(assume_role(session, &config, job, &mut records)).await?;
-
-        // Set up the engine, and run the job while its progress is reported.
-        let context = Context::new(session, acting, records.record.clone(), margin);
-        let host = AwsHost::new(&context, records, &config);
-        let engine = Engine::new(&host, engine_settings(&context, &config, job), &session.found);
-
-        // After early creates, and in a `rollBack`, the progress keeps listing the steps of the previous invocation.
-        let continues_earlier_progress = EarlyPlan::count(stack) > 0 || matches!(job, Job::RollBack(_));
-        let reporter = Reporter::new(session, &engine.log, continues_earlier_progress);
-        // `while_watching` passes a cancellation of the run on to the engine.
-        let working =
-            while_watching(session, &engine, job, Box::pin(work(&engine, &host, &config, job, stack)));
-        let worked = reporter.follow(Box::pin(working)).await;
-
-        // The record has to say what is true, even after a failure.
-        let mut records = host.exports.records.lock().await;
-        records.record = context.record.borrow().clone();
-
-        let waits_next = matches!(job, Job::CreateEarly(_) | Job::RollBack(_))
-            || matches!(worked, Ok(Worked::AwaitsConsumers(_)));
-        match reporter.end(waits_next, Box::pin(save(session, stack, &engine.log, &mut records))).await {
-            Ok(stack) => Ok(worked.map(|worked| (worked, stack))),
-            // If the work has failed too, its error came first and is the one to report.
-            Err(error) => Err(worked.err().unwrap_or(error)),
-        }
+        run_and_save(invocation, run, session, stack, job, margin).await
     });
 
-    // Nothing above has run yet. While it runs, the stack's plan is fetched ahead. A recovery needs no plan.
+    // While the session runs, the stack's plan is fetched ahead. A recovery needs no plan.
     let result_of_session = match job {
         Job::Recover => session_future.await,
         _ => {
@@ -100,10 +58,71 @@ pub(crate) async fn in_session(
         }
     };
 
-    // The outer result is that of the session and the save, and the inner one that of the work.
-    let (result_of_work, journal_end) = result_of_session?;
-    let (worked, stack) = result_of_work?;
-    Ok((worked, stack.with_journal(journal_end)))
+    let (SavedJob { result, stack }, journal_end) = result_of_session?;
+    Ok((result?, stack.with_journal(journal_end)))
+}
+
+/// A job that has ended, and whose changes are saved.
+struct SavedJob {
+    /// The job's own result. Even if it is an error, the session ends normally, because the record is up to date.
+    result: Result<Worked>,
+    /// The stack reference to pass to the next step.
+    stack: StackRef,
+}
+
+/// Runs the job, and saves the record afterwards. Fails if the job cannot be started, or the save fails.
+async fn run_and_save(
+    invocation: &Invocation,
+    run: &Run,
+    session: &Session,
+    stack: &StackRef,
+    job: &Job<'_>,
+    margin: Duration,
+) -> Result<SavedJob> {
+    let documents = invocation.runs.documents(run);
+    let mut records = session.record().await?;
+    if let Job::RollBack(rollback) = job
+        && let Some(worked) = rollback.result_if_untouched(session, records.record.is_empty())
+    {
+        // Leaving the session declares that the journal's changes are in the record, so they must be saved.
+        if !session.found.changes.is_empty() {
+            records.save().await?;
+        }
+        return Ok(SavedJob { result: Ok(worked), stack: stack.clone() });
+    }
+
+    let config = documents.read::<RunConfig>().await?;
+    if !matches!(job, Job::Apply) {
+        // `prepared.json` lists the locks that `prepare` has read, so that a scan of other stacks can skip them.
+        documents.recall_locks_of_large_run().await;
+    }
+
+    let acting = Box::pin(assume_role(session, &config, job, &mut records)).await?;
+
+    // Set up the engine, and run the job while its progress is reported.
+    let context = Context::new(session, acting, records.record.clone(), margin);
+    let host = AwsHost::new(&context, records, &config);
+    let engine = Engine::new(&host, engine_settings(&context, &config, job), &session.found);
+
+    // After early creates, and in a `rollBack`, the progress keeps listing the steps of the previous invocation.
+    let continues_earlier_progress = EarlyPlan::count(stack) > 0 || matches!(job, Job::RollBack(_));
+    let reporter = Reporter::new(session, &engine.log, continues_earlier_progress);
+    let working = run_cancellable(session, &engine, job, Box::pin(work(&engine, &host, &config, job, stack)));
+    let worked = reporter.report_during_work(Box::pin(working)).await;
+
+    // The record has to say what is true, even after a failure.
+    let mut records = host.exports.records.lock().await;
+    records.record = context.record.borrow().clone();
+
+    let waits_for_other_stacks = matches!(job, Job::CreateEarly(_) | Job::RollBack(_))
+        || matches!(worked, Ok(Worked::AwaitsConsumers(_)));
+    let saving = Box::pin(save(session, stack, &engine.log, &mut records));
+    let saved = reporter.report_during_save(waits_for_other_stacks, saving).await;
+    match saved {
+        Ok(stack) => Ok(SavedJob { result: worked, stack }),
+        // If the work has failed too, its error came first and is the one to report.
+        Err(error) => Err(worked.err().unwrap_or(error)),
+    }
 }
 
 /// Returns the invocation with the IAM role for this job. The role is saved in the record before the first call, so
@@ -137,13 +156,14 @@ async fn assume_role(
         records.record.set_being_destroyed(true);
     }
 
-    let stack_config = config.deploy().and_then(|task| task.stack(key));
-    let has_new_ownership =
-        stack_config.is_ok_and(|stack_config| note_first_ownership(records, stack_config, &session.stack_id));
-
-    // `note_first_ownership` records the app and the expiry of a stack that was never deployed. Like `role::note`, it changes the
-    // record in memory, and returns whether it has to be saved.
-    if role::note(records, role.as_ref(), &session.stack_id) || has_new_ownership || begins_destroy {
+    // Both `note` functions change the record in memory, and return whether it has to be saved. The ownership is the app
+    // and the expiry of a stack that was never deployed.
+    let has_new_ownership = match config.deploy().and_then(|task| task.stack(key)) {
+        Ok(stack_config) => note_first_ownership(records, stack_config, &session.stack_id),
+        Err(_) => false,
+    };
+    let has_new_role = role::note(records, role.as_ref(), &session.stack_id);
+    if has_new_role || has_new_ownership || begins_destroy {
         records.save().await?;
     }
     Ok(acting)
@@ -192,19 +212,19 @@ fn engine_settings(context: &Context<'_>, config: &RunConfig, job: &Job<'_>) -> 
     let Session { key, nonce, .. } = context.session;
     let invocation = &context.acting;
     let role_arn = invocation.settings.exec_role.as_deref().unwrap_or_default();
+    let role_name = role_arn.rsplit('/').next().unwrap_or_default();
+    // A recovery finishes the calls of an earlier run, about which the options of this run say nothing.
+    let routing_config = if matches!(job, Job::Recover) { None } else { Some(config) };
 
     Settings {
         budget: TimeBudget {
             key: key.clone(),
             nonce: nonce.clone(),
             ends: invocation.deadline - context.margin,
-            acting_role: role_arn.rsplit('/').next().unwrap_or_default().to_owned(),
+            acting_role: role_name.to_owned(),
             in_use_until: Timestamp::EPOCH,
         },
-        // The options of this run say nothing about the calls of an earlier one.
-        routing: invocation
-            .settings
-            .routing(key, if matches!(job, Job::Recover) { None } else { Some(config) }),
+        routing: invocation.settings.routing(key, routing_config),
         permission_delay: invocation.settings.permission_delay,
     }
 }
