@@ -5,9 +5,9 @@
 //! Outputs that other stacks still use stay in CloudFormation, in a small *proxy stack*. A stack is *on record* if cdkd
 //! already has a state record for it, which happens after an interrupted adoption.
 //!
-//! An output stays for one of two reasons. It is *in use* if another CloudFormation stack imports it, or CDK has generated it for
-//! another account. It is *read* if the search has found a stack with an `Fn::GetStackOutput` of it. The *kept* outputs are both
-//! together. An output that would have to stay but may contain a secret is an obstacle.
+//! For example, `Data` is adopted while `Api` stays in CloudFormation. An output of `Data` is kept in the proxy stack if
+//! `Api` imports it or reads it with `Fn::GetStackOutput`, or if CDK has generated it for another account. If such an
+//! output may contain a secret, that is an obstacle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,6 +20,7 @@ use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::foreign_readers::{ReaderSearch, may_have_secret};
 use cdkd_core::references::proxy;
+use cdkd_core::references::scan::Consumer;
 use cdkd_core::run::Run;
 use cdkd_core::run::adoption::survey::list_obstacles;
 use cdkd_core::run::documents::config::StackTreeIds;
@@ -54,18 +55,9 @@ pub(crate) async fn read_stacks(
     input: &DeployInput,
     region: &Region,
 ) -> Result<(Descriptions, Adoption)> {
-    let stack_reads = input.stacks.iter().map(|name| async {
-        let key = RecordKey::new(name.parse()?, region.clone());
-        let found = read_stack(invocation, &key).await?;
-        Ok::<_, Error>((key, found))
-    });
-
     let mut stacks = BTreeMap::new();
     let mut adoption = Adoption::default();
-    let mut found_stacks = Vec::new();
-    for result in concurrently(UNLIMITED, stack_reads).await {
-        found_stacks.extend(adoption.note_obstacle(result)?);
-    }
+    let found_stacks = find_stacks(invocation, input, region, &mut adoption).await?;
 
     // The adopted stacks leave CloudFormation in this run, so their own imports and output reads are no reason to keep
     // an output.
@@ -89,16 +81,11 @@ pub(crate) async fn read_stacks(
                 // texts.
                 stack.restore_texts(&input.texts);
 
-                // The input may call a stack by its name, display name or artifact id. An adopted stack has only
-                // its name, which stands for all three.
-                let given_parameters = input.parameters.for_stack([key.stack.as_str(); 3]);
-                adoption.note_obstacle(check_parameters(&mut stack, &key, |name| {
-                    given_parameters.contains_key(name)
-                }))?;
-                let in_use =
-                    adoption.note_obstacle(outputs_in_use(invocation, &key, &stack, &adopted_names).await)?;
-                let kept_outputs =
-                    adoption.add(&key, &mut stack, &in_use.unwrap_or_default(), &reader_search)?;
+                adoption.note_obstacle(check_hidden_parameters(&mut stack, &key, input))?;
+
+                let in_use = outputs_in_use(invocation, &key, &stack, &adopted_names).await;
+                let in_use = adoption.note_obstacle(in_use)?.unwrap_or_default();
+                let kept_outputs = adoption.add_stack(&key, &mut stack, &in_use, &reader_search)?;
 
                 // The time lets a later step notice that somebody has updated the stack since.
                 let last_update = stack.last_update;
@@ -106,10 +93,11 @@ pub(crate) async fn read_stacks(
                 (Some(last_update), kept_outputs)
             }
             FoundStack::OnRecord { record, mut outputs, .. } => {
-                let kept_outputs = adoption.note_obstacle(
-                    outputs_to_keep_of_recorded_stack(invocation, &key, &record, &adopted_names).await,
-                )?;
-                let kept_outputs = kept_outputs.unwrap_or_default();
+                let kept_outputs =
+                    outputs_to_keep_of_recorded_stack(invocation, &key, &record, &adopted_names).await;
+                let kept_outputs = adoption.note_obstacle(kept_outputs)?.unwrap_or_default();
+
+                // The other outputs disappear from CloudFormation, so no stack may read them.
                 outputs.retain(|name| !kept_outputs.contains(name));
                 adoption.note_obstacle(reader_search.check_unread(&key, &outputs))?;
                 (None, kept_outputs)
@@ -130,6 +118,26 @@ pub(crate) async fn read_stacks(
         list_obstacles(std::mem::take(&mut adoption.obstacles))?;
     }
     Ok((stacks, adoption))
+}
+
+/// Reads the stacks that the input names. A stack that cannot be adopted is left out, and becomes an obstacle.
+async fn find_stacks(
+    invocation: &Invocation,
+    input: &DeployInput,
+    region: &Region,
+    adoption: &mut Adoption,
+) -> Result<Vec<(RecordKey, FoundStack)>> {
+    let stack_reads = input.stacks.iter().map(|name| async {
+        let key = RecordKey::new(name.parse()?, region.clone());
+        let found = read_stack(invocation, &key).await?;
+        Ok::<_, Error>((key, found))
+    });
+
+    let mut found_stacks = Vec::new();
+    for result in concurrently(UNLIMITED, stack_reads).await {
+        found_stacks.extend(adoption.note_obstacle(result)?);
+    }
+    Ok(found_stacks)
 }
 
 impl Adoption {
@@ -156,7 +164,7 @@ impl Adoption {
 
     /// Adds a stack that is not on record. Returns the outputs that stay in CloudFormation: those in `in_use`, and
     /// those that other stacks read with `Fn::GetStackOutput`.
-    fn add(
+    fn add_stack(
         &mut self,
         key: &RecordKey,
         stack: &mut StackDescription,
@@ -166,15 +174,20 @@ impl Adoption {
         let read_outputs = self.note_obstacle(search.outputs_of(key, stack))?.unwrap_or_default();
         // This marks the templates whose policies or `cfn-init` configurations need CloudFormation.
         stack.note_cloudformation();
-        if !read_outputs.names.is_empty() || stack.exports.values().any(|output| in_use.contains(output)) {
+
+        let has_export_in_use = stack.exports.values().any(|output| in_use.contains(output));
+        if has_export_in_use || !read_outputs.names.is_empty() {
             // This makes the plan keep a proxy stack with the exports.
             stack.template["Metadata"][proxy::REQUEST] = json!({ "exports": true });
         }
         self.warnings.extend(proxy_warning(key, in_use));
         self.warnings.extend(read_outputs.warnings);
+
+        let needed_outputs = in_use | &read_outputs.names;
         let (secret_outputs, kept_outputs): (Vec<String>, Vec<String>) =
-            (in_use | &read_outputs.names).into_iter().partition(|name| may_have_secret(stack, name));
+            needed_outputs.into_iter().partition(|name| may_have_secret(stack, name));
         self.obstacles.extend(secret_outputs.iter().map(|name| secret_in_use(&key.to_string(), name)));
+
         let adopted = AdoptedStack {
             kept_outputs: kept_outputs.clone(),
             read_outputs: read_outputs.names,
@@ -248,21 +261,15 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<FoundSta
     let name = key.stack.as_str();
     let record = invocation.state.records().tree(key, &[]).await?.merged();
     let Some(record) = record.filter(Record::was_deployed) else {
-        let stack = invocation.cloudformation.stack(region, name).await?;
-        let stack = stack.filter(|stack| !proxy::is_proxy(&stack.template));
-        let not_found_error = || {
-            let message = format!("CloudFormation has no stack `{name}` in {region}");
-            Error::new(Code::CannotAdopt, message)
-                .hint("check the name and the region; a stack that was never deployed needs no adoption")
-        };
-        return stack.map(Box::new).map(FoundStack::ToAdopt).ok_or_else(not_found_error);
+        let stack = read_cloudformation_stack(invocation, key).await?;
+        return Ok(FoundStack::ToAdopt(Box::new(stack)));
     };
 
     let recorded_stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
     let id_in_cloudformation = invocation.cloudformation.stack_id(region, name).await?;
     let has_resources =
         id_in_cloudformation.is_some() && invocation.cloudformation.has_resources(region, name).await?;
-    if has_resources && id_in_cloudformation.is_some_and(|known| known != recorded_stack_id) {
+    if has_resources && id_in_cloudformation.is_some_and(|id| id != recorded_stack_id) {
         let message = format!(
             "{key} cannot be adopted: both cdkd and CloudFormation have a separate stack of that name"
         );
@@ -272,29 +279,54 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<FoundSta
         ));
     }
 
-    let nested = record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
-    let nested = nested.map(|(_, state)| state.id().to_string());
-    let ids = std::iter::once(recorded_stack_id).chain(nested).collect();
+    let mut ids = vec![recorded_stack_id];
+    for (_, state) in record.resource_states() {
+        if state.type_name() == NESTED {
+            ids.push(state.id().to_string());
+        }
+    }
     let outputs = if has_resources { record.outputs().keys().cloned().collect() } else { Vec::new() };
     Ok(FoundStack::OnRecord { ids, record: Box::new(record), outputs })
 }
 
+/// Reads a stack from CloudFormation. A proxy stack has nothing to adopt, and so counts as missing.
+async fn read_cloudformation_stack(invocation: &Invocation, key: &RecordKey) -> Result<StackDescription> {
+    let region = &key.region;
+    let name = key.stack.as_str();
+    if let Some(stack) = invocation.cloudformation.stack(region, name).await?
+        && !proxy::is_proxy(&stack.template)
+    {
+        return Ok(stack);
+    }
+
+    let message = format!("CloudFormation has no stack `{name}` in {region}");
+    Err(Error::new(Code::CannotAdopt, message)
+        .hint("check the name and the region; a stack that was never deployed needs no adoption"))
+}
+
 /// Refuses a stack with `NoEcho` parameters for which the input has no value, because their defaults may not be what
 /// was deployed. Each gets a placeholder, so that a dry run can continue.
-fn check_parameters(
-    stack: &mut StackDescription,
-    key: &RecordKey,
-    is_given: impl Fn(&str) -> bool,
-) -> Result<()> {
-    let errors = stack.hidden_parameters.iter().filter(|name| !is_given(name)).map(|name| {
+fn check_hidden_parameters(stack: &mut StackDescription, key: &RecordKey, input: &DeployInput) -> Result<()> {
+    // The input may call a stack by its name, display name or artifact id. An adopted stack has only its name, which
+    // stands for all three.
+    let given_parameters = input.parameters.for_stack([key.stack.as_str(); 3]);
+
+    let mut errors = Vec::new();
+    for name in &stack.hidden_parameters {
+        if given_parameters.contains_key(name) {
+            continue;
+        }
+
         stack.parameters.insert(name.clone(), json!("{{resolve:secretsmanager:unknown}}"));
-        let message = format!("cdkd needs the parameter `{name}` to adopt {key}, but CloudFormation hides its value (`NoEcho`)");
-        Error::new(Code::MissingParameter, message).hint(format!(
+        let message = format!(
+            "cdkd needs the parameter `{name}` to adopt {key}, but CloudFormation hides its value (`NoEcho`)"
+        );
+        errors.push(Error::new(Code::MissingParameter, message).hint(format!(
             "store the value in Secrets Manager, and add `--parameter '{}:{name}={{{{resolve:secretsmanager:…}}}}'`",
             key.stack
-        ))
-    });
-    Error::all(errors.collect())
+        )));
+    }
+    Error::all(errors)
 }
 
 /// Returns the outputs that have to stay in CloudFormation, because stacks outside the adoption import them, or because other
@@ -311,11 +343,26 @@ async fn outputs_in_use(
     let importers = invocation.cloudformation.importers(key, stack.all_exports()).await?;
     let importers =
         importers.without(|importer| adopted_names.contains(&importer.key.stack.as_str())).consumers;
-    let importers_of_nested =
-        importers.iter().filter(|importer| !stack.exports.contains_key(&importer.export));
-    let importers_of_nested = Vec::from_iter(
-        importers_of_nested.map(|importer| importer.key.stack.as_str()).collect::<BTreeSet<_>>(),
-    );
+    refuse_importers_of_nested_stacks(key, stack, &importers)?;
+
+    let mut in_use = outputs_for_other_accounts(key, stack);
+    in_use.extend(importers.iter().filter_map(|importer| stack.exports.get(&importer.export)).cloned());
+    Ok(in_use)
+}
+
+fn refuse_importers_of_nested_stacks(
+    key: &RecordKey,
+    stack: &StackDescription,
+    importers: &[Consumer],
+) -> Result<()> {
+    // `stack.exports` has only the exports of the root stack.
+    let importers_of_nested: BTreeSet<&str> = importers
+        .iter()
+        .filter(|importer| !stack.exports.contains_key(&importer.export))
+        .map(|importer| importer.key.stack.as_str())
+        .collect();
+    let importers_of_nested = Vec::from_iter(importers_of_nested);
+
     if !importers_of_nested.is_empty() {
         let message = format!(
             "{key} cannot be adopted alone, because these CloudFormation stacks import from one of its nested stacks: {}",
@@ -325,15 +372,18 @@ async fn outputs_in_use(
             .hint(format!("adopt them together: add {} to the command", importers_of_nested.join(" ")))
             .detail("consumers", importers_of_nested));
     }
+    Ok(())
+}
 
-    let template = Template::parse(stack.template.to_string().as_bytes(), key.stack.as_str());
-    let read_by_other_accounts = template
-        .iter()
-        .filter(|template| has_reader_role(template))
-        .flat_map(|template| template.outputs.keys());
-    let read_by_other_accounts = read_by_other_accounts.filter(|name| name.starts_with(READ_BY_OTHERS));
-    let imported = importers.iter().filter_map(|importer| stack.exports.get(&importer.export));
-    Ok(imported.chain(read_by_other_accounts).cloned().collect())
+/// Returns the outputs that CDK has generated for stacks in other accounts, which read them through a role of this stack.
+fn outputs_for_other_accounts(key: &RecordKey, stack: &StackDescription) -> BTreeSet<String> {
+    let Ok(template) = Template::parse(stack.template.to_string().as_bytes(), key.stack.as_str()) else {
+        return BTreeSet::new();
+    };
+    if !has_reader_role(&template) {
+        return BTreeSet::new();
+    }
+    template.outputs.keys().filter(|name| name.starts_with(READ_BY_OTHERS)).cloned().collect()
 }
 
 /// Like [`outputs_in_use`], for a stack that an earlier run has put on record. Exports stay only if the record says
@@ -344,12 +394,17 @@ async fn outputs_to_keep_of_recorded_stack(
     record: &Record,
     adopted_names: &[&str],
 ) -> Result<Vec<String>> {
-    let stack = invocation.cloudformation.stack(&key.region, key.stack.as_str());
-    let Some(stack) = (if record.proxy().has_any() { stack.await? } else { None }) else {
+    if !record.proxy().has_any() {
+        return Ok(Vec::new());
+    }
+    let Some(stack) = invocation.cloudformation.stack(&key.region, key.stack.as_str()).await? else {
         return Ok(Vec::new());
     };
+
     let mut kept = outputs_in_use(invocation, key, &stack, adopted_names).await?;
-    kept.retain(|name| record.proxy().exports || stack.exports.values().all(|exported| exported != name));
+    if !record.proxy().exports {
+        kept.retain(|name| stack.exports.values().all(|exported| exported != name));
+    }
     kept.extend(record.proxy_outputs());
     match kept.iter().find(|name| record.is_secret_output(name)) {
         Some(name) => Err(secret_in_use(&key.to_string(), name)),
@@ -359,12 +414,13 @@ async fn outputs_to_keep_of_recorded_stack(
 
 /// Returns a warning if outputs stay in a proxy stack.
 fn proxy_warning(key: &RecordKey, outputs_in_proxy: &BTreeSet<String>) -> Option<String> {
-    (!outputs_in_proxy.is_empty()).then(|| {
-        format!(
-            "after the adoption, a small stack with the name of {key} stays in CloudFormation (a proxy \
-             stack), because other stacks use its outputs {}. cdkd keeps it up to date. Do not delete \
-             the proxy stack",
-            outputs_in_proxy.iter().cloned().collect::<Vec<_>>().join(", ")
-        )
-    })
+    if outputs_in_proxy.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "after the adoption, a small stack with the name of {key} stays in CloudFormation (a proxy \
+         stack), because other stacks use its outputs {}. cdkd keeps it up to date. Do not delete \
+         the proxy stack",
+        outputs_in_proxy.iter().cloned().collect::<Vec<_>>().join(", ")
+    ))
 }

@@ -39,12 +39,17 @@ pub(crate) async fn leave_out_empty(
             selection.notices.push(notice);
         }
     }
-    selection.leave_out(|stack| stack.skipped().is_some())?;
+    selection.leave_out(has_no_resources)?;
     Ok(emptied_stacks)
 }
 
-/// Checks all stacks before anything is written. Returns the paths of the assets that they publish.
-pub(crate) async fn check(
+fn has_no_resources(stack: &SelectedStack) -> bool {
+    stack.skipped().is_some()
+}
+
+/// Applies the settings of the input to all stacks, and checks them before anything is written. Returns the paths of the
+/// assets that they publish.
+pub(crate) async fn configure_and_check(
     invocation: &Invocation,
     selection: &mut Selection,
     input: &DeployInput,
@@ -87,34 +92,50 @@ async fn check_stack(
         collect(stack.name.as_str(), &stack.asset_manifests, &stack.template_paths(), destination_of)?;
     let images = collect_images(&stack.key(), &stack.asset_manifests, &declared_destinations)?;
     let parameter_sources = stack.sources(&input.parameters);
-    let template = Template::parse(&stack.template, stack.name.as_str());
-    if input.options.publish_only {
-        // Publishing needs no parameters, but a plaintext secret is still refused, because it has been exposed
-        // (requirement S21). Assets can be published even for a template that cdkd cannot deploy.
-        if let Some(template) = template.ok()
-            && stack.skipped().is_none()
-        {
-            template::bind(&template, &parameter_sources)
-                .map(drop)
-                .or_else(|error| ignore_only(Code::MissingParameter, error))?;
-        }
-    } else {
-        let template = template?;
 
-        // A stack with dependencies may look up parameters that those stacks have not created yet.
-        let lookups =
-            if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
-        let check_with_lookups = || check_template(stack, &template, &parameter_sources, &lookups);
-        // `evaluate` repeats the check until all values that it needs have been looked up in AWS.
-        let mut unknown_types =
-            invocation.lookups.evaluate(&stack.region, &lookups, check_with_lookups).await?;
-        if changes_registry {
-            // The run itself may register any type outside the `AWS::` namespace.
-            unknown_types.retain(|type_name, _| type_name.starts_with("AWS::"));
-        }
-        check_registry(invocation, &stack.region, unknown_types).await?;
+    if input.options.publish_only {
+        check_before_publishing(stack, &parameter_sources)?;
+    } else {
+        check_before_deploying(invocation, stack, &parameter_sources, changes_registry).await?;
     }
     Ok(Assets { files, images })
+}
+
+/// Checks a stack of a run that only publishes assets. Publishing needs no parameters, but a plaintext secret is still
+/// refused, because it has been exposed (requirement S21).
+fn check_before_publishing(stack: &SelectedStack, parameter_sources: &ParameterSources) -> Result<()> {
+    // Assets can be published even for a template that cdkd cannot deploy.
+    let Ok(template) = Template::parse(&stack.template, stack.name.as_str()) else { return Ok(()) };
+    if has_no_resources(stack) {
+        return Ok(());
+    }
+
+    if let Err(error) = template::bind(&template, parameter_sources) {
+        ignore_only(Code::MissingParameter, error)?;
+    }
+    Ok(())
+}
+
+/// Checks the template, the parameters and the resource types of a stack.
+async fn check_before_deploying(
+    invocation: &Invocation,
+    stack: &SelectedStack,
+    parameter_sources: &ParameterSources,
+    changes_registry: bool,
+) -> Result<()> {
+    let template = Template::parse(&stack.template, stack.name.as_str())?;
+
+    // A stack with dependencies may look up parameters that those stacks have not created yet.
+    let lookups = if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
+    let check_with_lookups = || check_template(stack, &template, parameter_sources, &lookups);
+    // `evaluate` repeats the check until all values that it needs have been looked up in AWS.
+    let mut unknown_types = invocation.lookups.evaluate(&stack.region, &lookups, check_with_lookups).await?;
+
+    if changes_registry {
+        // The run itself may register any type outside the `AWS::` namespace.
+        unknown_types.retain(|type_name, _| type_name.starts_with("AWS::"));
+    }
+    check_registry(invocation, &stack.region, unknown_types).await
 }
 
 /// Refuses resource types that neither cdkd nor the account's CloudFormation registry knows.
@@ -173,11 +194,11 @@ fn check_template(
         let nested_name_segment = format!("/{}-{}/", stack.name, flatten(path));
         pseudo_parameters.stack_id.replace(&format!("/{}/", stack.name), &nested_name_segment)
     })?;
+
+    let uses_default_value = parameters.sources.values().any(|origin| *origin == ParameterOrigin::Default);
     match tree.check(ValueSources::nothing()) {
         // The record may have another value than the default. The plan checks the rules again with that one.
-        Err(error) if parameters.sources.values().any(|origin| *origin == ParameterOrigin::Default) => {
-            ignore_only(Code::RuleViolation, error)?;
-        }
+        Err(error) if uses_default_value => ignore_only(Code::RuleViolation, error)?,
         checked => checked?,
     }
 
@@ -189,8 +210,13 @@ fn check_template(
 
 /// Succeeds if the error, and every error combined in it, has this code. Otherwise returns the error.
 fn ignore_only(code: Code, error: Error) -> Result<()> {
-    let combined_errors = error.details().get("errors").and_then(Value::as_array);
-    let has_only_code = error.code() == code
-        && combined_errors.is_none_or(|errors| errors.iter().all(|combined| combined["code"] == code.name()));
-    if has_only_code { Ok(()) } else { Err(error) }
+    if has_only_code(&error, code) { Ok(()) } else { Err(error) }
+}
+
+fn has_only_code(error: &Error, code: Code) -> bool {
+    if error.code() != code {
+        return false;
+    }
+    let Some(combined_errors) = error.details().get("errors").and_then(Value::as_array) else { return true };
+    combined_errors.iter().all(|combined| combined["code"] == code.name())
 }

@@ -82,9 +82,10 @@ pub(crate) async fn read<'i>(
     run: &Run,
     input: &'i DeployInput,
     saved_plan: Option<&SavedPlan>,
-    Origin { templates, members, adoption, rollback, .. }: Origin<'i>,
+    origin: Origin<'i>,
     mut selection: Selection,
 ) -> Result<(SourceStacks<'i>, Findings<'i>)> {
+    let Origin { templates, members, adoption, rollback, .. } = origin;
     let account = &invocation.settings.account;
     let will_deploy = !input.options.publish_only;
     let deploys_uploaded_app = will_deploy && matches!(input.source, AssemblySource::Upload(_));
@@ -99,13 +100,13 @@ pub(crate) async fn read<'i>(
     input.existing.check(&selection, Code::InvalidInput, "existing resources")?;
     let emptied =
         if will_deploy { check::leave_out_empty(invocation, &mut selection).await? } else { Vec::new() };
-    let outcome_of_checks = check::check(invocation, &mut selection, input).await;
+    let outcome_of_checks = check::configure_and_check(invocation, &mut selection, input).await;
     let assets_to_publish =
         outcome_of_checks.map_err(|error| adoption.with_obstacles(constructs.locate(error)))?;
 
     // Nobody else may own the stacks or their resources. A rollback has checked that in `rollback::read_stacks`.
     let records =
-        if deploys_uploaded_app { owners::records(invocation, &selection).await? } else { Vec::new() };
+        if deploys_uploaded_app { owners::read_records(invocation, &selection).await? } else { Vec::new() };
     let task = deploy_task(invocation, &records, input, &adoption).await?;
     if rollback.is_none() {
         owners::check_owners(invocation, &selection, input).await?;
@@ -133,18 +134,16 @@ async fn deploy_task(
     input: &DeployInput,
     adoption: &Adoption,
 ) -> Result<DeployTask> {
-    let refusals = owners::stacks_of_cloudformation(invocation, records).await?;
+    let refusals = owners::refusals_of_cloudformation_stacks(invocation, records).await?;
     let refusal_causes = refusals.iter().chain(&adoption.obstacles).map(Cause::from).collect();
     // A plan may be the first thing that somebody tries, so a dry run only notes the refusals in the task, and goes on.
     if !input.options.dry_run {
         Error::all(refusals)?;
     }
 
-    // Unless the input names rollback alarms, each stack keeps the alarms of its last deploy.
-    let triggers_of_stack = |(_, record): &(_, Option<Record>)| {
-        input.rollback_triggers.clone().or_else(|| record.as_ref()?.deploy()?.rollback_triggers)
-    };
-    let triggers = RollbackTriggers::together(records.iter().filter_map(triggers_of_stack));
+    let triggers = RollbackTriggers::together(
+        records.iter().filter_map(|(_, record)| rollback_triggers(input, record.as_ref())),
+    );
 
     Ok(DeployTask {
         // An adoption is never rolled back automatically: a rollback deletes what the run has created, and an adoption
@@ -152,18 +151,30 @@ async fn deploy_task(
         options: Options { rollback: input.options.rollback && adoption.stacks.is_empty(), ..input.options },
         guards: Guards { triggers, ..Guards::from_input(input) },
         requests: ResourceRequests::from_input(input),
-        kind: match input.source {
-            // New parameters make a new revision, so such a run counts as a deploy that can be rolled back.
-            AssemblySource::Records if input.parameters == StackValues::default() => RunKind::Redeploy,
-            AssemblySource::Upload(_) | AssemblySource::Records => RunKind::Deploy,
-            AssemblySource::CloudFormation => RunKind::Adopt,
-            AssemblySource::History(_) => RunKind::Rollback,
-        },
+        kind: run_kind(input),
         claims: input.claims.clone(),
         pending_outputs: input.pending_outputs.clone(),
         refusals: refusal_causes,
         ..DeployTask::default()
     })
+}
+
+/// Returns the rollback alarms of a stack. Unless the input names some, the stack keeps those of its last deploy.
+fn rollback_triggers(input: &DeployInput, record: Option<&Record>) -> Option<RollbackTriggers> {
+    if input.rollback_triggers.is_some() {
+        return input.rollback_triggers.clone();
+    }
+    record?.deploy()?.rollback_triggers
+}
+
+fn run_kind(input: &DeployInput) -> RunKind {
+    match input.source {
+        // New parameters make a new revision, so such a run counts as a deploy that can be rolled back.
+        AssemblySource::Records if input.parameters == StackValues::default() => RunKind::Redeploy,
+        AssemblySource::Upload(_) | AssemblySource::Records => RunKind::Deploy,
+        AssemblySource::CloudFormation => RunKind::Adopt,
+        AssemblySource::History(_) => RunKind::Rollback,
+    }
 }
 
 /// If the input sets an expiry date (after which stacks are destroyed automatically), returns a notice for each stack
@@ -177,19 +188,21 @@ fn notices_of_non_expiring_stacks(
     if !matches!(input.expiry(), Some(Expiry::After(_))) {
         return Vec::new();
     }
-    let exists_without_expiry = |record: &Record| !record.is_new() && record.expiry().is_none();
     let is_dependency = |key: &RecordKey| {
         selection.stacks.iter().any(|stack| stack.included_as_dependency && stack.key() == *key)
     };
 
     let mut notices = Vec::new();
     for (key, record) in records {
-        if record.as_ref().is_some_and(exists_without_expiry) {
+        let already_exists = record.as_ref().is_some_and(|record| !record.is_new());
+        let has_expiry = record.as_ref().and_then(Record::expiry).is_some();
+
+        if already_exists && !has_expiry {
             notices.push(format!(
                 "{key} does not expire: it already exists, and only the deploy that creates a stack can \
                  give it an expiry date. Destroy the stack yourself when you no longer need it"
             ));
-        } else if is_dependency(key) && record.as_ref().and_then(Record::expiry).is_none() {
+        } else if is_dependency(key) && !has_expiry {
             notices.push(format!(
                 "{key} does not expire, because it is deployed only as a dependency of other stacks; to remove it, run {}",
                 NextCommand::destroy([key])

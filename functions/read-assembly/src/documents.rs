@@ -6,11 +6,13 @@ use cdkd_aws::{Invocation, settings};
 use cdkd_core::Result;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
 use cdkd_core::assembly::{SelectedStack, Selection};
+use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::assembly::AssemblyDocument;
 use cdkd_core::run::documents::config::{RunConfig, StackOfLevel, Task};
 use cdkd_core::run::documents::constructs::Constructs;
 use cdkd_core::run::documents::first_items;
 use cdkd_core::run::guards::ApprovedPlan;
+use cdkd_core::run::guards::rules::Rules;
 use cdkd_core::run::guards::saved_plan::SavedPlan;
 use cdkd_core::run::plan::judge_owners;
 use cdkd_core::run::selection::{RunStacks, StackSettings};
@@ -33,10 +35,12 @@ pub(crate) struct RunRequest<'r> {
 /// Writes the documents of the run, and returns the response of the step.
 pub(crate) async fn write(
     invocation: &Invocation,
-    RunRequest { run, input_json, input, approved }: RunRequest<'_>,
+    request: RunRequest<'_>,
     mut stacks: RunStacks,
-    Findings { templates, upload, mut task, constructs, adoption, macros, expanded_by }: Findings<'_>,
+    findings: Findings<'_>,
 ) -> Result<Response> {
+    let RunRequest { run, input_json, input, approved } = request;
+    let Findings { templates, upload, mut task, constructs, adoption, macros, expanded_by } = findings;
     let allowed_roles = &invocation.settings.stack_roles;
     let rules = &invocation.settings.rules;
 
@@ -57,8 +61,10 @@ pub(crate) async fn write(
     };
 
     let (stack_configs, templates_to_write) = stack_settings.configs(run);
-    // `keep_owners` asks not to take a stack from the app that owns it. The records alone show whether the deploy would.
-    if input.keep_owners && !run.dry_run && approved.is_none() {
+
+    // `keep_owners` forbids taking a stack from the app that owns it. The records are enough to check that.
+    let deploys_without_saved_plan = !run.dry_run && approved.is_none();
+    if input.keep_owners && deploys_without_saved_plan {
         judge_owners(&stack_configs, &stacks.records)?;
     }
     task.stacks = stack_configs;
@@ -71,14 +77,10 @@ pub(crate) async fn write(
         task.guards.rules = rules.clone();
     }
 
-    // A dry run saves its plan, so that it can be deployed later by id. For an adoption or a redeploy, it does so only
-    // if a rule of the installation requires a saved plan.
-    let saves_plan = !matches!(input.source, AssemblySource::CloudFormation | AssemblySource::Records)
-        || stack_keys.iter().any(|key| rules.needs_saved_plan(key));
     if let Some(approved) = approved {
         approved.check_upload(&upload.version)?;
         task.guards.approved = Some(ApprovedPlan::Deploy(approved.stacks));
-    } else if run.dry_run && saves_plan {
+    } else if run.dry_run && should_save_plan(input, &stack_keys, rules) {
         let mut plan_to_save = SavedPlan::new(input_json, upload.version.clone())?;
         // Another run could get other templates from the macros, so the plan names the execution whose expansions to use.
         if macros.may_differ() {
@@ -114,6 +116,17 @@ pub(crate) async fn write(
         levels: assembly_document.config.levels,
         tool_stacks: Vec::new(),
     })
+}
+
+/// Whether a dry run saves its plan, so that it can be deployed later by id. For an adoption or a redeploy, it does so
+/// only if a rule of the installation requires a saved plan.
+fn should_save_plan(input: &DeployInput, stack_keys: &[RecordKey], rules: &Rules) -> bool {
+    match input.source {
+        AssemblySource::Upload(_) | AssemblySource::History(_) => true,
+        AssemblySource::CloudFormation | AssemblySource::Records => {
+            stack_keys.iter().any(|key| rules.needs_saved_plan(key))
+        }
+    }
 }
 
 /// Stores the documents in the runs bucket. Returns the run with their digests.

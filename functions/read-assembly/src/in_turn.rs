@@ -2,6 +2,7 @@
 //! deploy normally selects its stacks again, because the runs before it may have added stacks to prune, finished a
 //! rename, or changed owners, alarms and consumers.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use cdkd_aws::Invocation;
@@ -35,16 +36,22 @@ impl EarlierSelection {
         match &input.source {
             AssemblySource::History(_) => Ok(false),
             AssemblySource::Upload(zip @ Location::Zip { .. }) => {
-                match StoredAssembly::open(invocation, zip).await {
-                    Ok(source) => {
-                        Ok(source.current_upload(&[].into()).await?.0.version != self.document.upload.version)
-                    }
-                    Err(error) if error.code() == Code::AssemblyNotFound => Ok(true),
-                    Err(error) => Err(error),
-                }
+                self.is_zip_replaced_or_gone(invocation, zip).await
             }
             _ => Ok(true),
         }
+    }
+
+    async fn is_zip_replaced_or_gone(&self, invocation: &Invocation, zip: &Location) -> Result<bool> {
+        let assembly = match StoredAssembly::open(invocation, zip).await {
+            Ok(assembly) => assembly,
+            Err(error) if error.code() == Code::AssemblyNotFound => return Ok(true),
+            Err(error) => return Err(error),
+        };
+
+        let no_asset_paths = BTreeSet::new();
+        let (upload, _) = assembly.current_upload(&no_asset_paths).await?;
+        Ok(upload.version != self.document.upload.version)
     }
 
     /// For a rollback of the last deploy: fails if another deploy has become the last one while the rollback was

@@ -61,9 +61,10 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
 
     // An execution of `cdkd-plan` is a dry run, whatever its input says.
     let run_of_plan_machine = Run::from_execution(&payload.execution).filter(|run| run.dry_run);
-    // `approved` is the saved plan that the run deploys, if the input names one.
-    let (mut input_json, approved) =
-        saved_plan::complete(&invocation, payload.input, run_of_plan_machine.is_some()).await?;
+    let forces_dry_run = run_of_plan_machine.is_some();
+
+    let (mut input_json, approved_plan) =
+        saved_plan::complete_input(&invocation, payload.input, forces_dry_run).await?;
     let mut input = DeployInput::parse(&input_json)?;
     let run = run_of_plan_machine.unwrap_or(Run {
         dry_run: input.options.dry_run,
@@ -106,12 +107,12 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
 
     // Check the selected stacks, add the deployed stacks that have to join them, and write the documents of the run.
     let (source_stacks, findings) =
-        Box::pin(checked::read(&invocation, &run, &input, approved.as_ref(), origin, selection)).await?;
+        Box::pin(checked::read(&invocation, &run, &input, approved_plan.as_ref(), origin, selection)).await?;
     let stacks = Box::pin(deployed::read_and_select(&invocation, source_stacks)).await?;
     // A renamed stack inherits parameter values from its old name. This fails if its macros have run without them.
     findings.macros.check_inherited(&stacks.selection, &stacks.inherited)?;
 
-    let request = RunRequest { run: &run, input_json: &input_json, input: &input, approved };
+    let request = RunRequest { run: &run, input_json: &input_json, input: &input, approved: approved_plan };
     respond(&Box::pin(documents::write(&invocation, request, stacks, findings)).await?)
 }
 

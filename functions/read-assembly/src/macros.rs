@@ -9,7 +9,7 @@ use cdkd_aws::providers::{macros, templates};
 use cdkd_aws::references::View;
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::DeployInput;
-use cdkd_core::assembly::templates::macros::KnownValues;
+use cdkd_core::assembly::templates::macros::{KnownValues, MissingTemplates};
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::TemplateLocation;
 use cdkd_core::name::RecordKey;
@@ -46,12 +46,15 @@ impl Expanded {
 
     /// A renamed stack inherits parameter values from its old name. Fails if its macros ran without those values.
     pub fn check_inherited(&self, selection: &Selection, inherited: &InheritedParameters) -> Result<()> {
-        selection.stacks.iter().try_for_each(|stack| {
-            let inherited_and_used = inherited.get(&stack.key()).zip(self.parameters.get(&stack.key()));
-            inherited_and_used.map_or(Ok(()), |(inherited, used_by_macros)| {
-                stack.check_inherited(inherited, used_by_macros)
-            })
-        })
+        for stack in &selection.stacks {
+            let key = stack.key();
+            if let Some(inherited_values) = inherited.get(&key)
+                && let Some(used_by_macros) = self.parameters.get(&key)
+            {
+                stack.check_inherited(inherited_values, used_by_macros)?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -65,11 +68,11 @@ pub(crate) async fn expand(
     input: &DeployInput,
 ) -> Result<Expanded> {
     let mut expanded = Expanded::default();
-    let is_incomplete = |stack: &SelectedStack| {
-        stack.has_macros() || stack.lacks_nested_templates() || stack.lacks_included_files()
-    };
-    let stacks =
-        selection.stacks.iter_mut().filter(|stack| !input.options.publish_only && is_incomplete(stack));
+    if input.options.publish_only {
+        return Ok(expanded);
+    }
+
+    let stacks = selection.stacks.iter_mut().filter(|stack| is_incomplete(stack));
     let stack_results = concurrently(
         MAX_CONCURRENT_EXPANSIONS,
         stacks.map(|stack| expand_stack(invocation, run, expanded_by, stack, input)),
@@ -83,7 +86,17 @@ pub(crate) async fn expand(
         expanded.producers.extend(stack_result.producers);
     }
 
-    // Warn where the templates were made from something that this very deploy may change.
+    warn_of_outputs_in_template_urls(selection, &expanded);
+    warn_of_redeployed_macros(selection, &expanded);
+    Ok(expanded)
+}
+
+fn is_incomplete(stack: &SelectedStack) -> bool {
+    stack.has_macros() || stack.lacks_nested_templates() || stack.lacks_included_files()
+}
+
+/// Warns of each stack of the run whose outputs were used to find a nested template, because the run may change them.
+fn warn_of_outputs_in_template_urls(selection: &mut Selection, expanded: &Expanded) {
     for stack in selection.stacks.iter().filter(|stack| expanded.producers.contains(&stack.key())) {
         selection.warnings.push(format!(
             "the `TemplateURL` of a nested stack uses an output of `{}`. cdkd reads nested templates \
@@ -92,21 +105,24 @@ pub(crate) async fn expand(
             stack.name
         ));
     }
+}
 
-    if !expanded.user_macros.is_empty() {
-        for stack in &selection.stacks {
-            for name in stack.provided_macros().into_iter().filter(|name| expanded.user_macros.contains(name))
-            {
-                selection.warnings.push(format!(
-                    "macros run before any stack is deployed, so the macro `{name}` ran in the version from \
+/// Warns of each macro that has run and that a stack of the run provides, because the run may change it.
+fn warn_of_redeployed_macros(selection: &mut Selection, expanded: &Expanded) {
+    if expanded.user_macros.is_empty() {
+        return;
+    }
+
+    for stack in &selection.stacks {
+        for name in stack.provided_macros().into_iter().filter(|name| expanded.user_macros.contains(name)) {
+            selection.warnings.push(format!(
+                "macros run before any stack is deployed, so the macro `{name}` ran in the version from \
                  before this deploy. If this deploy of `{}` changes the macro, deploy once more; \
                  otherwise no action is needed",
-                    stack.name
-                ));
-            }
+                stack.name
+            ));
         }
     }
-    Ok(expanded)
 }
 
 /// Completes the templates of one stack, in rounds.
@@ -137,7 +153,7 @@ async fn expand_stack(
     let mut imported = Imported::default();
     let mut included_files = BTreeMap::new();
     loop {
-        let known = KnownValues {
+        let known_values = KnownValues {
             parameters: &bound_parameters,
             lookups,
             reads: &reads,
@@ -146,30 +162,15 @@ async fn expand_stack(
         };
 
         let missing = lookup_service
-            .evaluate(&key.region, lookups, || stack.missing_templates(known, allowed_macros))
+            .evaluate(&key.region, lookups, || stack.missing_templates(known_values, allowed_macros))
             .await?;
         if missing.is_empty() {
             return Ok(Expanded { parameters: BTreeMap::from([(key, bound_parameters)]), ..expanded });
         }
 
         // Supply what is missing: the results of macros, nested templates, included files, and imported values.
-        let expansions = missing
-            .expansions
-            .iter()
-            .map(|(_, expansion)| macros::expand(invocation, run, expanded_by, &key, expansion));
-        let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, expansions).await)?;
-        for ((path, expansion), template) in missing.expansions.iter().zip(results) {
-            expanded.user_macros.extend(expansion.own_macros().map(str::to_owned));
-            stack.set_expanded(path, expansion.keep_in(template))?;
-        }
-
-        let downloads =
-            missing.downloads.iter().map(|(_, url)| templates::download(invocation, expanded_by, &key, url));
-        let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, downloads).await)?;
-        for ((path, url), template) in missing.downloads.iter().zip(results) {
-            expanded.has_downloads = true;
-            stack.set_downloaded(path, url, template)?;
-        }
+        run_macros(invocation, run, expanded_by, stack, &missing, &mut expanded).await?;
+        download_nested_templates(invocation, expanded_by, stack, &missing, &mut expanded).await?;
 
         for (uri, url) in missing.files_to_include {
             let file = Box::pin(templates::download(invocation, expanded_by, &key, &url)).await;
@@ -189,6 +190,47 @@ async fn expand_stack(
             expanded.producers.extend(imported.outputs.keys().map(|read| read.source.clone()));
         }
     }
+}
+
+/// Lets CloudFormation expand the templates that have macros, and puts the results into `stack`.
+async fn run_macros(
+    invocation: &Invocation,
+    run: &Run,
+    expanded_by: &str,
+    stack: &mut SelectedStack,
+    missing: &MissingTemplates,
+    expanded: &mut Expanded,
+) -> Result<()> {
+    let key = stack.key();
+    let expansions = missing
+        .expansions
+        .iter()
+        .map(|(_, expansion)| macros::expand(invocation, run, expanded_by, &key, expansion));
+    let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, expansions).await)?;
+    for ((path, expansion), template) in missing.expansions.iter().zip(results) {
+        expanded.user_macros.extend(expansion.own_macros().map(str::to_owned));
+        stack.set_expanded(path, expansion.keep_in(template))?;
+    }
+    Ok(())
+}
+
+/// Downloads the nested templates that are in S3, and puts them into `stack`.
+async fn download_nested_templates(
+    invocation: &Invocation,
+    expanded_by: &str,
+    stack: &mut SelectedStack,
+    missing: &MissingTemplates,
+    expanded: &mut Expanded,
+) -> Result<()> {
+    let key = stack.key();
+    let downloads =
+        missing.downloads.iter().map(|(_, url)| templates::download(invocation, expanded_by, &key, url));
+    let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, downloads).await)?;
+    for ((path, url), template) in missing.downloads.iter().zip(results) {
+        expanded.has_downloads = true;
+        stack.set_downloaded(path, url, template)?;
+    }
+    Ok(())
 }
 
 /// Reads the current exports and outputs that the URLs of nested templates use.

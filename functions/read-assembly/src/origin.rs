@@ -21,7 +21,7 @@ pub(crate) struct Origin<'o> {
     pub templates: Templates<'o>,
     /// The region for stacks that do not name one.
     pub region: Region,
-    /// The settings of the stacks that come from revisions.
+    /// For a redeploy or a rollback: the settings with which each stack takes part in the run.
     pub members: Members,
     pub adoption: Adoption,
     pub rollback: Option<Rollback>,
@@ -63,7 +63,7 @@ pub(crate) async fn read<'i>(
         }
         AssemblySource::History(rollback_to) => {
             // After an alarm, a deploy rolls itself back, and starts a run that only reports how that has ended.
-            if let Some(notice) = rollback::report(invocation, run).await? {
+            if let Some(notice) = rollback::report_of_alarm_rollback(invocation, run).await? {
                 let response = Response::without_stacks(run.clone(), vec![notice], input.warnings.clone());
                 return Ok(Found::NoTemplates(Box::new(response)));
             }
@@ -93,9 +93,9 @@ async fn read_adopted_stacks(
         |notices| Response::without_stacks(run.clone(), notices, input.warnings.clone());
 
     // Stacks of the separate `cdkd` command line tool already have state records, which only have to be converted.
-    let tool_stacks = tool::to_convert(invocation, &input.stacks, &region).await?;
+    let tool_stacks = tool::stacks_to_convert(invocation, &input.stacks, &region).await?;
     if !tool_stacks.is_empty() {
-        let response = response_with_notices(tool_stacks.iter().map(tool::notice).collect());
+        let response = response_with_notices(tool_stacks.iter().map(tool::conversion_notice).collect());
         return Ok(Found::NoTemplates(Box::new(Response { tool_stacks, ..response })));
     }
 

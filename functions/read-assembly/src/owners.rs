@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::IN_FLIGHT;
 
 /// Reads the records of the selected stacks, with the resource states of their nested stacks.
-pub(crate) async fn records(invocation: &Invocation, selection: &Selection) -> Result<Records> {
+pub(crate) async fn read_records(invocation: &Invocation, selection: &Selection) -> Result<Records> {
     let reads = selection.stacks.iter().map(SelectedStack::key).map(|key| async {
         let record = invocation.state.records().tree(&key, &[]).await?.merged();
         Ok((key, record))
@@ -28,28 +28,15 @@ pub(crate) async fn records(invocation: &Invocation, selection: &Selection) -> R
 
 /// Returns an error for each stack that CloudFormation has deployed and cdkd has not. Its resources would be created a second time,
 /// next to those in use.
-pub(crate) async fn stacks_of_cloudformation(
+pub(crate) async fn refusals_of_cloudformation_stacks(
     invocation: &Invocation,
     records: &Records,
 ) -> Result<Vec<Error>> {
-    // Only stacks that cdkd has never deployed are checked. CloudFormation may still have an adopted stack, because an
-    // adoption deletes it there last.
-    let never_deployed =
-        records.iter().filter(|(_, record)| !record.as_ref().is_some_and(Record::was_deployed));
-    let checks = never_deployed.map(|(key, _)| async move {
-        match invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await {
-            Ok(has_resources) => Ok(has_resources.then_some(key)),
-            Err(error) if error.kind() == Kind::Retryable => Err(error),
-            // Without the permission to ask, cdkd deploys as if there were no CloudFormation.
-            Err(_) => Ok(None),
-        }
-    });
-    let keys_in_cloudformation: Vec<&RecordKey> =
-        try_concurrently(IN_FLIGHT, checks).await?.into_iter().flatten().collect();
+    let keys_in_cloudformation = deployed_only_by_cloudformation(invocation, records).await?;
 
     let mut errors = Vec::new();
     for key in &keys_in_cloudformation {
-        // The next deploy would be refused for the other stacks, so the command names all of this region: one adoption can take them.
+        // The next deploy would be refused for the other stacks, so the command adopts all of them that are in this region.
         let adopt_command = NextCommand::adopt(
             keys_in_cloudformation.iter().copied().filter(|other| other.region == key.region),
         );
@@ -76,6 +63,25 @@ pub(crate) async fn stacks_of_cloudformation(
         );
     }
     Ok(errors)
+}
+
+/// Returns the stacks that have resources in CloudFormation, and that cdkd has never deployed.
+async fn deployed_only_by_cloudformation<'r>(
+    invocation: &Invocation,
+    records: &'r Records,
+) -> Result<Vec<&'r RecordKey>> {
+    // A stack that cdkd has adopted does not count. CloudFormation may still have it, because an adoption deletes it there last.
+    let never_deployed =
+        records.iter().filter(|(_, record)| !record.as_ref().is_some_and(Record::was_deployed));
+    let checks = never_deployed.map(|(key, _)| async move {
+        match invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await {
+            Ok(has_resources) => Ok(has_resources.then_some(key)),
+            Err(error) if error.kind() == Kind::Retryable => Err(error),
+            // Without the permission to ask, cdkd deploys as if there were no CloudFormation.
+            Err(_) => Ok(None),
+        }
+    });
+    Ok(try_concurrently(IN_FLIGHT, checks).await?.into_iter().flatten().collect())
 }
 
 /// Refuses the existing resources that the input asks to import, if they belong to another stack, of cdkd or of CloudFormation.

@@ -5,16 +5,16 @@
 //! templates and settings) of that time. A stack that did not exist then is destroyed, and a stack that was removed
 //! since is created again.
 //!
-//! `read_stacks` is the entry point. A `RollbackScope` has the point and the log, and makes the decisions.
-//! `Descriptions` are the templates to deploy, and `Members` the settings with which each stack takes part in the
-//! run.
+//! The log lists the runs of the whole installation, each with a summary of its stacks and their dependencies. A
+//! history belongs to one stack, and each of its entries names the revision that the stack had before a run.
 //!
-//! The *log* lists the runs of the installation, each with a *summary* of its stacks and their dependencies. A *history* belongs
-//! to one stack, and each of its entries names the revision that the stack had before a run. The *target* is the deploy that
-//! the point refers to. Its *attempts* are that run and the incomplete runs directly before it that share a stack with it, which
-//! are merged and treated as one run.
+//! For example, run 7 has deployed `Api`, and run 8 has changed it and added `Jobs`. A rollback to the point before run 8
+//! deploys the revision that `Api` had then, and destroys `Jobs`. Run 8 is the *target*. If incomplete runs on the same
+//! stacks came directly before it, they and the target are the *attempts* of one deploy, and count as one run.
+//!
+//! Start at `read_stacks`. This file only reads: the core's `RollbackScope` makes the decisions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::owners::{Wanted, check_unowned};
@@ -26,7 +26,7 @@ use cdkd_core::input::options::OnDataLoss;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::Revision;
 use cdkd_core::revision::history::{Before, EntryKey, History};
-use cdkd_core::revision::log::RollbackPoint;
+use cdkd_core::revision::log::{Log, RollbackPoint};
 use cdkd_core::run::rollback::request::Target;
 use cdkd_core::run::rollback::resources::{Given, resources_by_stack};
 use cdkd_core::run::rollback::selection::{RollbackScope, check_named, revision_is_gone};
@@ -56,7 +56,7 @@ pub(crate) struct Rollback {
 }
 
 /// Returns the notice of a run that only [reports](RollbackReport) a rollback after an alarm, or fails with its error.
-pub(crate) async fn report(invocation: &Invocation, run: &Run) -> Result<Option<String>> {
+pub(crate) async fn report_of_alarm_rollback(invocation: &Invocation, run: &Run) -> Result<Option<String>> {
     if !run.name.starts_with(RollbackReport::PREFIX) {
         return Ok(None);
     }
@@ -66,7 +66,8 @@ pub(crate) async fn report(invocation: &Invocation, run: &Run) -> Result<Option<
     }
 }
 
-/// Returns the stacks as they were at the point that `rollback_to` names.
+/// Returns the stacks as they were at the point that `rollback_to` names: their templates (`Descriptions`), and the
+/// settings with which each takes part in the run (`Members`).
 pub(crate) async fn read_stacks(
     invocation: &Invocation,
     input: &mut DeployInput,
@@ -77,22 +78,12 @@ pub(crate) async fn read_stacks(
     check_named(&log, &named)?;
 
     // The log of deploys says which run is meant.
-    let state = &invocation.state;
     let search = LastDeploy::from_input(input);
-    let Target { attempts, point, is_last_deploy } =
-        Box::pin(Target::find(rollback_to, &search, input.app_name.as_deref(), &log, state)).await?;
-    let mut notices = if is_last_deploy {
-        // If the attempts have already undone their changes, the notice names the deploy that is live, and a command to roll that
-        // back. An input with `--allow-data-loss` refuses the loss of all other data, so that command gets `Refuse` too.
-        let on_data_loss =
-            if input.allow_data_loss.is_empty() { input.options.on_data_loss } else { OnDataLoss::Refuse };
-        let notice_of_live_deploy =
-            Box::pin(attempts.notice_of_live_release(&named, on_data_loss, &log, state)).await?;
-        notice_of_live_deploy.map_or_else(|| attempts.notices(), |notice| vec![notice])
-    } else {
-        let when = if point.is_before { "before" } else { "after" };
-        vec![format!("the stacks are rolled back to how they were {when} the deploy `{}`", point.run)]
-    };
+    let target =
+        Box::pin(Target::find(rollback_to, &search, input.app_name.as_deref(), &log, &invocation.state))
+            .await?;
+    let mut notices = notices_of_target(invocation, input, &target, &named, &log).await?;
+    let Target { attempts, point, .. } = target;
 
     let (logged_run, summary) = attempts.merged();
     let scope = RollbackScope {
@@ -114,20 +105,17 @@ pub(crate) async fn read_stacks(
     scope.check_has_earlier_deploy(&stacks)?;
 
     // Resources that were removed but retained since the point are reused, unless another stack has taken them over.
-    // The input may also name existing resources. There, the stack's name also stands for its display name and its artifact id.
-    let mut given_resources = Given::new();
-    for key in stacks.keys() {
-        given_resources.insert(key.clone(), input.existing.resources_for([key.stack.as_str(); 3]));
-    }
+    let given_resources = existing_resources_of_input(input, &stacks);
     let resources_by_stack = resources_by_stack(&stacks, &scope.point, &log, &given_resources)?;
     Box::pin(check_owners(invocation, &stacks, &resources_by_stack)).await?;
 
     notices.extend(notice_of_lost_data(stacks.values()));
+    let (_, summary_of_last_attempt) = &attempts.last;
     let mut rollback = RollbackStacks {
         newer: Vec::new(),
         resources_by_stack,
         earlier_order: if scope.point.is_before { summary.earlier_order() } else { BTreeMap::new() },
-        order: attempts.last.1.order(),
+        order: summary_of_last_attempt.order(),
         notices,
         warnings,
     };
@@ -137,6 +125,43 @@ pub(crate) async fn read_stacks(
     // These are exactly the stacks to deploy, so the patterns of the input must not be applied again.
     input.stacks.clear();
     Ok((descriptions, members, Rollback { point, names: stack_names, stacks: rollback }))
+}
+
+/// Returns the notices that tell the user which deploy the rollback refers to.
+async fn notices_of_target<'l>(
+    invocation: &Invocation,
+    input: &DeployInput,
+    target: &Target<'l>,
+    named: &NamedStacks,
+    log: &'l Log,
+) -> Result<Vec<String>> {
+    let Target { attempts, point, is_last_deploy } = target;
+    if !is_last_deploy {
+        let when = if point.is_before { "before" } else { "after" };
+        return Ok(vec![format!(
+            "the stacks are rolled back to how they were {when} the deploy `{}`",
+            point.run
+        )]);
+    }
+
+    // If the attempts have already undone their changes, the notice names the deploy that is live, and a command to roll that
+    // back. An input with `--allow-data-loss` refuses the loss of all other data, so that command gets `Refuse` too.
+    let on_data_loss =
+        if input.allow_data_loss.is_empty() { input.options.on_data_loss } else { OnDataLoss::Refuse };
+    match Box::pin(attempts.notice_of_live_release(named, on_data_loss, log, &invocation.state)).await? {
+        Some(notice_of_live_deploy) => Ok(vec![notice_of_live_deploy]),
+        None => Ok(attempts.notices()),
+    }
+}
+
+/// Returns the existing resources that the input names for each stack.
+fn existing_resources_of_input(input: &DeployInput, stacks: &BTreeMap<RecordKey, StackToRestore>) -> Given {
+    let mut given_resources = Given::new();
+    for key in stacks.keys() {
+        // The name of the stack also stands for its display name and its artifact id.
+        given_resources.insert(key.clone(), input.existing.resources_for([key.stack.as_str(); 3]));
+    }
+    given_resources
 }
 
 /// Describes the stacks that existed at the rollback point. The others are added to `rollback` as stacks to destroy.
@@ -190,13 +215,7 @@ async fn select_stacks(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
 ) -> Result<(BTreeMap<RecordKey, StackToRestore>, Vec<String>)> {
-    // `creators` returns the stacks that were created after the point, each with the run that created it. The summary of that run
-    // shows whether the stack has joined the app of the target deploy, and so is rolled back too.
-    let join_checks = scope.creators().into_iter().map(|(key, run)| async move {
-        let has_joined = scope.has_joined(key, &invocation.state.summary(run).await?);
-        Ok::<_, Error>(has_joined.then(|| key.clone()))
-    });
-    let joined_stacks = try_concurrently(IN_FLIGHT, join_checks).await?.into_iter().flatten().collect();
+    let joined_stacks = stacks_that_joined_app(invocation, scope).await?;
     let decisions = scope.candidates(&joined_stacks).into_iter().map(|(key, history)| async move {
         Ok::<_, Error>((key, decide_for_stack(invocation, scope, key, history).await?))
     });
@@ -217,6 +236,20 @@ async fn select_stacks(
         }
     }
     Ok((stacks, warnings))
+}
+
+/// Returns the stacks that were created after the point and have joined the app of the target deploy. They are rolled
+/// back too.
+async fn stacks_that_joined_app(
+    invocation: &Invocation,
+    scope: &RollbackScope<'_>,
+) -> Result<BTreeSet<RecordKey>> {
+    // `creators` pairs each newer stack with the run that created it.
+    let join_checks = scope.creators().into_iter().map(|(key, run)| async move {
+        let has_joined = scope.has_joined(key, &invocation.state.summary(run).await?);
+        Ok::<_, Error>(has_joined.then(|| key.clone()))
+    });
+    Ok(try_concurrently(IN_FLIGHT, join_checks).await?.into_iter().flatten().collect())
 }
 
 /// What a rollback does with a stack.
@@ -240,24 +273,12 @@ async fn decide_for_stack(
     // The entries of the stack's history that the rollback undoes, the oldest first.
     let undone_entries = scope.rolled_back(key, history)?;
     let Some(first_undone) = undone_entries.first() else { return Ok(StackDecision::Unchanged) };
-    let read_revision = async {
-        let Some(digest) = RollbackScope::revision(key, first_undone)? else { return Ok(None) };
-        let Some(revision) = revisions.read_earlier(digest).await? else {
-            let last_available =
-                Box::pin(last_deploy_with_stored_revision(invocation, key, history, first_undone)).await?;
-            return Err(revision_is_gone(key, first_undone, last_available));
-        };
 
-        // A stack gets an empty revision while it is pruned, and then counts as absent. One whose resources were all forgotten
-        // (taken out of the template without a delete) still exists.
-        let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
-        Ok::<_, Error>(exists.then_some(revision))
-    };
     let entry_reads = undone_entries.iter().map(|entry_key| async move {
         Ok::<_, Error>((entry_key.clone(), revisions.read_entry(entry_key).await?))
     });
     let (revision, rolled_back, tree) = futures::join!(
-        read_revision,
+        read_revision_to_restore(invocation, key, history, first_undone),
         try_concurrently(IN_FLIGHT, entry_reads),
         invocation.state.records().tree(key, &[])
     );
@@ -281,7 +302,9 @@ async fn decide_for_stack(
         .hint("wait for that deploy to finish, and start the rollback again"));
     }
 
-    if revision.is_none() && !is_on_record && !invocation.state.records().knows(key).await? {
+    let is_absent_then_and_now =
+        revision.is_none() && !is_on_record && !invocation.state.records().knows(key).await?;
+    if is_absent_then_and_now {
         return Ok(StackDecision::Unchanged);
     }
     if first_undone.before == Before::New && had_predecessor(invocation, scope, key, first_undone).await? {
@@ -290,6 +313,27 @@ async fn decide_for_stack(
         return Ok(StackDecision::Excluded(scope.left_behind(key, why)));
     }
     Ok(StackDecision::RolledBack(Box::new(StackToRestore { record, revision, rolled_back })))
+}
+
+/// Reads the revision that the stack had before `first_undone`. Returns `None` if the stack did not exist then.
+async fn read_revision_to_restore(
+    invocation: &Invocation,
+    key: &RecordKey,
+    history: &History,
+    first_undone: &EntryKey,
+) -> Result<Option<Revision>> {
+    let revisions = invocation.state.revisions(key);
+    let Some(digest) = RollbackScope::revision(key, first_undone)? else { return Ok(None) };
+    let Some(revision) = revisions.read_earlier(digest).await? else {
+        let last_available =
+            Box::pin(last_deploy_with_stored_revision(invocation, key, history, first_undone)).await?;
+        return Err(revision_is_gone(key, first_undone, last_available));
+    };
+
+    // A stack gets an empty revision while it is pruned, and then counts as absent. One whose resources were all forgotten
+    // (taken out of the template without a delete) still exists.
+    let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
+    Ok(exists.then_some(revision))
 }
 
 /// Returns the last deploy before `first_undone` whose preceding revision is still stored.
@@ -334,31 +378,39 @@ async fn add_other_stacks_of_moves(
     scope: &RollbackScope<'_>,
 ) -> Result<()> {
     for key in scope.missing_partners(stacks) {
-        stacks.extend(with_current_revision(invocation, &key).await?.map(|stack| (key, stack)));
+        if let Some(stack) = read_with_current_revision(invocation, &key).await? {
+            stacks.insert(key, stack);
+        }
     }
+
     // A source is a stack from which a rolled-back run has moved the resources `ids`, but that has no history entry of that run.
     for (key, ids) in scope.missing_sources(stacks) {
         // The source stack joins only if its template declares all resources that move back. Otherwise they would be
         // deleted.
-        let declares_all = |stack: &StackToRestore| ids.iter().all(|id| stack.earlier_type(id).is_some());
-        stacks.extend(
-            with_current_revision(invocation, &key).await?.filter(declares_all).map(|stack| (key, stack)),
-        );
+        if let Some(stack) = read_with_current_revision(invocation, &key).await?
+            && ids.iter().all(|id| stack.earlier_type(id).is_some())
+        {
+            stacks.insert(key, stack);
+        }
     }
     Ok(())
 }
 
 /// Reads a stack that takes part in the rollback with its present revision.
-async fn with_current_revision(invocation: &Invocation, key: &RecordKey) -> Result<Option<StackToRestore>> {
+async fn read_with_current_revision(
+    invocation: &Invocation,
+    key: &RecordKey,
+) -> Result<Option<StackToRestore>> {
     let tree = invocation.state.records().tree(key, &[]).await?;
     let revisions = invocation.state.revisions(key);
     let Some(record) = tree.merged() else { return Ok(None) };
     let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
-    Ok((revision.is_some() || record.is_new()).then_some(StackToRestore {
-        record,
-        revision,
-        rolled_back: Vec::new(),
-    }))
+
+    // A deployed stack without a stored revision cannot be deployed again.
+    if revision.is_none() && !record.is_new() {
+        return Ok(None);
+    }
+    Ok(Some(StackToRestore { record, revision, rolled_back: Vec::new() }))
 }
 
 /// Refuses to bring back a stack whose name CloudFormation has by now, or a retained resource that another stack has taken over.
@@ -370,7 +422,8 @@ async fn check_owners(
     let stacks_to_recreate =
         stacks.iter().filter(|(_, stack)| stack.revision.is_some() && stack.record.is_new());
     let stacks_to_recreate: Records = stacks_to_recreate.map(|(key, _)| (key.clone(), None)).collect();
-    Error::all(owners::stacks_of_cloudformation(invocation, &stacks_to_recreate).await?)?;
+    Error::all(owners::refusals_of_cloudformation_stacks(invocation, &stacks_to_recreate).await?)?;
+
     let mut resources_to_reuse = Vec::new();
     for (key, rollback_resources) in resources_by_stack {
         resources_to_reuse

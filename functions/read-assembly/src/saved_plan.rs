@@ -6,12 +6,12 @@ use cdkd_core::Result;
 use cdkd_core::run::guards::saved_plan::{SavedPlan, requested_id};
 use serde_json::Value;
 
-/// Returns the complete input, and the saved plan if the input names one. `only_plans` forces a dry run, whatever the
-/// input says.
-pub(crate) async fn complete(
+/// Returns the complete input, and the saved plan if the input names one. With `forces_dry_run`, the returned
+/// input asks for a dry run.
+pub(crate) async fn complete_input(
     invocation: &Invocation,
     mut input: Value,
-    only_plans: bool,
+    forces_dry_run: bool,
 ) -> Result<(Value, Option<SavedPlan>)> {
     let mut plan = None;
     if let Some(id) = requested_id(&input)? {
@@ -22,7 +22,8 @@ pub(crate) async fn complete(
     }
 
     // A malformed input is left alone here, and is refused when it is parsed.
-    if only_plans && input.is_object() && matches!(input["options"], Value::Null | Value::Object(_)) {
+    let can_take_options = input.is_object() && matches!(input["options"], Value::Null | Value::Object(_));
+    if forces_dry_run && can_take_options {
         input["options"]["dryRun"] = true.into();
     }
     Ok((input, plan))

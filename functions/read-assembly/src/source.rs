@@ -35,7 +35,7 @@ impl<'a> StoredAssembly<'a> {
         if let Location::Zip { bucket, key } = location {
             let zip = UploadedZip::find(invocation, bucket, key)
                 .await
-                .map_err(|error| unreadable(location, error))?;
+                .map_err(|error| explain_read_error(location, error))?;
             let zip = zip.ok_or_else(|| assembly_not_found(&location.to_string()))?;
             assembly.parts = zip.parts().await?;
             assembly.zip = Some(zip);
@@ -44,28 +44,38 @@ impl<'a> StoredAssembly<'a> {
     }
 
     /// Returns the current version of the upload, by which later steps notice if it or the assets at `asset_paths` were replaced.
-    /// Also returns the warnings about assets that the upload lacks, which `missing_assets` words.
+    /// Also returns warnings about the assets that the upload lacks.
     pub async fn current_upload(&self, asset_paths: &BTreeSet<String>) -> Result<(Upload, Vec<String>)> {
         let (found, warnings) = if let Some(zip) = &self.zip {
-            let paths_in_zip =
-                zip.directory.entries().chain(zip.directory.folders()).map(|entry| entry.path.as_str());
-            let assets_in_no_part =
-                asset_paths.iter().filter(|path| self.parts.containing(path).is_none()).cloned().collect();
-            (FoundUpload::Zip(zip.object.etag.clone()), missing_assets(&assets_in_no_part, paths_in_zip))
+            (FoundUpload::Zip(zip.object.etag.clone()), self.missing_assets_of_zip(zip, asset_paths))
         } else if asset_paths.is_empty() {
             (FoundUpload::Prefix(Listing::default()), Vec::new())
         } else {
-            let prefix = self.location.key_of("");
-            let listed = self.invocation.aws.store.list(self.location.bucket(), &prefix).await?;
-            let paths_and_etags = listed
-                .iter()
-                .filter_map(|object| Some((object.key.strip_prefix(&prefix)?, object.etag.as_str())));
-            (
-                FoundUpload::Prefix(Listing::new(paths_and_etags.clone())),
-                missing_assets(asset_paths, paths_and_etags.map(|(path, _)| path)),
-            )
+            self.list_prefix(asset_paths).await?
         };
         Ok((Upload::new(self.location.to_string(), &found, asset_paths.iter().map(String::as_str)), warnings))
+    }
+
+    /// Returns warnings about the assets that are neither in the zip nor in one of its parts.
+    fn missing_assets_of_zip(&self, zip: &UploadedZip<'_>, asset_paths: &BTreeSet<String>) -> Vec<String> {
+        let paths_in_zip =
+            zip.directory.entries().chain(zip.directory.folders()).map(|entry| entry.path.as_str());
+        let assets_in_no_part =
+            asset_paths.iter().filter(|path| self.parts.containing(path).is_none()).cloned().collect();
+        missing_assets(&assets_in_no_part, paths_in_zip)
+    }
+
+    /// Lists an upload of plain objects. Returns the listing, and warnings about the assets that it lacks.
+    async fn list_prefix(&self, asset_paths: &BTreeSet<String>) -> Result<(FoundUpload, Vec<String>)> {
+        let prefix = self.location.key_of("");
+        let objects = self.invocation.aws.store.list(self.location.bucket(), &prefix).await?;
+        let paths_and_etags = objects
+            .iter()
+            .filter_map(|object| Some((object.key.strip_prefix(&prefix)?, object.etag.as_str())));
+
+        let listing = Listing::new(paths_and_etags.clone());
+        let warnings = missing_assets(asset_paths, paths_and_etags.map(|(path, _)| path));
+        Ok((FoundUpload::Prefix(listing), warnings))
     }
 
     /// Whether the input or the `cdk.json` of the upload says that assets stay in the storage of `cdk
@@ -119,7 +129,8 @@ impl<'a> StoredAssembly<'a> {
             for (path, document) in needed_paths.iter().zip(documents) {
                 // If there is nothing at all below the prefix, the error is about the address, not about a
                 // missing manifest.
-                if is_first_round && matches!(document, Ok(None)) && self.is_empty_prefix().await? {
+                let lacks_manifest = is_first_round && matches!(document, Ok(None));
+                if lacks_manifest && self.is_empty_prefix().await? {
                     return Err(assembly_not_found(&self.location.to_string()));
                 }
                 reader.supply_fetched(path, document)?;
@@ -143,7 +154,7 @@ impl<'a> StoredAssembly<'a> {
         let bucket = self.location.bucket();
         let object_key = self.location.key_of(path);
         let object = self.invocation.aws.store.get(bucket, &object_key).await;
-        Ok(object.map_err(|error| unreadable(&self.location, error))?.map(|object| object.body))
+        Ok(object.map_err(|error| explain_read_error(&self.location, error))?.map(|object| object.body))
     }
 
     async fn is_empty_prefix(&self) -> Result<bool> {
@@ -154,7 +165,7 @@ impl<'a> StoredAssembly<'a> {
 
 /// Returns the error for an upload that cannot be read. To the user, a missing bucket or permission is a
 /// wrong address.
-fn unreadable(location: &Location, error: Error) -> Error {
+fn explain_read_error(location: &Location, error: Error) -> Error {
     if matches!(error.code(), Code::BucketUnavailable | Code::AccessDenied) {
         let why = error.message().to_owned();
         return assembly_not_found(&location.to_string()).detail("why", why);

@@ -14,19 +14,19 @@ use serde_json::Value;
 
 /// Returns the records that a batch names, each with the ids of the messages that name it. Events about other
 /// objects need no further work.
-pub(crate) fn records(event: &Value, prefix: &str) -> BTreeMap<RecordKey, Vec<String>> {
+pub(crate) fn messages_by_record(event: &Value, prefix: &str) -> BTreeMap<RecordKey, Vec<String>> {
     let mut found: BTreeMap<RecordKey, Vec<String>> = BTreeMap::new();
-    let mut add_records = |message: &str, body: &Value| {
-        for key in keys(body) {
-            if let Some(record) = record(&key, prefix) {
-                found.entry(record).or_default().push(message.to_owned());
+    let mut add_records = |message_id: &str, body: &Value| {
+        for object_key in object_keys(body) {
+            if let Some(record) = parse_record_key(&object_key, prefix) {
+                found.entry(record).or_default().push(message_id.to_owned());
             }
         }
     };
 
     // Each message is parsed by itself, so that a malformed one does not hide the others.
     let messages: Vec<SqsMessage> =
-        items(event).filter_map(|record| SqsMessage::deserialize(record).ok()).collect();
+        event_items(event).filter_map(|record| SqsMessage::deserialize(record).ok()).collect();
     // Without any message body, the event did not come through SQS, and has no message id.
     if messages.iter().all(|message| message.body.is_none()) {
         add_records("", event);
@@ -43,7 +43,7 @@ pub(crate) fn records(event: &Value, prefix: &str) -> BTreeMap<RecordKey, Vec<St
 
 /// Returns the object keys that an event names. They are plain in events of EventBridge, and URL-encoded in
 /// notifications of S3.
-fn keys(event: &Value) -> Vec<String> {
+fn object_keys(event: &Value) -> Vec<String> {
     if let Ok(event) = EventBridgeEvent::<S3Entity>::deserialize(event) {
         return event.detail.object.key.into_iter().collect();
     }
@@ -52,7 +52,7 @@ fn keys(event: &Value) -> Vec<String> {
             .records
             .iter()
             .filter_map(|record| record.s3.object.key.as_deref())
-            .map(decoded)
+            .map(url_decode)
             .collect();
     }
     keys_of_partial_event(event)
@@ -62,25 +62,27 @@ fn keys(event: &Value) -> Vec<String> {
 fn keys_of_partial_event(event: &Value) -> Vec<String> {
     match event["detail"]["object"]["key"].as_str() {
         Some(key) => vec![key.to_owned()],
-        None => {
-            items(event).filter_map(|record| record["s3"]["object"]["key"].as_str()).map(decoded).collect()
-        }
+        None => event_items(event)
+            .filter_map(|record| record["s3"]["object"]["key"].as_str())
+            .map(url_decode)
+            .collect(),
     }
 }
 
-fn items(event: &Value) -> impl Iterator<Item = &Value> {
+/// Returns the messages of an SQS batch, or the entries of an S3 notification. AWS calls both `Records`.
+fn event_items(event: &Value) -> impl Iterator<Item = &Value> {
     event["Records"].as_array().into_iter().flatten()
 }
 
 /// Parses `{prefix}/{stack}/{region}/state.json`.
-fn record(key: &str, prefix: &str) -> Option<RecordKey> {
+fn parse_record_key(key: &str, prefix: &str) -> Option<RecordKey> {
     let rest = key.strip_prefix(prefix)?.strip_prefix('/')?.strip_suffix("/state.json")?;
     let (stack, region) = rest.split_once('/')?;
     RecordKey::parse(stack, region).ok()
 }
 
 /// Decodes `My%7EChild+x` to `My~Child x`. What is not a valid escape stays as it is.
-fn decoded(text: &str) -> String {
+fn url_decode(text: &str) -> String {
     percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
 }
 
@@ -90,7 +92,7 @@ mod tests {
     use serde_json::json;
 
     fn names(event: &Value) -> Vec<String> {
-        records(event, "cdkd")
+        messages_by_record(event, "cdkd")
             .into_iter()
             .map(|(key, messages)| format!("{key} {}", messages.join(",")))
             .collect()

@@ -50,7 +50,7 @@ pub async fn handle(event: Value, invocation: Invocation) -> Result<Value> {
 /// Updates the documents for the records that the events name. Returns the messages whose record or index
 /// could not be read, so that the queue delivers them again.
 async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> {
-    let messages_by_record = events::records(event, &invocation.settings.prefix);
+    let messages_by_record = events::messages_by_record(event, &invocation.settings.prefix);
     let mut failed_messages: BTreeSet<String> = BTreeSet::new();
     let mut first_error = None;
 
@@ -61,9 +61,14 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
 
     for (region, keys) in by_region {
         let (record_reads, write_outcome) = update_region(&region, &keys, invocation).await;
-        report_lost(&keys, &record_reads, invocation).await;
-        let unreadable: BTreeMap<RecordKey, Error> =
-            record_reads.into_iter().filter_map(|(key, _, extract)| Some((key, extract.err()?))).collect();
+        report_lost_records(&keys, &record_reads, invocation).await;
+
+        let mut unreadable: BTreeMap<RecordKey, Error> = BTreeMap::new();
+        for (key, _, extract) in record_reads {
+            if let Err(error) = extract {
+                unreadable.insert(key, error);
+            }
+        }
 
         // If a document could not be written, all messages of the region have to come again.
         for key in &keys {
@@ -85,16 +90,11 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
 
 /// Sends an SNS notice for each stack whose record somebody else has deleted or replaced. The index does not depend on
 /// the notice, so a failure is only logged.
-async fn report_lost(keys: &[RecordKey], record_reads: &[Read], invocation: &Invocation) {
+async fn report_lost_records(keys: &[RecordKey], record_reads: &[Read], invocation: &Invocation) {
     let Some(topic) = &invocation.settings.notice_topic else { return };
 
-    // `read_extracts` returns no `ETag` for a readable record that somebody else has overwritten, and in a few other cases.
-    // `in_stack` decides whether a record is really lost.
-    let replaced = record_reads.iter().filter(|(_, etag, extract)| etag.is_none() && extract.is_ok());
-    let possibly_lost =
-        deleted_keys(keys, record_reads).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
-
-    for root in possibly_lost.map(|key| root_stack_of(&key)).collect::<BTreeSet<_>>() {
+    for root in possibly_lost_stacks(keys, record_reads) {
+        // `in_stack` decides whether a record is really lost.
         let sent = match invocation.state.lost_records().in_stack(&root).await.as_deref() {
             Ok([]) => Ok(()),
             Ok([lost, ..]) => publish(invocation, topic, &Notice::for_lost_record(lost)).await,
@@ -111,6 +111,19 @@ async fn report_lost(keys: &[RecordKey], record_reads: &[Read], invocation: &Inv
             );
         }
     }
+}
+
+/// Returns the root stacks of the records that were deleted, or that somebody else may have overwritten.
+fn possibly_lost_stacks(keys: &[RecordKey], record_reads: &[Read]) -> BTreeSet<RecordKey> {
+    let mut stacks: BTreeSet<RecordKey> =
+        deleted_keys(keys, record_reads).iter().map(root_stack_of).collect();
+    for (key, etag, extract) in record_reads {
+        // `read_extracts` returns no `ETag` for a readable record that somebody else has overwritten, and in a few other cases.
+        if etag.is_none() && extract.is_ok() {
+            stacks.insert(root_stack_of(key));
+        }
+    }
+    stacks
 }
 
 /// Updates both documents of a region for some of its records. Returns those records, and whether the documents were written.
@@ -221,10 +234,16 @@ async fn read_and_update_entries(
     let record_reads = invocation.catalog.read_extracts(keys.to_vec()).await;
     let deleted = deleted_keys(keys, &record_reads);
 
-    // Nobody knows what an unreadable record exports, so its entries stay as they are.
-    let readable =
-        record_reads.iter().filter_map(|(key, _, extract)| Some((key, Some(extract.as_ref().ok()?))));
-    let extracts_by_key: Vec<_> = readable.chain(deleted.iter().map(|key| (key, None))).collect();
+    let mut extracts_by_key = Vec::new();
+    for (key, _, extract) in &record_reads {
+        // Nobody knows what an unreadable record exports, so its entries stay as they are.
+        if let Ok(extract) = extract {
+            extracts_by_key.push((key, Some(extract)));
+        }
+    }
+    // A record without an extract loses its entries.
+    extracts_by_key.extend(deleted.iter().map(|key| (key, None)));
+
     index.update(&extracts_by_key);
     record_reads
 }
@@ -244,36 +263,38 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
 
     let mut rebuilt = Vec::new();
     for region in regions {
-        let mut export_count = 0;
-        let mut record_reads = Vec::new();
-        let changed = invocation
-            .index
-            .change(&region, async |index| {
-                let listed = invocation.catalog.list().await?.records_in_region(&region);
-                let keys = listed.into_iter().map(|(key, _)| key).collect();
-                record_reads = invocation.catalog.read_extracts(keys).await;
-
-                // An unreadable record fails the rebuild. Skipping it would leave its exports out of the index. A run
-                // that imports one of them would then scan all records, and fail on this one.
-                let mut records = Vec::new();
-                for (key, _, extract) in &record_reads {
-                    records.push((key, extract.as_ref().map_err(Clone::clone)?, None));
-                }
-
-                *index = Index::rebuild(&region, records);
-                export_count = index.names().count();
-                Ok(())
-            })
-            .await?;
-
-        let record_count = invocation
-            .catalog
-            .change_references(&region, &record_reads, DeletedRecords::AllOthers)
-            .await?
-            .len();
-        rebuilt.push(json!({
-            "region": region.as_str(), "exports": export_count, "changed": changed, "references": record_count,
-        }));
+        rebuilt.push(rebuild_region(&region, invocation).await?);
     }
     Ok(json!({ "rebuilt": rebuilt }))
+}
+
+/// Creates both documents of a region from all of its records. Returns the region's entry of the response.
+async fn rebuild_region(region: &Region, invocation: &Invocation) -> Result<Value> {
+    let mut export_count = 0;
+    let mut record_reads = Vec::new();
+    let changed = invocation
+        .index
+        .change(region, async |index| {
+            let listed = invocation.catalog.list().await?.records_in_region(region);
+            let keys = listed.into_iter().map(|(key, _)| key).collect();
+            record_reads = invocation.catalog.read_extracts(keys).await;
+
+            // An unreadable record fails the rebuild. Skipping it would leave its exports out of the index. A run
+            // that imports one of them would then scan all records, and fail on this one.
+            let mut records = Vec::new();
+            for (key, _, extract) in &record_reads {
+                records.push((key, extract.as_ref().map_err(Clone::clone)?, None));
+            }
+
+            *index = Index::rebuild(region, records);
+            export_count = index.names().count();
+            Ok(())
+        })
+        .await?;
+
+    let record_count =
+        invocation.catalog.change_references(region, &record_reads, DeletedRecords::AllOthers).await?.len();
+    Ok(json!({
+        "region": region.as_str(), "exports": export_count, "changed": changed, "references": record_count,
+    }))
 }

@@ -64,7 +64,9 @@ pub(crate) async fn survey(
     };
 
     for deployment in plan.iter().flat_map(RunPlan::deployments) {
-        if !Box::pin(survey_stack(&resources, deployment, &mut survey, &mut obstacles)).await? {
+        let is_stack_done =
+            Box::pin(survey_stack(&resources, deployment, &mut survey, &mut obstacles)).await?;
+        if !is_stack_done {
             return Ok(SurveyResponse { done: false, run: writer.write_document(run, &survey).await? });
         }
     }
@@ -106,7 +108,10 @@ async fn survey_stack(
             }
         }
     }
-    obstacles.extend(stack_survey.conclude(survey).err());
+
+    if let Err(obstacle) = stack_survey.conclude(survey) {
+        obstacles.push(obstacle);
+    }
     survey.readings.insert(id_in_run(key), stack_survey.readings);
     Ok(has_time_left)
 }

@@ -4,9 +4,11 @@
 //! It looks for other runs on the stacks both before and after it reads their state records. If there are none, the
 //! result is the same as if it had held the locks.
 
+use cdkd_aws::references::View;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::needs_recovery;
-use cdkd_core::run::plan::{StackPlan, Timing};
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::plan::{RunPlan, StackPlan, Timing};
 use cdkd_core::run::steps::resolve::preparation::PrepareResponse;
 use cdkd_core::run::{Run, StackRef};
 
@@ -38,20 +40,19 @@ async fn try_check(
         return Ok(run.clone().into());
     }
 
-    let unlocked = Run { dry_run: true, ..run.clone() };
+    // Nothing is locked, so the records are read as in a dry run.
+    let as_dry_run = Run { dry_run: true, ..run.clone() };
     // `is_busy` has just found no journal, so none has to be read.
     let without_journals: Vec<StackRef> =
         stacks.iter().map(|stack| stack.clone().with_journal(NO_JOURNAL)).collect();
-    let view = reader.view_ahead_of_run(&unlocked, config.deploy()?);
-    let plan = Box::pin(rounds::run::deploy(reader, &view, &unlocked, &config, &without_journals)).await?;
+    let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
+    let plan = Box::pin(rounds::run::deploy(reader, &view, &as_dry_run, &config, &without_journals)).await?;
     let unchanged = Box::pin(rounds::run::unchanged(reader, run, &plan, stacks)).await;
 
-    // The deploy has to go on if a stack has work to do, the plan is refused, another run has appeared meanwhile, or a
-    // stack's last deploy has failed.
-    if plan.stacks.iter().any(is_unfinished)
-        || unchanged.stacks.len() < stacks.len()
-        || survey_and_judge(reader, &view, &plan, Timing::Ahead).await?.check().is_err()
-        || futures::try_join!(reader.is_busy(&keys), reader.has_failure_in_history(&plan))? != (false, false)
+    let has_work = plan.stacks.iter().any(is_unfinished) || unchanged.stacks.len() < stacks.len();
+    if has_work
+        || is_refused(reader, &view, &plan).await?
+        || is_busy_or_has_failed(reader, &keys, &plan).await?
     {
         // The deploy goes on. Keep the CloudFormation exports that were read, because a run asks for them only once
         // (requirement E14).
@@ -63,6 +64,18 @@ async fn try_check(
         unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
         ..run.into()
     })
+}
+
+async fn is_refused(reader: &Reader, view: &View<'_>, plan: &RunPlan<'_>) -> Result<bool> {
+    let verdict = survey_and_judge(reader, view, plan, Timing::Ahead).await?;
+    Ok(verdict.check().is_err())
+}
+
+/// Whether another run has appeared while the records were read, or the last deploy of a stack has failed.
+async fn is_busy_or_has_failed(reader: &Reader, keys: &[RecordKey], plan: &RunPlan<'_>) -> Result<bool> {
+    let (is_busy, has_failed) =
+        futures::try_join!(reader.is_busy(keys), reader.has_failure_in_history(plan))?;
+    Ok(is_busy || has_failed)
 }
 
 /// Whether an earlier run has left work on a stack.

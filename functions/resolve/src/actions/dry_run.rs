@@ -28,9 +28,14 @@ pub(crate) async fn deploy(
     let task = config.deploy()?;
     let view = reader.view_ahead_of_run(run, task);
 
-    // If planning fails, report a refusal from an earlier step instead, because a real deploy would have stopped there.
-    let plan = Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await;
-    let plan = plan.or_else(|error| Error::all(task.refusals_as_errors()).and(Err(error)))?;
+    let plan = match Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await {
+        Ok(plan) => plan,
+        Err(error) => {
+            // A refusal from an earlier step takes precedence, because a real deploy would have stopped there.
+            Error::all(task.refusals_as_errors())?;
+            return Err(error);
+        }
+    };
 
     let survey = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
     let verdict = Box::pin(judge_with_review(reader, &survey, &plan)).await;

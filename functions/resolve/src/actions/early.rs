@@ -30,8 +30,8 @@ pub(crate) async fn plan_round(
 ) -> Result<EarlyResponse> {
     let key = stack.key();
     let (config, prepared) = futures::try_join!(reader.config(run), reader.prepared(run))?;
-    // `start` is what `prepare` has allowed: the resources to create early, each with the values that it needs.
-    let Some(start) = prepared.for_stack(&key).early else {
+    // The step `prepare` has decided which resources may be created early, and which values each of them needs.
+    let Some(early_start) = prepared.for_stack(&key).early else {
         return Err(Error::new(
             Code::InternalError,
             format!(
@@ -41,42 +41,63 @@ pub(crate) async fn plan_round(
         ));
     };
 
-    let producers = reader.producers(run, &start).await?;
-    if start.is_over(&producers) {
+    let producers = reader.producers(run, &early_start).await?;
+    if early_start.is_over(&producers) {
         return Ok(EarlyResponse { planned: false, stack });
     }
 
-    // `ready` are the resources whose values exist. If there are none, the round only waits for the producers.
-    let ready = start.ready(&producers);
+    // A resource is ready when the values that it needs exist. If none is, the round only waits for the producers.
+    let ready_resources = early_start.ready(&producers);
     let mut plan = None;
-    if !ready.is_empty() {
+    if !ready_resources.is_empty() {
         let prepared_stack = prepared.for_stack(&key);
-        // `dropped` are the exports whose names other stacks of the run may take. `pending` has the values that unfinished
-        // producers offer, which are not in their state records yet.
-        let dropped = prepared.dropped();
-        let pending = start.pending_stacks(&producers);
-        let mut deployment =
-            Box::pin(plan_alone(reader, run, &stack, &config, &prepared_stack, &pending, &dropped)).await?;
+        // A dropped export is one whose name another stack of the run may take.
+        let dropped_exports = prepared.dropped();
+        // The values that unfinished producers offer are not in their state records yet.
+        let offered_values = early_start.pending_stacks(&producers);
+        let mut deployment = Box::pin(plan_alone(
+            reader,
+            run,
+            &stack,
+            &config,
+            &prepared_stack,
+            &offered_values,
+            &dropped_exports,
+        ))
+        .await?;
 
         // The new plan must not go beyond what `prepare` has checked.
         prepared_stack.enforce(&mut deployment)?;
-        let entry = StoredEntry::for_turn(&config, &deployment.stack, deployment.planned.plan())?;
-        // The history entry above is made from the whole plan. Now reduce the plan to the resources that may be created early.
-        start.narrow(&mut deployment);
+
+        // The history entry needs the whole plan, so it is made before the plan is narrowed to the early creates.
+        let history_entry = StoredEntry::for_turn(&config, &deployment.stack, deployment.planned.plan())?;
+        early_start.narrow(&mut deployment);
         let planned = deployment.planned.before_turn(prepared_stack);
 
         // In the handshake, the stack writes into its state record which values it is about to import. It removes no
         // exports, so it does not matter which other stacks are passed as members of the run.
         let intent = DeployIntent { planned: &planned, config: config.deploy()?.stack(&key)? };
-        (_, stack) =
-            Box::pin(writer.deploy_handshake(run, &stack, intent, config.stacks(), dropped, &pending))
-                .await?;
-        writer.write_history_entry(&key, entry.as_ref()).await?;
+        (_, stack) = Box::pin(writer.deploy_handshake(
+            run,
+            &stack,
+            intent,
+            config.stacks(),
+            dropped_exports,
+            &offered_values,
+        ))
+        .await?;
+        writer.write_history_entry(&key, history_entry.as_ref()).await?;
         plan = Some(PlanDocument::new(&run.execution, planned.into_plan(), None));
     }
 
     let round = EarlyPlan::count(&stack);
-    let document = EarlyPlan { execution: run.execution.clone(), round, start, ready, plan };
+    let document = EarlyPlan {
+        execution: run.execution.clone(),
+        round,
+        start: early_start,
+        ready: ready_resources,
+        plan,
+    };
     let stack = writer.write_early_plan(run, &stack, &document).await?;
     Ok(EarlyResponse { planned: true, stack })
 }

@@ -43,19 +43,15 @@ pub(super) struct Report {
 impl Findings {
     /// Builds the three outputs. `destroy` is given only for the dry run of a destroy.
     pub fn into_report(self, run: &Run, config: &RunConfig, destroy: Option<DestroyOutlook>) -> Report {
-        let Self { plans, shown, warnings, notices: plan_notices, refusals, plan_id } = self;
+        let Self { plans, shown, warnings: run_warnings, notices: plan_notices, refusals, plan_id } = self;
 
-        let summary = |(plan, view): (&PlanDocument, &StackView)| StackSummary {
-            changes: Some(view.changes),
-            counts: Some(plan.counts),
-            ..StackSummary::new(&RecordKey::new(plan.stack.clone(), plan.region.clone()), Outcome::Planned)
-        };
-        let summaries: Vec<StackSummary> = plans.iter().zip(&shown).map(summary).collect();
+        let summaries: Vec<StackSummary> =
+            plans.iter().zip(&shown).map(|(plan, view)| summarize(plan, view)).collect();
 
         let notices = [&config.notices[..], &plan_notices].concat();
         let destroy_warnings = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
         let mut warnings: Vec<String> =
-            config.warnings.iter().chain(&destroy_warnings).chain(&warnings).cloned().collect();
+            config.warnings.iter().chain(&destroy_warnings).chain(&run_warnings).cloned().collect();
         for plan in &plans {
             warnings.extend(plan.warnings.iter().cloned());
         }
@@ -76,18 +72,14 @@ impl Findings {
         let text = if let Some(outlook) = &destroy {
             render::plan::text(&shown) + &outlook.text(&[&config.warnings[..], &plan_notices].concat())
         } else {
-            let notices = &notices;
-            let plan_id = response.plan_id.as_deref();
-            render::plan::report(
-                &shown,
-                render::plan::Remarks {
-                    notices,
-                    warnings: &warnings,
-                    refusals: refusals.len(),
-                    plan_id,
-                    verbose: false,
-                },
-            )
+            let remarks = render::plan::Remarks {
+                notices: &notices,
+                warnings: &warnings,
+                refusals: refusals.len(),
+                plan_id: response.plan_id.as_deref(),
+                verbose: false,
+            };
+            render::plan::report(&shown, remarks)
         };
 
         let result = RunResult {
@@ -105,6 +97,15 @@ impl Findings {
             error: None,
         };
         Report { response, result, text }
+    }
+}
+
+fn summarize(plan: &PlanDocument, view: &StackView) -> StackSummary {
+    let key = RecordKey::new(plan.stack.clone(), plan.region.clone());
+    StackSummary {
+        changes: Some(view.changes),
+        counts: Some(plan.counts),
+        ..StackSummary::new(&key, Outcome::Planned)
     }
 }
 

@@ -72,5 +72,6 @@ pub(crate) async fn destroy(
     };
 
     let run = writer.write_document(run, &prepared).await?;
-    Ok(PrepareResponse { moves: Some(prepared.moves.len()).filter(|count| *count > 0), ..run.into() })
+    let move_count = if prepared.moves.is_empty() { None } else { Some(prepared.moves.len()) };
+    Ok(PrepareResponse { moves: move_count, ..run.into() })
 }

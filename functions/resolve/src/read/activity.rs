@@ -17,21 +17,30 @@ impl Reader {
     pub async fn is_busy(&self, keys: &[RecordKey]) -> Result<bool> {
         let store = &self.invocation.aws.store;
         let settings = &self.invocation.settings;
-        let queue = Position::folder(&settings.prefix);
-        let journals = RecordKey::journals(&settings.prefix);
-        // Each lock is looked for by itself, because a listing of all stacks grows with the account.
-        let object_keys: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
-        let locks = each(&object_keys, |object_key| store.is_listed(&settings.state_bucket, object_key));
-        let (locks, queue, journals) = futures::try_join!(
-            async { locks.await.into_iter().collect::<Result<Vec<bool>>>() },
-            store.list(&settings.state_bucket, &queue),
-            store.list(&settings.state_bucket, &journals)
+        let queue_folder = Position::folder(&settings.prefix);
+        let journals_folder = RecordKey::journals(&settings.prefix);
+        let (has_lock, queued_runs, journal_objects) = futures::try_join!(
+            self.has_any_lock(keys),
+            store.list(&settings.state_bucket, &queue_folder),
+            store.list(&settings.state_bucket, &journals_folder)
         )?;
+
         let has_journal = |key: &RecordKey| {
             let journal = key.journal(&settings.prefix);
-            journals.iter().any(|object| object.key.starts_with(&journal))
+            journal_objects.iter().any(|object| object.key.starts_with(&journal))
         };
-        Ok(locks.contains(&true) || !queue.is_empty() || keys.iter().any(has_journal))
+        Ok(has_lock || !queued_runs.is_empty() || keys.iter().any(has_journal))
+    }
+
+    /// Looks for each lock by itself, because a listing of all stacks grows with the account.
+    async fn has_any_lock(&self, keys: &[RecordKey]) -> Result<bool> {
+        let store = &self.invocation.aws.store;
+        let settings = &self.invocation.settings;
+        let lock_keys: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
+
+        let answers = each(&lock_keys, |lock_key| store.is_listed(&settings.state_bucket, lock_key)).await;
+        let are_locked = answers.into_iter().collect::<Result<Vec<bool>>>()?;
+        Ok(are_locked.contains(&true))
     }
 
     /// Returns the last entry in the history of a stack, if that can be read.

@@ -7,7 +7,7 @@ use cdkd_aws::providers::call_rates::CallRates;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
 use cdkd_aws::{Invocation, settings, system};
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{PhysicalId, RecordKey, ResourceType};
 use cdkd_core::provider::ProviderResult;
 use cdkd_core::run::adoption::ResourceRead;
 use serde_json::Value;
@@ -37,12 +37,12 @@ impl<'r> AdoptedResources<'r> {
     /// Returns the response for each read, or `None` if the time has run out.
     pub async fn read(&self, key: &RecordKey, reads: &[ResourceRead]) -> Vec<Option<ProviderResult<Models>>> {
         each(reads, |read| async move {
-            system::timeout(self.invocation.time_left(self.reserve), self.resource(key, read)).await.ok()
+            system::timeout(self.invocation.time_left(self.reserve), self.read_resource(key, read)).await.ok()
         })
         .await
     }
 
-    async fn resource(&self, key: &RecordKey, read: &ResourceRead) -> ProviderResult<Models> {
+    async fn read_resource(&self, key: &RecordKey, read: &ResourceRead) -> ProviderResult<Models> {
         let Invocation { aws, settings, .. } = self.invocation;
         let cloud = aws.cloud_control.for_region(&key.region);
         let services = aws.own_service_apis();
@@ -54,21 +54,35 @@ impl<'r> AdoptedResources<'r> {
         };
 
         let schedule = Schedule::from_state(&read.state);
-        let region = key.region.as_str();
         let mut models = Vec::new();
         for (type_name, identifier) in &read.addresses {
-            for attempt in 1..=TRIES {
-                self.rates.wait_for_turn(region, self.invocation.time_left(Duration::ZERO)).await;
-                let sent = settings::now();
-                let response = live.read(type_name, identifier, schedule.as_ref()).await;
-                self.rates.note(region, sent, response.as_ref().is_err_and(|refused| refused.throttled));
-                if attempt == TRIES || !response.as_ref().is_err_and(|refused| refused.is_retryable()) {
-                    models.push(response?);
-                    break;
-                }
-                system::sleep(settings::jitter(Duration::from_millis(250) * attempt)).await;
-            }
+            models.push(self.read_with_retries(&live, type_name, identifier, schedule.as_ref()).await?);
         }
         Ok(models)
+    }
+
+    async fn read_with_retries(
+        &self,
+        live: &LiveResources<'_>,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
+        schedule: Option<&Schedule>,
+    ) -> ProviderResult<Option<Value>> {
+        let region = live.region.as_str();
+        let mut attempt = 1;
+        loop {
+            self.rates.wait_for_turn(region, self.invocation.time_left(Duration::ZERO)).await;
+            let sent_at = settings::now();
+            let response = live.read(type_name, identifier, schedule).await;
+            let is_throttled = response.as_ref().is_err_and(|refused| refused.throttled);
+            self.rates.note(region, sent_at, is_throttled);
+
+            let is_retryable = response.as_ref().is_err_and(|refused| refused.is_retryable());
+            if attempt == TRIES || !is_retryable {
+                return response;
+            }
+            system::sleep(settings::jitter(Duration::from_millis(250) * attempt)).await;
+            attempt += 1;
+        }
     }
 }

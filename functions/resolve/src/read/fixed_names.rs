@@ -63,22 +63,24 @@ impl Reader {
     /// Returns an error for each name that is already taken. A name that cannot be read in time counts as free.
     pub(super) async fn taken_names(&self, key: &RecordKey, names: &[FixedName<'_>]) -> Vec<Error> {
         let cloud_control = &self.invocation.aws.cloud_control.for_region(&key.region);
-        let begun = system::now();
-        let limit = self.invocation.time_left(TIMEOUT).min(TIMEOUT);
-        let found = each(names, |wanted| async move {
+        let started_at = system::now();
+        let time_limit = self.invocation.time_left(TIMEOUT).min(TIMEOUT);
+        let conflicts = each(names, |wanted| async move {
             let read = cloud_control.read(&wanted.step.type_name, &wanted.identifier);
-            let found = system::timeout(limit.saturating_sub(system::since(begun)), read).await;
-            let Ok(Ok(Some(model))) = found else { return None };
+            let remaining_time = time_limit.saturating_sub(system::since(started_at));
+            let response = system::timeout(remaining_time, read).await.ok()?;
+            let Ok(Some(model)) = response else { return None };
             Some(wanted.taken(key, &model))
         });
-        let taken: Vec<Error> = found.await.into_iter().flatten().collect();
+        let taken: Vec<Error> = conflicts.await.into_iter().flatten().collect();
 
         // A run that is in progress, or has died, may have created these resources for this very stack.
-        let has_empty_journal = async || {
-            read_journal(&self.invocation, key)
-                .await
-                .is_ok_and(|journal| journal.changes.is_empty() && journal.open.is_empty())
-        };
-        if taken.is_empty() || has_empty_journal().await { taken } else { Vec::new() }
+        if taken.is_empty() || self.has_empty_journal(key).await { taken } else { Vec::new() }
+    }
+
+    /// Whether the journal of a stack can be read, and has neither changes nor open calls.
+    async fn has_empty_journal(&self, key: &RecordKey) -> bool {
+        let Ok(journal) = read_journal(&self.invocation, key).await else { return false };
+        journal.changes.is_empty() && journal.open.is_empty()
     }
 }

@@ -42,12 +42,14 @@ impl Reader {
         // A dry run skips the step `begin`, and so has no document of it.
         let read_begun =
             async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
+
         // The traces cost a listing, so only a dry run reads them here. In a real run, the step `begin` has compared them with
         // the records, and the action `check` does so at its end.
         let lost_records = self.invocation.state.lost_records();
         let needs_traces = run.dry_run && stack.journal != Some(NO_JOURNAL);
         let read_traces =
             async { if needs_traces { lost_records.traces(&key).await.map(Some) } else { Ok(None) } };
+
         let (inputs, (stored_records, journal), begun, revision_read_ahead, traces) = futures::try_join!(
             Box::pin(documents.inputs(config, &key)),
             Box::pin(self.stored_records_and_journal(run, &key, stack.journal)),
@@ -57,10 +59,12 @@ impl Reader {
         )?;
 
         // The stack had a record when the run locked it, so a missing one may be lost. `refuse` examines the S3 versions of the
-        // records, and fails only if one is really lost. The method `check` does the same if the records or traces look suspicious.
-        if begun.as_ref().is_some_and(|begun| begun.revision.is_some()) && stored_records.root().is_none() {
+        // records, and fails only if one is really lost.
+        let had_record_when_locked = begun.as_ref().is_some_and(|begun| begun.revision.is_some());
+        if had_record_when_locked && stored_records.root().is_none() {
             lost_records.refuse(&key).await?;
         }
+        // This examines the S3 versions too, if the records or the traces look suspicious.
         lost_records.check(&key, &stored_records, traces.as_ref()).await?;
 
         // The records say where their revision is. If that is the one that was read ahead, it is not read again.
@@ -86,7 +90,7 @@ impl Reader {
         let (records, paths) = if needs_paths {
             self.records_and_paths(key, journal.changes).await?
         } else {
-            (self.records_with(key, journal.changes).await?, Paths::new())
+            (self.records_with_changes(key, journal.changes).await?, Paths::new())
         };
         Ok(FoundStack { key: key.clone(), records, paths, open_calls })
     }
@@ -124,7 +128,6 @@ impl Reader {
 
         // The two reads run concurrently. In a real run, that is safe if the journal still ends at the hint, because then nobody has
         // worked on the stack since. A dry run holds no lock, so its reads may be inconsistent in any order.
-        // The records are read again if the journal has changes, or if a real run finds that it has moved past the hint.
         let (journal, stored) = futures::join!(
             read_journal_with_hint(&self.invocation, key, journal_end_hint),
             record_store.tree(key, &[])
@@ -135,16 +138,21 @@ impl Reader {
             return Ok((stored?, journal));
         }
 
+        // The journal has changes or has moved past the hint, so the records are read again.
         Ok((record_store.tree(key, &journal.changes).await?, journal))
     }
 
     /// Reads the records, and applies `changes` to them. Unlike `records`, this does not read the journal.
-    pub(super) async fn records_with(&self, key: &RecordKey, changes: Vec<Change>) -> Result<FoundRecords> {
+    pub(super) async fn records_with_changes(
+        &self,
+        key: &RecordKey,
+        changes: Vec<Change>,
+    ) -> Result<FoundRecords> {
         let stored = self.invocation.state.records().tree(key, &changes).await?;
         Ok(apply_journal_changes(key, &stored, changes))
     }
 
-    /// Does the same as [`Self::records_with`], and also returns the construct paths of the last deploy.
+    /// Does the same as [`Self::records_with_changes`], and also returns the construct paths of the last deploy.
     pub(super) async fn records_and_paths(
         &self,
         key: &RecordKey,

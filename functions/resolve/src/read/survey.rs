@@ -14,7 +14,8 @@ use cdkd_core::provider::single_resource_stack;
 use cdkd_core::references::scan::Scan;
 use cdkd_core::run::guards::alarms::AlarmProblem;
 use cdkd_core::run::plan::{
-    DoomedResource, ExternalState, Paths, Prediction, RunPlan, SharedWithCloudFormation, Timing, UpdateReads,
+    DoomedResource, ExternalState, Paths, Prediction, RequiredReads, RunPlan, SharedWithCloudFormation,
+    Timing, UpdateReads,
 };
 use cdkd_core::run::steps::resolve::fixed_names::{names_to_check, predict};
 use cdkd_core::state::Record;
@@ -77,88 +78,114 @@ impl Reader {
         Box::pin(self.refuse_lost_sources(plan)).await?;
 
         let required = plan.required_reads(timing);
-        let mut survey = Survey::default();
+        let not_imported = self.not_imported_by_cloudformation(&required.handed_over).await?;
+        let mut survey = Survey { not_imported, ..Survey::default() };
 
-        // A stack that is handed over to CloudFormation must have been imported there.
-        let cloudformation = &self.invocation.cloudformation;
-        let are_imported =
-            each(&required.handed_over, |key| cloudformation.has_resources(&key.region, key.stack.as_str()))
-                .await;
-        for (key, is_imported) in required.handed_over.iter().zip(Error::collect(are_imported)?) {
-            if !is_imported {
-                survey.not_imported.push(key.clone());
-            }
-        }
-
+        // The locks have to be read before the records.
         if required.locks {
             survey.locks = view.locks().await?;
         }
-        // The locks have to be read before the records. An extract is what a record says about imports and exports.
-        if required.all_records {
-            survey.regions = view.all_extracts().await?;
-        } else {
-            for region in &required.regions {
-                survey.regions.push(view.extracts_of(region).await?);
-            }
-        }
+        survey.regions = read_references(view, plan, &required).await?;
 
-        if required.locks {
-            // A stack whose record somebody has deleted is still deployed, so the imports of its last record count too.
-            for region in plan.stacks.iter().map(|stack| &stack.key().region).collect::<BTreeSet<_>>() {
-                survey.regions.push(view.missing_extracts(region).await?);
-            }
-        }
-
-        // Find the CloudFormation stacks that import the exports.
+        // `proxied` has the exports that CloudFormation stacks may import.
         for (key, exports) in required.proxied {
-            let importers =
-                propagate_if_retryable(self.invocation.cloudformation.importers(&key, exports).await)?;
-            survey.importers.insert(key, importers);
+            let importers = self.invocation.cloudformation.importers(&key, exports).await;
+            survey.importers.insert(key, propagate_if_retryable(importers)?);
         }
 
-        // Partners are stacks outside the run with which a resource move is unfinished.
-        for key in required.partners {
-            let partner_records = self.records_with(&key, Vec::new()).await?;
-            survey.partners.extend(partner_records.root.map(|record| (key, record)));
-        }
-
-        let producers = Vec::from_iter(required.producers);
-        let producer_reads = each(&producers, |key| self.records_and_paths(key, Vec::new())).await;
-        // If a producer cannot be read, the plan shows its ids as they are.
-        for (records, paths) in producer_reads.into_iter().flatten() {
-            survey.producers.extend(records.root.map(|record| (record, paths)));
-        }
-
-        // The plan must not delete resources that CloudFormation manages too.
-        let to_delete = Vec::from_iter(required.doomed);
-        let answers =
-            each(&to_delete, |(key, resources)| self.first_owned_by_cloudformation(key, resources)).await;
-        for ((key, _), answer) in to_delete.iter().zip(answers) {
-            // Without the permission to ask, cdkd acts as if there were no CloudFormation.
-            if let Ok(Some(resource)) = propagate_if_retryable(answer)? {
-                survey.in_cloudformation.insert(key.clone(), resource);
-            }
-        }
-
-        // Predict which creates would fail because their names are taken.
+        survey.partners = self.records_of_move_partners(required.partners).await?;
+        survey.producers = self.records_of_producers(required.producers).await;
+        survey.in_cloudformation = self.deletes_owned_by_cloudformation(required.doomed).await?;
         if required.predictions {
-            let all_names = names_to_check(plan, &self.settings().account);
-            for (deployment, names) in plan.deployments().zip(all_names) {
-                let taken = self.taken_names(deployment.stack.key(), &names).await;
-                survey.predictions.push(predict(deployment, taken));
-            }
+            survey.predictions = self.predict_name_conflicts(plan).await;
         }
 
         // Find the changes made by hand that the updates would overwrite.
         if required.updates != UpdateReads::Nothing {
             survey.hotfixes = Box::pin(self.hotfixes(plan, required.updates)).await;
         }
+
         if let Some(triggers) = &plan.guards.triggers {
-            survey.alarm =
-                propagate_if_retryable(alarms::first_problem(&self.invocation, triggers, None).await)?
-                    .transpose();
+            let alarm_problem = alarms::first_problem(&self.invocation, triggers, None).await;
+            survey.alarm = propagate_if_retryable(alarm_problem)?.transpose();
         }
         Ok(survey)
+    }
+
+    /// Returns the stacks that the run hands over to CloudFormation, but that have not been imported there.
+    async fn not_imported_by_cloudformation(&self, handed_over: &[RecordKey]) -> Result<Vec<RecordKey>> {
+        let cloudformation = &self.invocation.cloudformation;
+        let answers =
+            each(handed_over, |key| cloudformation.has_resources(&key.region, key.stack.as_str())).await;
+
+        let mut not_imported = Vec::new();
+        for (key, is_imported) in handed_over.iter().zip(Error::collect(answers)?) {
+            if !is_imported {
+                not_imported.push(key.clone());
+            }
+        }
+        Ok(not_imported)
+    }
+
+    /// Reads the records of the stacks outside the run with which a resource move is unfinished.
+    async fn records_of_move_partners(
+        &self,
+        partners: BTreeSet<RecordKey>,
+    ) -> Result<BTreeMap<RecordKey, Record>> {
+        let mut records = BTreeMap::new();
+        for key in partners {
+            if let Some(record) = self.records_with_changes(&key, Vec::new()).await?.root {
+                records.insert(key, record);
+            }
+        }
+        Ok(records)
+    }
+
+    /// Reads the records and construct paths of the stacks outside the run whose resources appear in the plan's values.
+    async fn records_of_producers(&self, producers: BTreeSet<RecordKey>) -> Vec<(Record, Paths)> {
+        let keys = Vec::from_iter(producers);
+        let reads = each(&keys, |key| self.records_and_paths(key, Vec::new())).await;
+
+        let mut found = Vec::new();
+        for read in reads {
+            // If a producer cannot be read, the plan shows its ids as they are.
+            let Ok((records, paths)) = read else { continue };
+            if let Some(record) = records.root {
+                found.push((record, paths));
+            }
+        }
+        found
+    }
+
+    /// Returns for each stack the first resource that the plan would delete although CloudFormation manages it too.
+    async fn deletes_owned_by_cloudformation(
+        &self,
+        deletes: BTreeMap<RecordKey, Vec<DoomedResource>>,
+    ) -> Result<BTreeMap<RecordKey, SharedWithCloudFormation>> {
+        let deletes = Vec::from_iter(deletes);
+        let answers =
+            each(&deletes, |(key, resources)| self.first_owned_by_cloudformation(key, resources)).await;
+
+        let mut owned = BTreeMap::new();
+        for ((key, _), answer) in deletes.iter().zip(answers) {
+            // Without the permission to ask, cdkd acts as if there were no CloudFormation.
+            if let Ok(Some(resource)) = propagate_if_retryable(answer)? {
+                owned.insert(key.clone(), resource);
+            }
+        }
+        Ok(owned)
+    }
+
+    /// Predicts which creates would fail because their names are taken.
+    async fn predict_name_conflicts(&self, plan: &RunPlan<'_>) -> Vec<Prediction> {
+        let names_by_stack = names_to_check(plan, &self.settings().account);
+
+        let mut predictions = Vec::new();
+        for (deployment, names) in plan.deployments().zip(names_by_stack) {
+            let taken = self.taken_names(deployment.stack.key(), &names).await;
+            predictions.push(predict(deployment, taken));
+        }
+        predictions
     }
 
     /// Asks the review function of the installation about a plan.
@@ -181,7 +208,8 @@ impl Reader {
             let owner = cloudformation.owner(&key.region, &resource.type_name, &resource.physical_id).await?;
 
             // A single-resource stack is how cdkd itself manages the resource.
-            if let Some(owner) = owner.filter(|owner| !single_resource_stack::is_name(&owner.as_str().into()))
+            if let Some(owner) = owner
+                && !single_resource_stack::is_name(&owner.as_str().into())
             {
                 return Ok(Some(SharedWithCloudFormation {
                     physical_id: resource.physical_id.clone(),
@@ -191,6 +219,31 @@ impl Reader {
         }
         Ok(None)
     }
+}
+
+/// Reads the *extracts* of the regions that the plan needs: what each state record says about imports and exports.
+async fn read_references(
+    view: &View<'_>,
+    plan: &RunPlan<'_>,
+    required: &RequiredReads,
+) -> Result<Vec<Rc<RegionReferences>>> {
+    let mut references = Vec::new();
+    if required.all_records {
+        references = view.all_extracts().await?;
+    } else {
+        for region in &required.regions {
+            references.push(view.extracts_of(region).await?);
+        }
+    }
+
+    if required.locks {
+        // A stack whose record somebody has deleted is still deployed, so the imports of its last record count too.
+        let regions_of_run: BTreeSet<_> = plan.stacks.iter().map(|stack| &stack.key().region).collect();
+        for region in regions_of_run {
+            references.push(view.missing_extracts(region).await?);
+        }
+    }
+    Ok(references)
 }
 
 /// Returns a retryable error as the outer error, so that the step is retried. Any other error stays in the inner
