@@ -1,12 +1,12 @@
 //! Reads the stored documents of stacks and runs, and collects the secrets that they *mention* through dynamic
 //! references. The scrub then searches the documents for the values of exactly these secrets.
 //!
-//! A stack may also contain secrets of its *producers*, the stacks from which it imports, so their documents are read
-//! too, even from another batch. A *unit* is all objects of one stack or run, and an object is *known* if an earlier
-//! scrub found it clean. A large unit is divided into its *recent* objects and a *backlog* of old ones, which `unit` reads in slices.
+//! A stack may also contain the secrets of its *producers*, the stacks from which it imports. For example, `Db` exports a
+//! password and `Api` imports it. Only the template of `Db` has the reference, but the record of `Api` may have the value.
+//! So the documents of producers are read too. A producer may itself be examined in this batch, and a cache saves the
+//! second read.
 //!
-//! `Documents::new_objects` reads a unit for its own examination, and `Documents::add_passed_on` adds the secrets of its producers.
-//! Both use one cache, because a producer may also be a unit of the batch.
+//! A *unit* is all objects of one stack or run. An object is *known* if an earlier scrub found it clean.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,11 +58,11 @@ impl Mentions {
 
         match Kind::classify(&object.key, prefix) {
             Some(Kind::Record(key)) => {
-                self.add_record(&parsed(object, record::parse(body))?, region);
+                self.add_record(&parse_record(object, body)?, region);
                 // A stack does not count as its own producer.
                 self.producers.remove(&root_stack_of(&key));
             }
-            Some(Kind::OldRecord(_)) => self.add_record(&parsed(object, record::parse(body))?, region),
+            Some(Kind::OldRecord(_)) => self.add_record(&parse_record(object, body)?, region),
             Some(_) if template::may_have_secrets(body) => self.secrets.extend(template::references(body)),
             _ => {}
         }
@@ -120,26 +120,22 @@ pub(crate) struct Documents<'d> {
 
 impl<'d> Documents<'d> {
     pub fn new(invocation: &'d Invocation, run: &'d Run, units: &'d [Unit]) -> Self {
-        let keyed_by_stack = |unit: &'d Unit| match &unit.owner {
-            Owner::Stack(key) => Some((key, unit)),
-            Owner::Run { .. } => None,
-        };
-
-        Self {
-            invocation,
-            run,
-            units_by_stack: units.iter().filter_map(keyed_by_stack).collect(),
-            read_cache: RefCell::default(),
-            bytes_ahead: Cell::new(0),
+        let mut units_by_stack = BTreeMap::new();
+        for unit in units {
+            if let Owner::Stack(key) = &unit.owner {
+                units_by_stack.insert(key, unit);
+            }
         }
+
+        Self { invocation, run, units_by_stack, read_cache: RefCell::default(), bytes_ahead: Cell::new(0) }
     }
 
     /// Returns the recent objects of a unit that no earlier search has found clean, and what they and the unit's
     /// known objects mention.
-    pub async fn new_objects(&self, unit: &Unit, region: &Region) -> Result<(Vec<Body>, Mentions)> {
+    pub async fn read_new_objects(&self, unit: &Unit, region: &Region) -> Result<(Vec<Body>, Mentions)> {
         if let Owner::Stack(key) = &unit.owner {
-            let stack =
-                Rc::clone(self.cache_cell(key).get_or_try_init(|| self.read_stack(unit, region)).await?);
+            let cell = self.cache_cell(key);
+            let stack = cell.get_or_try_init(|| self.read_and_repair_stack(unit, region)).await?;
             if let Some(bodies) = stack.bodies.take() {
                 return Ok((bodies, stack.mentions.clone()));
             }
@@ -149,14 +145,12 @@ impl<'d> Documents<'d> {
     }
 
     /// Like [`Self::read_unit`], and also repairs the credentials that the stack has exposed.
-    async fn read_stack(&self, unit: &Unit, region: &Region) -> Result<Rc<ReadStack>> {
+    async fn read_and_repair_stack(&self, unit: &Unit, region: &Region) -> Result<Rc<ReadStack>> {
         let (bodies, mut mentions) = self.read_unit(unit, region).await?;
-        if let Owner::Stack(key) = &unit.owner
-            && !(mentions.generated.is_empty() && mentions.secrets.is_empty())
-        {
-            mentions
-                .secrets
-                .extend(repair_exposed_credentials(self.invocation, self.run, key, &bodies).await?);
+        let has_secrets = !mentions.generated.is_empty() || !mentions.secrets.is_empty();
+        if has_secrets && let Owner::Stack(key) = &unit.owner {
+            let new_references = repair_exposed_credentials(self.invocation, self.run, key, &bodies).await?;
+            mentions.secrets.extend(new_references);
         }
 
         Ok(Rc::new(ReadStack { bodies: RefCell::new(Some(bodies)), mentions, exists: true }))
@@ -192,34 +186,37 @@ impl<'d> Documents<'d> {
 
     /// Reads the objects, and skips any that no longer exist.
     pub async fn read(&self, objects: &[&StoredObject]) -> Result<Vec<Body>> {
-        let store = &self.invocation.aws.store;
-        let settings = &self.invocation.settings;
-
-        let read_body = async |object: &StoredObject| {
-            // Only the objects of the state bucket have versions.
-            let found = match &object.version {
-                Some(version) => store.get_listed(&settings.state_bucket, &object.key, version).await?,
-                None => store.get(&settings.runs_bucket, &object.key).await?,
-            };
-            Ok::<_, Error>(found.map(|found| (object.clone(), found.body)))
-        };
-
         let bodies: Vec<Option<Body>> = futures::stream::iter(objects.iter().copied())
-            .map(read_body)
+            .map(|object| self.read_if_exists(object))
             .buffered(OBJECTS_AT_ONCE)
             .try_collect()
             .await?;
         Ok(bodies.into_iter().flatten().collect())
     }
 
+    async fn read_if_exists(&self, object: &StoredObject) -> Result<Option<Body>> {
+        let store = &self.invocation.aws.store;
+        let settings = &self.invocation.settings;
+
+        // Only the objects of the state bucket have versions.
+        let found = match &object.version {
+            Some(version) => store.get_listed(&settings.state_bucket, &object.key, version).await?,
+            None => store.get(&settings.runs_bucket, &object.key).await?,
+        };
+        Ok(found.map(|found| (object.clone(), found.body)))
+    }
+
     /// Whether a stack has documents, or could not be read. A name without documents must not be reported, because it
     /// may contain a secret.
-    pub async fn exist_for(&self, key: &RecordKey) -> bool {
-        self.read_producer(key).await.map_or(true, |stack| stack.exists)
+    pub async fn stack_may_exist(&self, key: &RecordKey) -> bool {
+        match self.read_producer(key).await {
+            Ok(stack) => stack.exists,
+            Err(_) => true,
+        }
     }
 
     /// Adds the secrets that other stacks may have passed on, also through further stacks.
-    pub async fn add_passed_on(&self, mentions: &mut Mentions) -> Result<()> {
+    pub async fn add_secrets_of_producers(&self, mentions: &mut Mentions) -> Result<()> {
         let mut visited_producers = BTreeSet::new();
 
         while let Some(key) = mentions.producers.difference(&visited_producers).next().cloned() {
@@ -242,21 +239,22 @@ impl<'d> Documents<'d> {
         Ok(())
     }
 
-    /// Reads a producer, at most once. If it belongs to this batch and the cache has room, it is read in full, so that
-    /// its own examination can reuse the result.
+    /// Reads a producer, at most once.
     async fn read_producer(&self, key: &RecordKey) -> Result<Rc<ReadStack>> {
-        let read_for_cache = || async {
-            if let Some(unit) = self.units_by_stack.get(key) {
-                let size: u64 = recent_objects_not_known(unit).iter().map(|object| object.size).sum();
-                if self.bytes_ahead.get() + size <= MAX_BYTES_READ_AHEAD {
-                    self.bytes_ahead.set(self.bytes_ahead.get() + size);
-                    return self.read_stack(unit, &key.region).await;
-                }
-            }
-            self.read_deployed(key).await
-        };
+        self.cache_cell(key).get_or_try_init(|| self.read_uncached_producer(key)).await.cloned()
+    }
 
-        self.cache_cell(key).get_or_try_init(read_for_cache).await.cloned()
+    /// If the producer belongs to this batch and the cache has room, it is read in full, so that its own examination
+    /// can reuse the result.
+    async fn read_uncached_producer(&self, key: &RecordKey) -> Result<Rc<ReadStack>> {
+        if let Some(unit) = self.units_by_stack.get(key) {
+            let size: u64 = recent_objects_not_known(unit).iter().map(|object| object.size).sum();
+            if self.bytes_ahead.get() + size <= MAX_BYTES_READ_AHEAD {
+                self.bytes_ahead.set(self.bytes_ahead.get() + size);
+                return self.read_and_repair_stack(unit, &key.region).await;
+            }
+        }
+        self.read_deployed(key).await
     }
 
     fn cache_cell(&self, key: &RecordKey) -> Rc<OnceCell<Rc<ReadStack>>> {
@@ -273,16 +271,7 @@ impl<'d> Documents<'d> {
         let mut mentions = Mentions::default();
         let mut exists = false;
         for key in keys {
-            let templates = store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
-            let keys_of_earlier_deploys = objects_of_earlier_deploys(
-                templates.iter().map(|object| (object.key.as_str(), object.modified)),
-            );
-            let object_keys = templates
-                .into_iter()
-                .map(|object| object.key)
-                .filter(|object_key| !keys_of_earlier_deploys.contains(object_key));
-
-            for object_key in object_keys.chain([key.state(&settings.prefix)]) {
+            for object_key in self.keys_of_current_deploy(&key).await? {
                 let Some(object) = store.get(&settings.state_bucket, &object_key).await? else { continue };
                 let stored = StoredObject {
                     key: object_key,
@@ -299,9 +288,25 @@ impl<'d> Documents<'d> {
         }
         Ok(Rc::new(ReadStack { bodies: RefCell::new(None), mentions, exists }))
     }
+
+    /// Returns the object keys of the templates, the revision and the record from a stack's latest deploy.
+    async fn keys_of_current_deploy(&self, key: &RecordKey) -> Result<Vec<String>> {
+        let store = &self.invocation.aws.store;
+        let settings = &self.invocation.settings;
+
+        let templates = store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
+        let keys_of_earlier_deploys =
+            objects_of_earlier_deploys(templates.iter().map(|object| (object.key.as_str(), object.modified)));
+
+        let mut object_keys: Vec<String> = templates.into_iter().map(|object| object.key).collect();
+        object_keys.retain(|object_key| !keys_of_earlier_deploys.contains(object_key));
+        object_keys.push(key.state(&settings.prefix));
+        Ok(object_keys)
+    }
 }
 
-/// Returns the objects that are neither known nor in the backlog of old objects.
+/// Returns the recent objects that are not known. The old objects of a large unit are left out, because `unit.rs` reads
+/// them in slices.
 fn recent_objects_not_known(unit: &Unit) -> Vec<&StoredObject> {
     let mut objects = Division::new(unit).recent;
     objects.retain(|object| !object.known);
@@ -313,26 +318,28 @@ fn with_region(secret: &Secret, region: &Region) -> Secret {
     secret.clone().located_in(None, region.as_str())
 }
 
-/// Turns a record's parse error into an error that says how to repair it.
-pub(crate) fn parsed(
-    object: &StoredObject,
-    record: serde_json::Result<Map<String, Value>>,
-) -> Result<Map<String, Value>> {
-    record.map_err(|error| {
-        let key = &object.key;
-        // The current version of a record can be restored. An earlier one can only be deleted.
-        let Some(version) = object.version.as_deref().filter(|_| !object.current) else {
-            return Error::new(Code::InvalidState, format!("the state file `{key}` is damaged, so it could not be scanned \
-                for secrets: {error}"))
-                .hint(repair_hint(key));
-        };
+fn parse_record(object: &StoredObject, body: &[u8]) -> Result<Map<String, Value>> {
+    record::parse(body).map_err(|error| damaged_record_error(object, &error))
+}
 
-        let message = format!("the earlier version `{version}` of the state file `{key}` is damaged: {error}");
-        Error::new(Code::InvalidState, message).hint(format!(
+/// Turns a record's parse error into an error that says how to repair it. The current version of a record can be
+/// restored, but an earlier one can only be deleted.
+pub(crate) fn damaged_record_error(object: &StoredObject, error: &serde_json::Error) -> Error {
+    let key = &object.key;
+    if !object.current
+        && let Some(version) = &object.version
+    {
+        let message =
+            format!("the earlier version `{version}` of the state file `{key}` is damaged: {error}");
+        return Error::new(Code::InvalidState, message).hint(format!(
             "that version cannot be scanned, and may contain secrets; delete it from the state bucket, which {} names",
             NextCommand::state_info()
-        ))
-    })
+        ));
+    }
+
+    let message =
+        format!("the state file `{key}` is damaged, so it could not be scanned for secrets: {error}");
+    Error::new(Code::InvalidState, message).hint(repair_hint(key))
 }
 
 /// Says how to repair the record at a key of the form `PREFIX/STACK/REGION/state.json`.

@@ -40,10 +40,12 @@ pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<
 
     let examiner = Examiner::new(invocation, &batch, &units, result.examined.len()).await?;
     let outcome = examiner.examine_rest(&units, &mut result).await;
+    // The results so far are stored even after a failure, so that the retry does not repeat their units.
     documents.write_part(&part, &result).await?;
+    outcome?;
 
     let status = if result.examined.len() == units.len() { "done" } else { "more" };
-    outcome.map(|()| BatchResponse { status, batch })
+    Ok(BatchResponse { status, batch })
 }
 
 /// Examines the units of a batch.
@@ -125,7 +127,8 @@ impl<'e> Examiner<'e> {
                 }
             }
 
-            if result.examined.len() < end_of_pass {
+            let is_pass_complete = result.examined.len() >= end_of_pass;
+            if !is_pass_complete {
                 return Error::first(errors);
             }
         }
@@ -144,13 +147,13 @@ impl<'e> Examiner<'e> {
         stack_verdicts: &StackVerdicts,
     ) -> Result<Option<Examined>> {
         let kilobytes = u32::try_from(Division::new(unit).bytes_at_once() / 1000).unwrap_or(u32::MAX);
-        let _memory = self.memory.acquire_many(kilobytes.clamp(1, KILOBYTES_AT_ONCE)).await;
+        let _memory_permits = self.memory.acquire_many(kilobytes.clamp(1, KILOBYTES_AT_ONCE)).await;
         if !self.may_begin(position) {
             return Ok(None);
         }
 
-        let mut search =
-            Box::new(UnitSearch::new(self, unit, format!("{}-{position}", self.batch), stack_verdicts));
+        let part = format!("{}-{position}", self.batch);
+        let mut search = Box::new(UnitSearch::new(self, unit, part, stack_verdicts));
         match Box::pin(search.run()).await {
             Ok(Status::Finished) => Ok(Some(search.into_result())),
             Ok(Status::OutOfTime) => Ok(None),

@@ -8,7 +8,7 @@ use cdkd_aws::Invocation;
 use cdkd_core::name::Region;
 use cdkd_core::run::Run;
 use cdkd_core::scrub::clean::{self, CleanStacks};
-use cdkd_core::scrub::inventory::{Kind, Owner, Unit};
+use cdkd_core::scrub::inventory::{Kind, Owner};
 use cdkd_core::scrub::report::{Examined, Outcome, Report};
 use cdkd_core::scrub::steps::{Batch, BatchResult, SearchPlan};
 use cdkd_core::{Code, Error, Result};
@@ -22,37 +22,32 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     let plan = documents.read::<SearchPlan>().await?;
     let mut examined = Vec::new();
     for batch in 0..plan.batches {
-        examined.extend(examined_in(invocation, run, batch).await?);
+        examined.extend(read_batch_results(invocation, run, batch).await?);
     }
 
     let mut warnings = plan.warnings.clone();
-    if plan.all {
+    let covers_all_stacks = plan.all;
+    if covers_all_stacks {
         for warning in uploads::earlier_warnings(invocation, plan.dry_run).await? {
-            if examined.iter().all(|result| !result.warnings.contains(&warning)) {
+            let is_reported = examined.iter().any(|result| result.warnings.contains(&warning));
+            if !is_reported {
                 warnings.push(warning);
             }
         }
     }
+
     if !plan.dry_run {
         let uncorrected = correct_indexes(invocation, &plan, &examined, &mut warnings).await;
         remember_clean_stacks(invocation, &plan, &examined, &uncorrected).await?;
     }
+
     // Remove the fields that only the scrub itself needs from the report.
     examined.iter_mut().for_each(Examined::drop_notes);
     let report = Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings };
-    let secrets = report.found();
-    let not_examined = report.count(Outcome::NotExamined);
-    if secrets + not_examined > 0 {
-        // `infra/template.yaml` makes metrics of these numbers.
-        tracing::warn!(
-            secrets,
-            not_examined,
-            "secrets in plain text were found, or stacks could not be examined"
-        );
-    }
+    log_metrics(&report);
 
-    let [json_key, text_key] =
-        ["report.json", "report.txt"].map(|name| run.document(&format!("scrub/{name}")));
+    let json_key = run.document("scrub/report.json");
+    let text_key = run.document("scrub/report.txt");
     invocation.runs.write_json(&json_key, &report.document(&run.execution)).await?;
     invocation.runs.write_text(&text_key, report.text()).await?;
     Ok(match report.respond(plan.fail, &json_key, &text_key) {
@@ -61,24 +56,35 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     })
 }
 
+/// Logs the numbers of which `infra/template.yaml` makes metrics.
+fn log_metrics(report: &Report) {
+    let secrets = report.found();
+    let not_examined = report.count(Outcome::NotExamined);
+    if secrets + not_examined > 0 {
+        tracing::warn!(
+            secrets,
+            not_examined,
+            "secrets in plain text were found, or stacks could not be examined"
+        );
+    }
+}
+
 /// Returns the results of a batch. A stack or run that no invocation reached is reported as not examined.
-async fn examined_in(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<Examined>> {
+async fn read_batch_results(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<Examined>> {
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
-    let mut examined = documents
-        .read_own_part::<BatchResult>(&part)
-        .await?
-        .map(|result| result.examined)
-        .unwrap_or_default();
+    let result = documents.read_own_part::<BatchResult>(&part).await?;
+    let mut examined = result.map(|result| result.examined).unwrap_or_default();
     let units = documents.read_own_part::<Batch>(&part).await?.map(|batch| batch.units).unwrap_or_default();
-    let unexamined = units.into_iter().skip(examined.len()).map(|Unit { owner, .. }| {
+
+    let examined_count = examined.len();
+    for unit in units.into_iter().skip(examined_count) {
         let error = Error::new(Code::InternalError, "the Lambda function that scanned this stack failed")
             .hint(
                 "run the scrub again; if that fails too, see the CloudWatch logs of the function `cdkd-scrub`",
             );
-        Examined::new(owner).failed(&error)
-    });
-    examined.extend(unexamined);
+        examined.push(Examined::new(unit.owner).failed(&error));
+    }
     Ok(examined)
 }
 
@@ -91,16 +97,7 @@ async fn correct_indexes(
     warnings: &mut Vec<String>,
 ) -> BTreeSet<Region> {
     let mut uncorrected = BTreeSet::new();
-    // With `Left`, a secret was found and had to stay. `plan.indexes` are the regions that `list` has already chosen for this.
-    let with_findings =
-        examined.iter().filter(|examined| matches!(examined.outcome, Outcome::Cleaned | Outcome::Left));
-    let regions_with_findings = with_findings.filter_map(|examined| match &examined.owner {
-        Owner::Stack(key) => Some(&key.region),
-        Owner::Run { .. } => None,
-    });
-
-    let regions: BTreeSet<&Region> = plan.indexes.iter().chain(regions_with_findings).collect();
-    for region in regions {
+    for region in regions_to_correct(plan, examined) {
         if let Err(error) = invocation.index.correct(region).await {
             warnings.push(format!(
                 "cdkd's list of the exports in {region} may still contain secrets: {}; to rewrite it, invoke the Lambda function \
@@ -111,6 +108,18 @@ async fn correct_indexes(
         }
     }
     uncorrected
+}
+
+/// Returns the regions whose indexes `list` found changed, and those with a stack in which a secret was found.
+fn regions_to_correct<'r>(plan: &'r SearchPlan, examined: &'r [Examined]) -> BTreeSet<&'r Region> {
+    let mut regions: BTreeSet<&Region> = plan.indexes.iter().collect();
+    for result in examined {
+        let has_findings = matches!(result.outcome, Outcome::Cleaned | Outcome::Left);
+        if has_findings && let Owner::Stack(key) = &result.owner {
+            regions.insert(&key.region);
+        }
+    }
+    regions
 }
 
 /// Remembers which stacks were clean, so that the next run reads only what has changed.
@@ -132,13 +141,8 @@ async fn remember_clean_stacks(
         }
     }
 
-    // `runs_until` is the time before which all documents of runs were searched. It is stored for the installation's own region,
-    // and advances only after a scrub of all stacks in which every result is final. A result is not final if a document was
-    // skipped because a run is using it (`postponed`), or a value stayed only because the app deploys it (`depends_on_app`).
-    let is_final = |result: &Examined| {
-        result.outcome != Outcome::NotExamined && !result.postponed && !result.depends_on_app
-    };
-
+    // `runs_until` is the time before which all documents of runs were searched. It is stored for the installation's own
+    // region, and advances only after a scrub of all stacks in which every result is final.
     let all_results_are_final = plan.all && examined.iter().all(is_final);
     let own_region = &invocation.settings.region;
     if all_results_are_final {
@@ -159,22 +163,36 @@ async fn remember_clean_stacks(
             .change_derived(&object_key, async |body| {
                 let stored = body.and_then(|body| CleanStacks::parse(body, region));
                 let mut clean_stacks = stored.clone().unwrap_or_default();
-                for result in &examined {
-                    let Owner::Stack(key) = &result.owner else { continue };
-                    match &result.clean {
-                        Some(stack) => drop(clean_stacks.stacks.insert(key.stack.clone(), stack.clone())),
-                        None => drop(clean_stacks.stacks.remove(&key.stack)),
-                    }
-                }
+                record_results(&mut clean_stacks, &examined);
                 clean_stacks.index.clone_from(&clean_index_versions);
                 if all_results_are_final && region == own_region {
                     clean_stacks.runs_until = plan.began;
                 }
-                Ok((stored.as_ref() != Some(&clean_stacks)).then(|| clean_stacks.to_bytes(region)))
+
+                let is_unchanged = stored.as_ref() == Some(&clean_stacks);
+                Ok(if is_unchanged { None } else { Some(clean_stacks.to_bytes(region)) })
             })
             .await?;
     }
     Ok(())
+}
+
+/// Whether the next scrub would learn nothing new from the same objects. It might if a document was skipped because a
+/// run is using it (`postponed`), or if a value stayed only because the app deploys it (`depends_on_app`).
+fn is_final(result: &Examined) -> bool {
+    result.outcome != Outcome::NotExamined && !result.postponed && !result.depends_on_app
+}
+
+/// Adds the stacks that were found clean, and removes the other examined stacks.
+fn record_results(clean_stacks: &mut CleanStacks, results: &[&Examined]) {
+    for result in results {
+        let Owner::Stack(key) = &result.owner else { continue };
+        if let Some(stack) = &result.clean {
+            clean_stacks.stacks.insert(key.stack.clone(), stack.clone());
+        } else {
+            clean_stacks.stacks.remove(&key.stack);
+        }
+    }
 }
 
 /// Returns the versions of the documents that are derived from the records of a region.

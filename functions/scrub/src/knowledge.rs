@@ -19,8 +19,9 @@ use cdkd_core::state::Record;
 use cdkd_core::template::{Lookup, Lookups};
 use cdkd_core::value::Secret;
 use cdkd_core::{Result, format};
+use serde_json::{Map, Value};
 
-use crate::documents::{Body, Mentions, parsed};
+use crate::documents::{Body, Mentions, damaged_record_error};
 
 /// Everything that is needed to clean the documents of a unit.
 pub(crate) struct Knowledge {
@@ -29,6 +30,13 @@ pub(crate) struct Knowledge {
     pub evidence: Evidence,
     /// For each record, the values that its template gives to the properties, with their dynamic references.
     wanted: BTreeMap<RecordKey, Wanted>,
+}
+
+/// The result of [`Knowledge::clean`].
+pub(crate) struct Cleaned {
+    pub findings: Vec<Finding>,
+    /// The content without the secrets, or `None` if nothing was replaced.
+    pub new_body: Option<Vec<u8>>,
 }
 
 impl Knowledge {
@@ -50,7 +58,7 @@ impl Knowledge {
         // parts, and only reading an `ssm` reference reveals whether it is a secret.
         for _ in 0..3 {
             wanted.clear();
-            for (key, (record, template)) in &records {
+            for (key, RecordWithTemplate { record, template }) in &records {
                 let evaluated = template::wanted(template, record, key, account, &lookups)?;
                 secrets.extend(evaluated.secrets());
                 wanted.insert(key.clone(), evaluated);
@@ -99,87 +107,121 @@ impl Knowledge {
         self.wanted.values().flat_map(|wanted| wanted.warnings.clone())
     }
 
-    /// Finds the secrets in an object. Returns the findings, and the cleaned content if it differs.
+    /// Finds the secrets in an object, and replaces them in a copy of its content.
     ///
     /// Fails with `InvalidState` if a record cannot be parsed.
-    pub fn clean(
-        &self,
-        kind: &Kind,
-        object: &StoredObject,
-        body: &[u8],
-    ) -> Result<(Vec<Finding>, Option<Vec<u8>>)> {
+    pub fn clean(&self, kind: &Kind, object: &StoredObject, body: &[u8]) -> Result<Cleaned> {
         let SearchedSecrets { redactor, lost, .. } = &self.secrets;
-        match kind {
-            Kind::Record(_) | Kind::OldRecord(_) => {
-                let no_template_values = Wanted::default();
-                let wanted = if let Kind::Record(key) = kind { self.wanted.get(key) } else { None };
-                let fields = parsed(object, serde_json::from_slice(body))?;
-                let (findings, mut cleaned) = record::clean(
-                    &fields,
-                    wanted.unwrap_or(&no_template_values),
-                    redactor,
-                    lost,
-                    &self.evidence,
-                );
-                if let (Kind::Record(key), Some(cleaned)) = (kind, &mut cleaned) {
-                    revision::renew_checksum(key, body, cleaned);
-                }
-                Ok((findings, cleaned.map(|fields| serde_json::to_vec_pretty(&fields).unwrap_or_default())))
+        let record_key = match kind {
+            Kind::Record(key) => Some(key),
+            Kind::OldRecord(_) => None,
+            _ => {
+                let (findings, new_body) = document::clean(body, redactor, lost, &self.evidence);
+                return Ok(Cleaned { findings, new_body });
             }
-            _ => Ok(document::clean(body, redactor, lost, &self.evidence)),
+        };
+
+        let no_template_values = Wanted::default();
+        let wanted = record_key.and_then(|key| self.wanted.get(key)).unwrap_or(&no_template_values);
+        let fields: Map<String, Value> =
+            serde_json::from_slice(body).map_err(|error| damaged_record_error(object, &error))?;
+        let (findings, new_fields) = record::clean(&fields, wanted, redactor, lost, &self.evidence);
+        let Some(mut new_fields) = new_fields else { return Ok(Cleaned { findings, new_body: None }) };
+
+        if let Some(key) = record_key {
+            revision::renew_checksum(key, body, &mut new_fields);
         }
+        let new_body = serde_json::to_vec_pretty(&new_fields).unwrap_or_default();
+        Ok(Cleaned { findings, new_body: Some(new_body) })
     }
 }
 
-/// Returns the current records whose templates may refer to secrets, each with its template.
-fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, (Record, Vec<u8>)> {
-    // Iterates over the current versions of the objects, each with its kind and content.
-    let current_objects = || {
-        let of_current_version = bodies.iter().filter(|(object, _)| object.current);
-        of_current_version.filter_map(|(object, body)| {
-            Some((object, Kind::classify(&object.key, prefix)?, body.as_slice()))
-        })
-    };
+struct RecordWithTemplate {
+    record: Record,
+    template: Vec<u8>,
+}
 
-    if !current_objects().any(|(_, _, body)| template::may_have_secrets(body)) {
+/// The current S3 version of an object.
+struct CurrentObject<'b> {
+    stored: &'b StoredObject,
+    kind: Kind,
+    body: &'b [u8],
+}
+
+/// Returns the current records that may refer to secrets, themselves or in their templates.
+fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, RecordWithTemplate> {
+    let objects = current_objects(bodies, prefix);
+    if !objects.iter().any(|object| template::may_have_secrets(object.body)) {
         return BTreeMap::new();
     }
-    // Choose the revision (the stored templates) that the record names, or else the newest. Plaintext comes from other
-    // tools, and a record that they have rewritten may no longer name its revision.
-    let revisions = current_objects().filter(|(_, kind, _)| matches!(kind, Kind::Revision(_)));
-    let has_several_revisions = revisions.clone().nth(1).is_some();
-    let named_revision = current_objects().find_map(|(_, kind, body)| match kind {
-        Kind::Record(key) if has_several_revisions => {
-            Some(key.revision(prefix, &Record::parse(body, &key).ok()?.deploy()?.revision?))
-        }
-        _ => None,
-    });
 
-    let chosen_object =
-        revisions.max_by_key(|(object, ..)| (Some(&object.key) == named_revision.as_ref(), object.modified));
-    let revision =
-        chosen_object.and_then(|(_, _, body)| format::read::<Revision>(body).ok()).unwrap_or_default();
+    let revision = deployed_revision(&objects, prefix).unwrap_or_default();
     let mut records = BTreeMap::new();
-    for (_, kind, body) in current_objects() {
-        let Kind::Record(key) = kind else { continue };
-        let kept_template = current_objects().find(|(object, ..)| object.key == key.kept_template(prefix));
+    for object in &objects {
+        let Kind::Record(key) = &object.kind else { continue };
+        let Some(template) = deployed_template(key, &objects, &revision, prefix) else { continue };
 
-        // Versions of cdkd without revisions stored the deployed template as `template.json`. This *kept template* takes
-        // precedence over the one in the revision.
-        let template_in_revision =
-            || revision.templates.get(&StackPath::below(&root_stack_of(&key), &key).unwrap_or_default());
-        let template = kept_template.map(|(_, _, template)| template.to_vec());
-        let Some(template) = template.or_else(|| Some(template_in_revision()?.to_string().into_bytes()))
-        else {
-            continue;
-        };
-
-        if !template::may_have_secrets(&template) && !template::may_have_secrets(body) {
-            continue;
-        }
-        if let Ok(record) = Record::parse(body, &key) {
-            records.insert(key, (record, template));
+        let may_have_secrets =
+            template::may_have_secrets(&template) || template::may_have_secrets(object.body);
+        if may_have_secrets && let Ok(record) = Record::parse(object.body, key) {
+            records.insert(key.clone(), RecordWithTemplate { record, template });
         }
     }
     records
+}
+
+fn current_objects<'b>(bodies: &'b [Body], prefix: &str) -> Vec<CurrentObject<'b>> {
+    let mut objects = Vec::new();
+    for (stored, body) in bodies {
+        if stored.current
+            && let Some(kind) = Kind::classify(&stored.key, prefix)
+        {
+            objects.push(CurrentObject { stored, kind, body: body.as_slice() });
+        }
+    }
+    objects
+}
+
+/// Returns the revision (the stored templates) that the record names, or else the newest. Plaintext comes from other
+/// tools, and a record that they have rewritten may no longer name its revision.
+fn deployed_revision(objects: &[CurrentObject<'_>], prefix: &str) -> Option<Revision> {
+    let revisions: Vec<_> =
+        objects.iter().filter(|object| matches!(object.kind, Kind::Revision(_))).collect();
+    let named_key = if revisions.len() > 1 {
+        objects.iter().find_map(|object| key_of_named_revision(object, prefix))
+    } else {
+        None
+    };
+
+    let chosen = revisions.into_iter().max_by_key(|object| {
+        let is_named = named_key.as_ref() == Some(&object.stored.key);
+        (is_named, object.stored.modified)
+    })?;
+    format::read::<Revision>(chosen.body).ok()
+}
+
+/// If the object is a record that names a revision, returns the object key of that revision.
+fn key_of_named_revision(object: &CurrentObject<'_>, prefix: &str) -> Option<String> {
+    let Kind::Record(key) = &object.kind else { return None };
+    let record = Record::parse(object.body, key).ok()?;
+    let digest = record.deploy()?.revision?;
+    Some(key.revision(prefix, &digest))
+}
+
+/// Returns the template from which a stack or nested stack was deployed.
+fn deployed_template(
+    key: &RecordKey,
+    objects: &[CurrentObject<'_>],
+    revision: &Revision,
+    prefix: &str,
+) -> Option<Vec<u8>> {
+    // Versions of cdkd without revisions stored the deployed template as `template.json`. This *kept template* takes
+    // precedence over the one in the revision.
+    let kept_key = key.kept_template(prefix);
+    if let Some(kept_template) = objects.iter().find(|object| object.stored.key == kept_key) {
+        return Some(kept_template.body.to_vec());
+    }
+
+    let path = StackPath::below(&root_stack_of(key), key).unwrap_or_default();
+    Some(revision.templates.get(&path)?.to_string().into_bytes())
 }

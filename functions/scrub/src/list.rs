@@ -26,6 +26,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     let run =
         Run { dry_run: input.dry_run, ..Run::new(payload.execution, payload.name, RunOperation::Scrub) };
     let began = settings::now();
+
     let inventory = list_stored_objects(invocation).await?;
     input.selection.check_names(inventory.stacks())?;
     let clean_by_region = read_clean_stacks(invocation, inventory.regions()).await?;
@@ -35,11 +36,11 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
         inventory.changed(&input.selection, &clean_by_region, |secret| rotated.contains(secret));
 
     let documents = invocation.runs.documents(&run);
-    let mut batches = Vec::new();
+    let mut batch_digests = Vec::new();
     for (batch, units) in inventory::batches(units).into_iter().enumerate() {
         let document = Batch { execution: run.execution.clone(), units };
         let digest = documents.write_part(&batch.to_string(), &document).await?;
-        batches.push((batch, digest));
+        batch_digests.push(digest);
     }
 
     let plan = SearchPlan {
@@ -48,15 +49,17 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
         fail: input.fail,
         all: input.selection == Selection::default(),
         began,
-        batches: batches.len(),
+        batches: batch_digests.len(),
         unchanged,
         indexes,
         warnings: input.warnings,
     };
 
     let run = documents.write(&plan).await?;
-    let batch_ref = |(batch, digest)| BatchRef { run: run.without_documents(), batch, digest };
-    let batches = batches.into_iter().map(batch_ref).collect();
+    let mut batches = Vec::new();
+    for (batch, digest) in batch_digests.into_iter().enumerate() {
+        batches.push(BatchRef { run: run.without_documents(), batch, digest });
+    }
     Ok(Listed { run, batches })
 }
 
@@ -112,9 +115,15 @@ async fn rotated_secrets(
 ) -> BTreeSet<SecretVersions> {
     let stacks = clean_by_region.values().flat_map(|clean| clean.stacks.values());
     let secrets: BTreeSet<&SecretVersions> = stacks.flat_map(|stack| &stack.secrets).collect();
-    let values = &SecretValues::new(invocation);
-    let checks = secrets
-        .into_iter()
-        .map(|secret| async move { values.has_new_version(secret).await.then_some(secret) });
-    concurrently(SECRETS_AT_ONCE, checks).await.into_iter().flatten().cloned().collect()
+    let values = SecretValues::new(invocation);
+    let checks = secrets.iter().map(|&secret| values.has_new_version(secret));
+    let answers = concurrently(SECRETS_AT_ONCE, checks).await;
+
+    let mut rotated = BTreeSet::new();
+    for (secret, has_new_version) in secrets.into_iter().zip(answers) {
+        if has_new_version {
+            rotated.insert(secret.clone());
+        }
+    }
+    rotated
 }

@@ -55,7 +55,7 @@ fn search(bodies: &[Body], prefix: &str, region: &Region, knowledge: &mut Knowle
 
     for (object, body) in bodies {
         let Some(kind) = Kind::classify(&object.key, prefix) else { continue };
-        let (found, _) = knowledge.clean(&kind, object, body)?;
+        let found = knowledge.clean(&kind, object, body)?.findings;
         if found.is_empty() {
             continue;
         }

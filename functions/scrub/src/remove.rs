@@ -26,27 +26,11 @@ pub(crate) async fn remove(
     knowledge: &Knowledge,
     examined: &mut Examined,
 ) -> Result<()> {
-    let store = &invocation.aws.store;
-    let settings = &invocation.settings;
-
     // Only the state bucket keeps versions. The other objects are documents of runs.
     let (in_state_bucket, in_runs_bucket): (Vec<&StoredObject>, Vec<_>) =
         objects.iter().partition(|object| object.version.is_some());
     for object in in_runs_bucket {
-        if let Some(Kind::Run(name) | Kind::StackOfRun { run: name, .. }) =
-            Kind::classify(&object.key, &settings.prefix)
-            && is_in_progress(invocation, run, &name).await?
-        {
-            examined.postponed = true;
-            let warning = format!(
-                "`{}` was skipped, because it belongs to a run that is in progress; the next scrub scans it",
-                object.key
-            );
-            examined.warnings.push(warning);
-            continue;
-        }
-
-        rewrite(invocation, &settings.runs_bucket, object, knowledge).await?;
+        rewrite_run_document(invocation, run, object, knowledge, examined).await?;
     }
 
     // Nobody reads old versions, so they can be deleted while a run works on the stack.
@@ -59,21 +43,59 @@ pub(crate) async fn remove(
         to_delete.extend(rewrite_locked(invocation, run, key, &current, knowledge).await?);
     }
 
-    // Never delete a current version. If the bucket's versioning is suspended, a new version has the same id as the one
-    // that it replaced.
-    let keys: BTreeSet<&String> = to_delete.iter().map(|(key, _)| key).collect();
+    examined.removed_versions += delete_old_versions(invocation, &to_delete).await?;
+    Ok(())
+}
+
+/// Rewrites a document of a run, or postpones that with a warning if the run is in progress.
+async fn rewrite_run_document(
+    invocation: &Invocation,
+    scrub_run: &Run,
+    object: &StoredObject,
+    knowledge: &Knowledge,
+    examined: &mut Examined,
+) -> Result<()> {
+    let kind = Kind::classify(&object.key, &invocation.settings.prefix);
+    if let Some(Kind::Run(name) | Kind::StackOfRun { run: name, .. }) = kind
+        && is_in_progress(invocation, scrub_run, &name).await?
+    {
+        examined.postponed = true;
+        examined.warnings.push(format!(
+            "`{}` was skipped, because it belongs to a run that is in progress; the next scrub scans it",
+            object.key
+        ));
+        return Ok(());
+    }
+
+    rewrite(invocation, &invocation.settings.runs_bucket, object, knowledge).await?;
+    Ok(())
+}
+
+/// Deletes versions from the state bucket, each given by its key and its version id. Returns how many it has deleted.
+///
+/// A version that is current is never deleted. If the bucket's versioning is suspended, a new version has the same id as
+/// the one that it replaced.
+async fn delete_old_versions(
+    invocation: &Invocation,
+    versions: &BTreeSet<(String, String)>,
+) -> Result<usize> {
+    let store = &invocation.aws.store;
+    let bucket = &invocation.settings.state_bucket;
+
+    let keys: BTreeSet<&String> = versions.iter().map(|(key, _)| key).collect();
     let mut current_versions = BTreeSet::new();
     for key in keys {
         let note_if_current = |object: StoredObject| {
-            current_versions.extend(if object.current { key_and_version(&object) } else { None });
+            if object.current {
+                current_versions.extend(key_and_version(&object));
+            }
         };
-        store.all_versions(&settings.state_bucket, key, note_if_current).await?;
+        store.all_versions(bucket, key, note_if_current).await?;
     }
 
-    let to_delete: Vec<_> = to_delete.difference(&current_versions).cloned().collect();
-    store.remove_versions(&settings.state_bucket, &to_delete).await?;
-    examined.removed_versions += to_delete.len();
-    Ok(())
+    let old_versions: Vec<_> = versions.difference(&current_versions).cloned().collect();
+    store.remove_versions(bucket, &old_versions).await?;
+    Ok(old_versions.len())
 }
 
 /// Returns the key and the version id of an object.
@@ -97,10 +119,11 @@ async fn rewrite_locked(
                 continue;
             }
 
-            // The version that was listed may be an older one by now.
-            let replaced_version =
-                rewrite(invocation, &invocation.settings.state_bucket, object, knowledge).await?;
-            replaced.extend(replaced_version.map(|version| (object.key.clone(), version)));
+            // Another version may have been written since the listing. Then both that one and the listed one are replaced.
+            let bucket = &invocation.settings.state_bucket;
+            if let Some(version) = rewrite(invocation, bucket, object, knowledge).await? {
+                replaced.push((object.key.clone(), version));
+            }
             replaced.extend(key_and_version(object));
         }
         Ok(replaced)
@@ -119,8 +142,8 @@ async fn rewrite(
     let store = &invocation.aws.store;
     let Some(current) = store.get(bucket, &object.key).await? else { return Ok(None) };
     let Some(kind) = Kind::classify(&object.key, &invocation.settings.prefix) else { return Ok(None) };
-    let (_, Some(cleaned)) = knowledge.clean(&kind, object, &current.body)? else { return Ok(None) };
-    overwrite(invocation, bucket, &object.key, current, cleaned).await
+    let Some(new_body) = knowledge.clean(&kind, object, &current.body)?.new_body else { return Ok(None) };
+    overwrite(invocation, bucket, &object.key, current, new_body).await
 }
 
 /// Deletes an earlier revision (the stored templates of a deploy) that contains a secret. It is not rewritten, because
@@ -135,19 +158,21 @@ async fn remove_revision(
     else {
         return Ok(());
     };
-    let (_, cleaned) = knowledge.clean(&Kind::Revision(key.clone()), object, &revision.body)?;
-    if cleaned.is_none() {
+    let cleaned = knowledge.clean(&Kind::Revision(key.clone()), object, &revision.body)?;
+    if cleaned.new_body.is_none() {
         return Ok(());
     }
 
     // A run may have deployed it since it was examined.
     let record = invocation.state.records().read(key).await?;
-    if record.and_then(|found| found.record.deploy()?.revision) == Some(Digest::compute(&revision.body)) {
+    let deployed_revision = record.and_then(|found| found.record.deploy()?.revision);
+    if deployed_revision == Some(Digest::compute(&revision.body)) {
         return Ok(());
     }
 
     let revisions = invocation.state.revisions(key);
-    revisions.delete(revisions.list().await?.iter().filter(|listed| listed.key == object.key)).await
+    let all_revisions = revisions.list().await?;
+    revisions.delete(all_revisions.iter().filter(|listed| listed.key == object.key)).await
 }
 
 /// Replaces the object `object_as_read`, unless it has changed since. Returns the id of the replaced version, if it has one.

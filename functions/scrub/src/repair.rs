@@ -41,20 +41,7 @@ pub(crate) async fn repair_exposed_credentials(
     let reader = SecretReader::new(invocation, run, &key.region, &Record::new(key));
 
     // Check without the lock first, because few stacks need the repair.
-    let mut needs_repair = false;
-    for (object, body) in bodies.iter().filter(|(object, body)| object.current && has_custom_resources(body))
-    {
-        // Only records that this cdkd has deployed are repaired. Another tool would send a reference in an attribute as
-        // literal text.
-        if let Some(Kind::Record(key)) = Kind::classify(&object.key, &invocation.settings.prefix)
-            && let Ok(record) = Record::parse(body, &key)
-            && record.deploy().is_some()
-        {
-            needs_repair |= !exposing_resources(&key, &record, &reader).await?.is_empty();
-        }
-    }
-
-    if !needs_repair {
+    if !needs_repair(bodies, &invocation.settings.prefix, &reader).await? {
         return Ok(Vec::new());
     }
 
@@ -64,12 +51,34 @@ pub(crate) async fn repair_exposed_credentials(
     .await
 }
 
+/// Whether a current record among `bodies` has a custom resource that exposes a credential.
+async fn needs_repair(bodies: &[Body], prefix: &str, reader: &SecretReader) -> Result<bool> {
+    let mut any_is_exposed = false;
+    for (object, body) in bodies {
+        if !object.current || !has_custom_resources(body) {
+            continue;
+        }
+        let Some(Kind::Record(key)) = Kind::classify(&object.key, prefix) else { continue };
+        let Ok(record) = Record::parse(body, &key) else { continue };
+
+        // Only records that this cdkd has deployed are repaired. Another tool would send a reference in an attribute as
+        // literal text.
+        if record.deploy().is_some() {
+            any_is_exposed |= !exposing_resources(&key, &record, reader).await?.is_empty();
+        }
+    }
+    Ok(any_is_exposed)
+}
+
 /// Describes which secrets can have reached a custom resource. Its handler may echo any credential of its stack.
-/// `shown` are the values that the app has in its outputs, and `visible` is what the record has in plain text anyway.
 fn secret_flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
     let mut flow =
         SecretFlow { reads_secrets: true, shown: declared_outputs(key, record), ..SecretFlow::default() };
-    record.resource_states().for_each(|(_, other)| flow.visible.add(other.id()));
+
+    // The record has the physical ids and the resource's properties in plain text anyway.
+    for (_, resource) in record.resource_states() {
+        flow.visible.add(resource.id());
+    }
     flow.visible.add(&state.properties().to_string());
     flow
 }
@@ -81,10 +90,11 @@ async fn exposing_resources(
     reader: &SecretReader,
 ) -> Result<Vec<ResourceAddress>> {
     let mut addresses = Vec::new();
-    for (address, state) in record
-        .resource_states()
-        .filter(|(_, state)| is_custom(state.type_name()) && !state.attributes().is_empty())
-    {
+    for (address, state) in record.resource_states() {
+        if !is_custom(state.type_name()) || state.attributes().is_empty() {
+            continue;
+        }
+
         // The redactor can only mask the secrets that the reader has read. A `minted` secret is one that AWS has generated.
         for secret in secrets_of(record).iter().filter(|secret| secret.minted.is_none()) {
             reader.try_read([secret]).await?;
@@ -92,8 +102,8 @@ async fn exposing_resources(
 
         // The attributes repeat a secret if masking changes them.
         let attributes = state.attributes().into();
-        let repeats_secret =
-            reader.redactor_for(&secret_flow(key, record, state)).value(&attributes, None) != attributes;
+        let masked = reader.redactor_for(&secret_flow(key, record, state)).value(&attributes, None);
+        let repeats_secret = masked != attributes;
         if repeats_secret || !state.exposed_credentials().is_empty() {
             addresses.push(address.clone());
         }
@@ -110,7 +120,7 @@ async fn move_credentials_under_lock(session: &Session, reader: &SecretReader) -
     for address in exposing_resources(key, &records.record, reader).await? {
         let Some(state) = records.record.resource(&address) else { continue };
 
-        // The references to the store replace the credentials, in this resource and in those that use them.
+        // A resource that has no attribute store yet gets a new one.
         let new_store_name =
             attribute_store::name(&format!("{key} {} {}", state.id(), state.response().unwrap_or(&address)));
         let response = Response {
@@ -123,11 +133,12 @@ async fn move_credentials_under_lock(session: &Session, reader: &SecretReader) -
             execution: &run.execution,
         };
 
-        let concealed = reader
-            .conceal_data(state.attributes().into(), &secret_flow(key, &records.record, &state), &response)
-            .await?;
+        // This writes the credentials to the store, and returns the attributes with references in their place.
+        let flow = secret_flow(key, &records.record, &state);
+        let concealed = reader.conceal_data(state.attributes().into(), &flow, &response).await?;
         new_references.extend(references(concealed.to_string().as_bytes()));
 
+        // The references replace the credentials in this resource, and in those that use them.
         let attributes = concealed.as_object().cloned().unwrap_or_default();
         let changes = with_concealed_attributes(&records.record, &address, attributes);
         session.change(&mut records, changes).await?;

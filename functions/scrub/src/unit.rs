@@ -80,28 +80,19 @@ impl<'s> UnitSearch<'s> {
 
     /// Collects the unit's secrets, reads their values, and searches the backlog and then the recent objects.
     pub async fn run(&mut self) -> Result<Status> {
-        let Examiner { invocation, run, documents, values, .. } = self.examiner;
-        if !self.division.backlog.is_empty()
-            && let Some(progress) = invocation.runs.documents(run).read_own_part(&self.part).await?
-        {
-            self.progress = progress;
-        }
+        let Examiner { invocation, documents, values, .. } = self.examiner;
+        self.restore_progress().await?;
 
-        let mut bodies;
-        (bodies, self.mentions) = documents.new_objects(self.unit, &self.region).await?;
+        let (mut bodies, mentions) = documents.read_new_objects(self.unit, &self.region).await?;
+        self.mentions = mentions;
         if self.read_backlog(&mut bodies).await? == Status::OutOfTime {
             return Ok(Status::OutOfTime);
         }
         self.add_producers().await?;
 
-        // The known objects are searched again if a secret has a new value, or if a secret is mentioned for which the earlier scrub
-        // did not look. `unit.secrets` are those for which it did.
-        let searches_known = self.unit.rotated || !self.mentions.are_among(&self.unit.secrets, &self.region);
+        let searches_known = self.must_search_known_objects();
         if searches_known {
-            let known: Vec<&StoredObject> =
-                self.division.recent.iter().copied().filter(|object| object.known).collect();
-            bodies.extend(documents.read_mentions(&known, &mut self.mentions, &self.region).await?);
-            documents.add_passed_on(&mut self.mentions).await?;
+            bodies.extend(self.read_known_recent_objects().await?);
         }
 
         // `Knowledge` has the values of the mentioned secrets, which the search looks for.
@@ -113,17 +104,53 @@ impl<'s> UnitSearch<'s> {
 
         self.progress.examined.warnings.extend(knowledge.warnings());
         let findings = self.search_and_remove(bodies, &mut knowledge).await?;
-        let examined = &mut self.progress.examined;
-        examined.warnings.extend(findings.warning(&self.unit.owner));
+        self.progress.examined.warnings.extend(findings.warning(&self.unit.owner));
 
-        // Remember a clean stack, so that the next scrub can skip its known objects. That is not safe if a value stayed only because
-        // the app deploys it (`depends_on_app`), or if the secrets changed during the search (`has_other_secrets`).
-        let is_stack = matches!(self.unit.owner, Owner::Stack(_));
-        let stays_clean = !examined.depends_on_app && !self.progress.has_other_secrets;
-        if is_stack && examined.outcome == Outcome::Clean && stays_clean {
-            examined.clean = Some(CleanStack::new(&self.unit.objects, knowledge.secrets.versions));
+        if self.may_remember_as_clean() {
+            self.progress.examined.clean =
+                Some(CleanStack::new(&self.unit.objects, knowledge.secrets.versions));
         }
         Ok(Status::Finished)
+    }
+
+    /// Continues where an earlier invocation has stopped. Only a unit with a backlog saves its progress.
+    async fn restore_progress(&mut self) -> Result<()> {
+        if self.division.backlog.is_empty() {
+            return Ok(());
+        }
+
+        let Examiner { invocation, run, .. } = self.examiner;
+        if let Some(progress) = invocation.runs.documents(run).read_own_part(&self.part).await? {
+            self.progress = progress;
+        }
+        Ok(())
+    }
+
+    /// Whether the known objects may contain a value for which the earlier scrub did not look. That is so if a secret has
+    /// been rotated, or if a new one is mentioned.
+    fn must_search_known_objects(&self) -> bool {
+        let searched_earlier = &self.unit.secrets;
+        self.unit.rotated || !self.mentions.are_among(searched_earlier, &self.region)
+    }
+
+    /// Reads the known objects outside of the backlog, and collects the secrets that they and their producers mention.
+    async fn read_known_recent_objects(&mut self) -> Result<Vec<Body>> {
+        let documents = &self.examiner.documents;
+
+        let known: Vec<&StoredObject> =
+            self.division.recent.iter().copied().filter(|object| object.known).collect();
+        let bodies = documents.read_mentions(&known, &mut self.mentions, &self.region).await?;
+        documents.add_secrets_of_producers(&mut self.mentions).await?;
+        Ok(bodies)
+    }
+
+    /// Whether the unit is a clean stack whose objects the next scrub may skip. It must not skip them if a value stayed
+    /// only because the app deploys it, or if the secrets changed during the search.
+    fn may_remember_as_clean(&self) -> bool {
+        let examined = &self.progress.examined;
+        let is_stack = matches!(self.unit.owner, Owner::Stack(_));
+        let result_may_change = examined.depends_on_app || self.progress.has_other_secrets;
+        is_stack && examined.outcome == Outcome::Clean && !result_may_change
     }
 
     /// Lists the stacks that this unit imports from for the report, and adds the secrets that they may have passed on.
@@ -132,11 +159,11 @@ impl<'s> UnitSearch<'s> {
 
         self.progress.examined.reads.clear();
         for producer in &self.mentions.producers {
-            if documents.exist_for(producer).await {
+            if documents.stack_may_exist(producer).await {
                 self.progress.examined.reads.push(producer.clone());
             }
         }
-        documents.add_passed_on(&mut self.mentions).await
+        documents.add_secrets_of_producers(&mut self.mentions).await
     }
 
     /// Collects the secrets that the new backlog objects mention. An object that is the first to mention a secret is
@@ -146,6 +173,7 @@ impl<'s> UnitSearch<'s> {
         let documents = &self.examiner.documents;
         let prefix = &self.examiner.invocation.settings.prefix;
 
+        // Earlier invocations may have found informative objects already.
         let positions = self.progress.informative.iter();
         let informative: Vec<&StoredObject> =
             positions.filter_map(|position| self.division.backlog.get(*position).copied()).collect();
@@ -156,9 +184,11 @@ impl<'s> UnitSearch<'s> {
             let not_known: Vec<&StoredObject> =
                 slice.iter().copied().filter(|object| !object.known).collect();
             for (object, body) in documents.read(&not_known).await? {
-                if self.mentions.add(&object, &body, prefix, &self.region)? {
-                    let offset = slice.iter().position(|listed| **listed == object);
-                    self.progress.informative.extend(offset.map(|offset| self.progress.read + offset));
+                let is_informative = self.mentions.add(&object, &body, prefix, &self.region)?;
+                if is_informative {
+                    if let Some(offset) = slice.iter().position(|listed| **listed == object) {
+                        self.progress.informative.push(self.progress.read + offset);
+                    }
                     bodies.push((object, body));
                 }
             }
@@ -189,7 +219,11 @@ impl<'s> UnitSearch<'s> {
             let end = self.progress.searched + slice.len();
             let mut objects = Vec::new();
             for (position, object) in (self.progress.searched..end).zip(slice) {
-                if (searches_known || !object.known) && !self.progress.informative.contains(&position) {
+                // An informative object is searched last, together with the recent ones.
+                if self.progress.informative.contains(&position) {
+                    continue;
+                }
+                if searches_known || !object.known {
                     objects.push(*object);
                 }
             }
@@ -217,7 +251,9 @@ impl<'s> UnitSearch<'s> {
 
         knowledge.evidence = Evidence::new(&invocation.settings.account, &self.region);
         match &self.unit.owner {
-            Owner::Stack(key) => drop(own_and_producer_stacks.insert(key.clone())),
+            Owner::Stack(key) => {
+                own_and_producer_stacks.insert(key.clone());
+            }
             Owner::Run { .. } => knowledge.evidence.in_stacks.clone_from(self.stack_verdicts),
         }
 

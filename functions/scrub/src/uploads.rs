@@ -21,20 +21,14 @@ pub(crate) async fn warnings(
     with_secrets: &[StoredObject],
     is_dry_run: bool,
 ) -> Result<BTreeSet<String>> {
-    let store = &invocation.aws.store;
-    let runs: BTreeSet<&str> = with_secrets
-        .iter()
-        .filter_map(|object| Some(object.key.strip_prefix("runs/")?.split_once("/templates/")?.0))
-        .collect();
+    let runs: BTreeSet<&str> =
+        with_secrets.iter().filter_map(|object| run_of_template(&object.key)).collect();
 
     let mut addresses = BTreeSet::new();
     for run in runs {
-        let found = store.get(&invocation.settings.runs_bucket, &format!("runs/{run}/assembly.json")).await?;
-        let assembly: Value =
-            found.and_then(|found| serde_json::from_slice(&found.body).ok()).unwrap_or_default();
-        let address = assembly["upload"]["address"].as_str().unwrap_or_default();
-        if may_exist(invocation, address).await {
-            addresses.insert(address.to_owned());
+        let address = read_upload_address(invocation, run).await?;
+        if may_exist(invocation, &address).await {
+            addresses.insert(address);
         }
     }
 
@@ -64,11 +58,29 @@ pub(crate) async fn earlier_warnings(invocation: &Invocation, is_dry_run: bool) 
     Ok(warnings)
 }
 
+/// Returns the name of the run from a key of the form `runs/RUN/templates/...`.
+fn run_of_template(object_key: &str) -> Option<&str> {
+    let (run, _) = object_key.strip_prefix("runs/")?.split_once("/templates/")?;
+    Some(run)
+}
+
+/// Returns the S3 address of the upload that a run has deployed. It is empty if the run's documents do not say.
+async fn read_upload_address(invocation: &Invocation, run: &str) -> Result<String> {
+    let key = format!("runs/{run}/assembly.json");
+    let found = invocation.aws.store.get(&invocation.settings.runs_bucket, &key).await?;
+    let assembly: Value =
+        found.and_then(|found| serde_json::from_slice(&found.body).ok()).unwrap_or_default();
+    Ok(assembly["upload"]["address"].as_str().unwrap_or_default().to_owned())
+}
+
 /// Whether there may be an upload at an address. A failed listing counts as a yes, because this function's role may list only
 /// the installation's own buckets.
 async fn may_exist(invocation: &Invocation, address: &str) -> bool {
     let Some((bucket, key)) = address.trim_start_matches("s3://").split_once('/') else { return false };
-    !invocation.aws.store.list(bucket, key).await.is_ok_and(|listed| listed.is_empty())
+    match invocation.aws.store.list(bucket, key).await {
+        Ok(listed) => !listed.is_empty(),
+        Err(_) => true,
+    }
 }
 
 fn warning(address: &str) -> String {
@@ -91,13 +103,16 @@ fn parse_list(body: &[u8]) -> BTreeSet<String> {
     serde_json::from_value(uploads).unwrap_or_default()
 }
 
+/// Applies a change to the stored list of uploads, and writes the list only if it differs.
 async fn change_list(invocation: &Invocation, change: impl Fn(&mut BTreeSet<String>)) -> Result<()> {
     let changed_body = async |body: Option<&[u8]>| {
         let before = body.map(parse_list).unwrap_or_default();
         let mut after = before.clone();
         change(&mut after);
-        Ok((after != before)
-            .then(|| json!({ "formatVersion": 1, "uploads": after }).to_string().into_bytes()))
+        if after == before {
+            return Ok(None);
+        }
+        Ok(Some(json!({ "formatVersion": 1, "uploads": after }).to_string().into_bytes()))
     };
     invocation.state.change_derived(&list_key(invocation), changed_body).await.map(drop)
 }

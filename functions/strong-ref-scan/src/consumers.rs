@@ -11,6 +11,7 @@ use cdkd_core::Result;
 use cdkd_core::address::StackPath;
 use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::references::edges::Extract;
+use cdkd_core::references::readers::Reader;
 use cdkd_core::references::scan::{Intent, Scan, refuse, together};
 use cdkd_core::references::{proxy, readers};
 use cdkd_core::run::plan::warning_of_proxy_readers;
@@ -47,14 +48,7 @@ pub(crate) async fn scan(
     let extracts_by_region = view.all_extracts().await?;
     let all_stacks: Vec<Extract<'_>> = extracts_by_region.iter().flat_map(|region| region.iter()).collect();
     let readers = if is_whole_stack { readers::for_producer(producer, &all_stacks) } else { Vec::new() };
-    for reader in readers.iter().filter(|reader| reader.new_owner.is_some()) {
-        warnings.push(format!(
-            "{} reads the output `{}` of {}, which refers to a resource that was moved to {producer}; \
-             destroying {producer} can break that reference, so check first that the resource is no \
-             longer needed",
-            reader.key, reader.output, reader.source
-        ));
-    }
+    warnings.extend(warnings_of_moved_resources(producer, &readers));
 
     let mut response = json!({ "consumers": [], "warnings": warnings });
     if !readers.is_empty() {
@@ -72,7 +66,9 @@ async fn check_importers(
     records: &[&Record],
 ) -> Result<()> {
     let mut proxied_exports = proxy::exports_of(records.iter().copied());
-    proxied_exports.retain(|name| exports.is_none_or(|asked| asked.contains(name)));
+    if let Some(asked) = exports {
+        proxied_exports.retain(|name| asked.contains(name));
+    }
     let cloudformation_importers = invocation.cloudformation.importers(producer, proxied_exports).await?;
 
     // The list of withdrawn exports is empty, because this is only a query and no deploy removes any.
@@ -101,6 +97,20 @@ async fn check_holders(
     view.dependents(producer, &deleted).await?.refuse(producer)
 }
 
+/// Warns about each stack that reads another stack's output which refers to a resource that has moved to `producer`.
+fn warnings_of_moved_resources(producer: &RecordKey, readers: &[Reader<'_>]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for reader in readers.iter().filter(|reader| reader.new_owner.is_some()) {
+        warnings.push(format!(
+            "{} reads the output `{}` of {}, which refers to a resource that was moved to {producer}; \
+             destroying {producer} can break that reference, so check first that the resource is no \
+             longer needed",
+            reader.key, reader.output, reader.source
+        ));
+    }
+    warnings
+}
+
 /// Warns about a stack or export that cdkd does not know, because a misspelt name would otherwise look free of
 /// consumers.
 fn warnings_of_unknown_names(
@@ -114,14 +124,16 @@ fn warnings_of_unknown_names(
 
     let mut warnings = Vec::new();
     for name in exports.unwrap_or_default() {
-        let is_known = records
-            .iter()
-            .any(|record| record.importable().contains_key(name) || record.withdrawing().contains_key(name));
-        if !is_known {
+        if !records.iter().any(|record| has_export(record, name)) {
             warnings.push(format!("{producer} has no export `{name}` in cdkd's state; check the name"));
         }
     }
     warnings
+}
+
+/// Whether a stack has an export, even one that a run is removing.
+fn has_export(record: &Record, name: &ExportName) -> bool {
+    record.importable().contains_key(name) || record.withdrawing().contains_key(name)
 }
 
 #[cfg(test)]

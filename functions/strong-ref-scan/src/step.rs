@@ -40,8 +40,8 @@ pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Va
     }
 }
 
-/// Runs the three checks: for imports (`check_holders`), for `Fn::GetStackOutput` (`check_readers`), and for dependent stacks of the
-/// run (`check_users`). The last two apply only if the plan makes the deletes wait for such stacks (`awaits_dependents`).
+/// Checks the imports of all stacks. If the plan makes the deletes wait for dependent stacks of the run, also checks that
+/// those stacks have stopped using the resources.
 async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
@@ -49,21 +49,22 @@ async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<(
     if !Safeguard::ScanBeforeCleanUp.is_on() {
         return Ok(());
     }
-    check_holders(invocation, run, &plan).await?;
+    check_imports(invocation, run, &plan).await?;
     if plan.coordination.awaits_dependents {
-        check_readers(invocation, run, &key).await?;
-        check_users(invocation, run, &plan).await?;
+        check_output_readers(invocation, run, &key).await?;
+        check_dependent_stacks(invocation, run, &plan).await?;
     }
     Ok(())
 }
 
 /// Refuses the clean-up while a stack of the run still has an old output that it read with `Fn::GetStackOutput`.
-async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<()> {
+async fn check_output_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let (config, prepared) =
         futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
     // A stack that is being removed has no new values to wait for, and the run has already handled its readers.
-    if config.deploy()?.stack(key)?.reason.leaves() {
+    let is_being_removed = config.deploy()?.stack(key)?.reason.leaves();
+    if is_being_removed {
         return Ok(());
     }
 
@@ -71,16 +72,21 @@ async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> R
     let extracts_by_region = view.all_extracts().await?;
     let records: Vec<Extract<'_>> = extracts_by_region.iter().flat_map(|region| region.iter()).collect();
     let mut changed_stacks = config.stacks();
-    changed_stacks
-        .retain(|stack| prepared.as_ref().is_none_or(|prepared| !prepared.for_stack(stack).unchanged));
+    if let Some(prepared) = &prepared {
+        changed_stacks.retain(|stack| !prepared.for_stack(stack).unchanged);
+    }
+
+    // `Downstream` has the stacks that have read an output of this one, directly or through further stacks. It
+    // compares what they have read with the current outputs.
     let is_changed_in_run = |reader: &RecordKey| changed_stacks.contains(reader);
     let downstream = Downstream::new(key, &records, is_changed_in_run);
-    downstream.check(&view.outputs(downstream.sources()).await?)
+    let current_outputs = view.outputs(downstream.sources()).await?;
+    downstream.check(&current_outputs)
 }
 
 /// Refuses the clean-up while a dependent stack of the run still refers to a resource that it would delete. For each such stack,
 /// `prepare` has listed the resources that have to be updated first (the *users*).
-async fn check_users(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
+async fn check_dependent_stacks(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
     let prepared = invocation.runs.documents(run).read_if_written::<Prepared>().await?;
     let users_per_stack = prepared.map(|prepared| prepared.for_stack(&plan.key).users).unwrap_or_default();
     if users_per_stack.is_empty() {
@@ -99,7 +105,7 @@ async fn check_users(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<
 }
 
 /// Refuses the clean-up while a stack holds a resource through an import.
-async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
+async fn check_imports(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let key = &plan.key;
 
@@ -108,18 +114,18 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
         return Ok(());
     }
 
-    let record = invocation.state.records().tree(key, &[]).await?.merged();
-    let Some(deleted) =
-        record.map(|record| exposed_deletes(plan, &record)).filter(|deletes| !deletes.is_empty())
-    else {
+    let Some(record) = invocation.state.records().tree(key, &[]).await?.merged() else { return Ok(()) };
+    let deleted = exposed_deletes(plan, &record);
+    if deleted.is_empty() {
         return Ok(());
-    };
+    }
+
     // This lets the scan skip the locks that the step `prepare` has already read.
     documents.recall_locks().await;
     let mut holders = View::new(invocation).dependents(key, &deleted).await?;
     if run.operation == RunOperation::Destroy && !holders.dependents.is_empty() {
-        // Consumers that this run destroys too are removed from `holders`. They are left only if they hold each other's resources in
-        // a cycle, which must not block the destroy.
+        // A consumer that this run destroys too is normally gone by now. It still exists only if the stacks hold each other's
+        // resources in a cycle. That must not block the destroy, so `take` removes such consumers.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         holders.take(|dependent| destroyed.contains(&root_stack_of(&dependent.consumer.key)));
     }

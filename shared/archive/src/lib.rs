@@ -38,6 +38,12 @@ impl From<Error> for String {
 pub const LINK: u32 = 0o120_777;
 pub const FOLDER: u32 = 0o040_755;
 
+/// The Unix modes of a file that everyone may read, and of one that everyone may also run.
+const READABLE: u32 = 0o644;
+const EXECUTABLE: u32 = 0o755;
+/// The bits of a Unix mode that let the owner, the group or others run a file.
+const ANY_EXECUTE_BIT: u32 = 0o111;
+
 /// The files of a zip archive. They are sorted by name and have the oldest date that the format allows.
 #[derive(Debug, Default)]
 pub struct Archive {
@@ -49,14 +55,14 @@ impl Archive {
     /// Adds a file that everyone may read.
     #[must_use]
     pub fn file(mut self, name: &str, content: Vec<u8>) -> Self {
-        self.entries.insert(name.to_owned(), (0o644, content));
+        self.entries.insert(name.to_owned(), (READABLE, content));
         self
     }
 
     /// Adds a file that everyone may run.
     #[must_use]
     pub fn executable(mut self, name: &str, content: Vec<u8>) -> Self {
-        self.entries.insert(name.to_owned(), (0o755, content));
+        self.entries.insert(name.to_owned(), (EXECUTABLE, content));
         self
     }
 
@@ -93,8 +99,8 @@ impl Archive {
             };
             reader.read_to_end(&mut content)?;
 
-            // A file that anybody may run (`0o111`) becomes executable for all. Other permissions are dropped.
-            let mode = if entry.mode().value() & 0o111 == 0 { 0o644 } else { 0o755 };
+            // A file that anybody may run becomes executable for all. Other permissions are dropped.
+            let mode = if entry.mode().value() & ANY_EXECUTE_BIT == 0 { READABLE } else { EXECUTABLE };
             archive.add(entry.file_path().try_normalize()?.as_ref(), mode, content);
         }
         Ok(archive)
@@ -141,9 +147,8 @@ pub fn zip_at<'n, T>(
     entries: impl Iterator<Item = (&'n str, u32, T)>,
     mut write: impl FnMut(T, &mut dyn io::Write) -> io::Result<()>,
 ) -> Result<()> {
-    let zip_error = |error: &dyn fmt::Display| Error(format!("zip: {error}"));
     let fixed_date =
-        UtcDateTime::from_components(1980, 1, 1, 0, 0, 0, 0).ok_or_else(|| zip_error(&"no such time"))?;
+        UtcDateTime::from_components(1980, 1, 1, 0, 0, 0, 0).ok_or_else(|| zip_error("no such time"))?;
     let mut zip = ZipArchiveWriter::builder().with_offset(offset).build(out);
 
     for (name, mode, source) in entries {
@@ -152,38 +157,44 @@ pub fn zip_at<'n, T>(
             if name.contains([':', '\\']) { EntryPath::verbatim(name.as_bytes()) } else { name.into() };
         if mode == FOLDER {
             let folder = zip.new_dir(path).last_modified(fixed_date).unix_permissions(mode);
-            folder.create().map_err(|error| zip_error(&error))?;
+            folder.create().map_err(zip_error)?;
             continue;
         }
 
         let file = zip.new_file(path).compression_method(CompressionMethod::DEFLATE);
-        let (mut entry, config) = file
-            .last_modified(fixed_date)
-            .unix_permissions(mode)
-            .start()
-            .map_err(|error| zip_error(&error))?;
+        let (mut entry, config) =
+            file.last_modified(fixed_date).unix_permissions(mode).start().map_err(zip_error)?;
         let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::new(level)));
         write(source, &mut writer).map_err(with_path(Path::new(name)))?;
-        let (encoder, data_descriptor) = writer.finish().map_err(|error| zip_error(&error))?;
-        encoder.finish().map_err(|error| zip_error(&error))?;
-        entry.finish(data_descriptor).map_err(|error| zip_error(&error))?;
+        let (encoder, data_descriptor) = writer.finish().map_err(zip_error)?;
+        encoder.finish().map_err(zip_error)?;
+        entry.finish(data_descriptor).map_err(zip_error)?;
     }
-    zip.finish().map_err(|error| zip_error(&error))?.flush().map_err(|error| zip_error(&error))
+    zip.finish().map_err(zip_error)?.flush().map_err(zip_error)
+}
+
+fn zip_error(error: impl fmt::Display) -> Error {
+    Error(format!("zip: {error}"))
 }
 
 /// Reads all files below a folder. The keys are their paths relative to the folder.
 pub fn files_under(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>> {
-    let read_file = |(name, path): (String, PathBuf)| Ok((name, fs::read(&path).map_err(with_path(&path))?));
-    paths_under(folder)?.into_iter().map(read_file).collect()
+    let mut files = BTreeMap::new();
+    for (name, path) in paths_under(folder)? {
+        let content = fs::read(&path).map_err(with_path(&path))?;
+        files.insert(name, content);
+    }
+    Ok(files)
 }
 
-/// Whether a path in a cloud assembly is one of CDK's lock files. They come and go, and are not part of the assembly's content.
+/// Whether a path in a cloud assembly is one of CDK's lock files, such as `synth.lock` or `read.1234.1.lock`. They come
+/// and go, and are not part of the assembly's content.
 pub fn is_assembly_lock(path: &str) -> bool {
     let Some(name) = path.strip_suffix(".lock") else { return false };
-    let is_read_lock = name
-        .strip_prefix("read.")
-        .is_some_and(|numbers| numbers.split('.').all(|number| number.parse::<u32>().is_ok()));
-    is_read_lock || name == "synth"
+    match name.strip_prefix("read.") {
+        Some(numbers) => numbers.split('.').all(|number| number.parse::<u32>().is_ok()),
+        None => name == "synth",
+    }
 }
 
 /// Returns the paths of all files below a folder, without [locks](is_assembly_lock). The keys are the relative paths, with `/`.
@@ -211,13 +222,13 @@ pub fn paths_under(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
 /// Fails if the file does not exist.
 pub fn mode_of(path: &Path) -> Result<u32> {
     let metadata = fs::metadata(path).map_err(with_path(path))?;
-    Ok(if is_executable(&metadata) { 0o755 } else { 0o644 })
+    Ok(if is_executable(&metadata) { EXECUTABLE } else { READABLE })
 }
 
 #[cfg(unix)]
 fn is_executable(metadata: &fs::Metadata) -> bool {
     use std::os::unix::fs::PermissionsExt as _;
-    metadata.permissions().mode() & 0o111 != 0
+    metadata.permissions().mode() & ANY_EXECUTE_BIT != 0
 }
 
 #[cfg(unix)]

@@ -26,41 +26,53 @@ pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
     let now = settings::now();
 
-    // These stacks expire soon or have expired.
-    let ending = ending(&records, now);
-    let found = each(&ending, |key| warn(invocation, key, now)).await;
+    let expiring_stacks = ending(&records, now);
+    let outcomes = each(&expiring_stacks, |key| warn_once(invocation, key, now)).await;
 
     let mut expiry_times = BTreeMap::new();
     let mut results = Vec::new();
-    for (key, outcome) in ending.into_iter().zip(found) {
+    for (key, outcome) in expiring_stacks.into_iter().zip(outcomes) {
         match outcome {
-            Ok(Some(expires_at)) => {
-                expiry_times.insert(key.clone(), expires_at);
+            Ok(Verdict::Destroy { expired_at }) => {
+                expiry_times.insert(key.clone(), expired_at);
             }
-            Ok(None) => {}
+            Ok(Verdict::Keep) => {}
             Err(error) => results.push(Err(error)),
         }
     }
 
-    // Of the expired stacks, keep those that no other stack uses. Each group gets one destroy.
-    let groups = Vec::from_iter(unused(&expiry_times.keys().cloned().collect(), &records));
+    // Each group gets one destroy. A group has several stacks only if they use each other in a cycle.
+    let expired_stacks: BTreeSet<RecordKey> = expiry_times.keys().cloned().collect();
+    let groups = Vec::from_iter(unused(&expired_stacks, &records));
     results.extend(each(&groups, |group| start_destroy(invocation, group, &expiry_times, now)).await);
     all_of(results)
 }
 
-/// Sends the warning for a stack, unless an earlier pass has done so. Returns the expiry time if the warning was sent
-/// earlier and the stack has now expired.
-async fn warn(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> Result<Option<Timestamp>> {
+/// What this pass may do with a stack that has an expiry date.
+enum Verdict {
+    Keep,
+    /// The stack has expired, and an earlier pass has sent the warning.
+    Destroy {
+        expired_at: Timestamp,
+    },
+}
+
+/// Sends the warning for a stack, unless an earlier pass has done so. Returns whether the stack may be destroyed now.
+async fn warn_once(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> Result<Verdict> {
     let store = &invocation.aws.store;
     let installation = &invocation.settings;
     let tree = invocation.state.records().tree(key, &[]).await?;
     let deploy = tree.merged().and_then(|record| record.deploy()).unwrap_or_default();
-    let Some(expires_at) = deploy.expiry() else { return Ok(None) };
+    let Some(expires_at) = deploy.expiry() else { return Ok(Verdict::Keep) };
+
     let marker_key = warning_marker(key, &installation.prefix, expires_at);
-    if store.is_listed(&installation.state_bucket, &marker_key).await? {
-        return Ok(is_over(&deploy, now).then_some(expires_at));
+    let was_warned = store.is_listed(&installation.state_bucket, &marker_key).await?;
+    if was_warned {
+        let has_expired = is_over(&deploy, now);
+        return Ok(if has_expired { Verdict::Destroy { expired_at: expires_at } } else { Verdict::Keep });
     }
 
+    // The warning goes to the stack's own notification topics, and to that of the installation.
     let revisions = invocation.state.revisions(key);
     let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
     let own_topics = revision.into_iter().flat_map(|revision| revision.notification_arns);
@@ -71,11 +83,13 @@ async fn warn(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> Resul
         errors.extend(publish(invocation, topic, &notice).await.err());
     }
 
-    // If no topic received the warning, no marker is written, so the stack is not destroyed.
-    if errors.is_empty() || errors.len() < topics.len() {
+    // Without the marker, the stack is not destroyed, and the next pass sends the warning again.
+    let any_topic_was_reached = errors.len() < topics.len();
+    if topics.is_empty() || any_topic_was_reached {
         store.put(&installation.state_bucket, &marker_key, b"{}".to_vec(), Condition::Always).await?;
     }
-    Error::first(errors).map(|()| None)
+    Error::first(errors)?;
+    Ok(Verdict::Keep)
 }
 
 /// Starts an execution of `cdkd-destroy` for a group of expired stacks.
@@ -85,8 +99,8 @@ async fn start_destroy(
     expiry_times: &BTreeMap<RecordKey, Timestamp>,
     now: Timestamp,
 ) -> Result<()> {
-    let end = group.iter().filter_map(|key| expiry_times.get(key)).max().copied().unwrap_or(now);
-    let (name, input) = destroy_of(group, end, now);
+    let latest_expiry = group.iter().filter_map(|key| expiry_times.get(key)).max().copied().unwrap_or(now);
+    let (name, input) = destroy_of(group, latest_expiry, now);
     let region = &invocation.settings.region;
     let account = &invocation.settings.account;
     let arn =

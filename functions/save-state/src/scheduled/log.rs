@@ -12,6 +12,13 @@ use cdkd_core::scrub::inventory::StoredObject;
 
 use crate::{all_of, each};
 
+/// One S3 version of an object of the log.
+struct ObjectVersion {
+    key: String,
+    id: Option<String>,
+    is_current: bool,
+}
+
 pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let store = &invocation.aws.store;
     let bucket = &invocation.settings.state_bucket;
@@ -19,10 +26,12 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
 
     // List the object versions, because with their ids one request deletes a thousand summaries.
     let mut versions = Vec::new();
-    let add_version = |object: StoredObject| versions.push((object.key, object.version, object.current));
+    let add_version = |object: StoredObject| {
+        versions.push(ObjectVersion { key: object.key, id: object.version, is_current: object.current });
+    };
     store.all_versions(bucket, &log::listed_folder(prefix), add_version).await?;
-    let current = versions.iter().filter(|(_, _, is_current)| *is_current);
-    let log = Log::from_object_keys(current.map(|(object_key, ..)| object_key.as_str()), prefix);
+    let current_versions = versions.iter().filter(|version| version.is_current);
+    let log = Log::from_object_keys(current_versions.map(|version| version.key.as_str()), prefix);
 
     // The stacks are listed second. A stack that is created between the two listings has no history in the first one,
     // so none is deleted.
@@ -30,30 +39,43 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let deployed: BTreeSet<&RecordKey> =
         catalog.records.iter().chain(&catalog.locks).map(|(key, _)| key).collect();
     let obsolete = log.obsolete(|key| deployed.contains(key), settings::now());
-    all_of(each(&obsolete.histories, |key| forget(invocation, key)).await)?;
+    all_of(each(&obsolete.histories, |key| delete_history(invocation, key)).await)?;
 
     let summaries: BTreeSet<&str> = obsolete.summaries.into_iter().collect();
     let mut to_delete = Vec::new();
-    for (object_key, version, _) in versions {
-        if summaries.contains(object_key.as_str()) {
-            to_delete.extend(version.map(|version| (object_key, version)));
+    for version in versions {
+        if summaries.contains(version.key.as_str())
+            && let Some(id) = version.id
+        {
+            to_delete.push((version.key, id));
         }
     }
     store.remove_versions(bucket, &to_delete).await
 }
 
 /// Deletes the history and stored templates of a stack, unless the stack turns out to exist.
-async fn forget(invocation: &Invocation, key: &RecordKey) -> Result<()> {
+async fn delete_history(invocation: &Invocation, key: &RecordKey) -> Result<()> {
     let revisions = invocation.state.revisions(key);
     let listed = revisions.list_all().await?;
     // Check after the listing. Any run that wrote a listed object has left a lock, a record or a journal.
-    let lock = key.lock(&invocation.settings.prefix);
-    if invocation.aws.store.is_listed(&invocation.settings.state_bucket, &lock).await?
-        || invocation.state.records().knows(key).await?
-        // The history is the evidence that a record is lost.
-        || !invocation.state.lost_records().in_stack(key).await?.is_empty()
-    {
+    if stack_may_exist(invocation, key).await? {
         return Ok(());
     }
     revisions.delete(&listed).await
+}
+
+async fn stack_may_exist(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
+    let lock = key.lock(&invocation.settings.prefix);
+    if invocation.aws.store.is_listed(&invocation.settings.state_bucket, &lock).await? {
+        return Ok(true);
+    }
+
+    let has_record_or_journal = invocation.state.records().knows(key).await?;
+    if has_record_or_journal {
+        return Ok(true);
+    }
+
+    // If the stack has lost its record, the history is the evidence of that loss and has to stay.
+    let lost_records = invocation.state.lost_records().in_stack(key).await?;
+    Ok(!lost_records.is_empty())
 }

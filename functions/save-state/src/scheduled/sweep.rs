@@ -55,21 +55,21 @@ pub(crate) struct Swept {
 /// Sweeps after the execution in the payload, or does the scheduled pass if there is none.
 pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<Swept> {
     let Some(execution) = payload.execution else { return sweep_catalog(invocation).await };
-    if let Some(ended) = wait_for_end(invocation, &execution).await? {
-        line::remove_execution(invocation, &execution).await?;
-        let (stacks_by_execution, errors) = locked_stacks_by_execution(invocation, Some(&execution)).await?;
+    let Some(ended) = wait_for_end(invocation, &execution).await? else {
+        // If it ends later, there will be another event.
+        return Ok(Swept { swept: 0, status: Some("RUNNING".to_owned()) });
+    };
 
-        // The map has at most one entry, for this execution.
-        let keys = stacks_by_execution.into_values().next().unwrap_or_default();
-        let swept = match Run::from_execution(&execution) {
-            Some(run) => sweep_run(invocation, &run, &ended.status, &keys).await,
-            None => Ok(0),
-        };
-        Error::first(errors)?;
-        return Ok(Swept { swept: swept?, status: Some(ended.status) });
-    }
-    // If it ends later, there will be another event.
-    Ok(Swept { swept: 0, status: Some("RUNNING".to_owned()) })
+    line::remove_execution(invocation, &execution).await?;
+    let Locks { mut stacks_by_execution, errors } =
+        read_locks(invocation, Holder::Execution(&execution)).await?;
+    let keys = stacks_by_execution.remove(&execution).unwrap_or_default();
+    let swept = match Run::from_execution(&execution) {
+        Some(run) => sweep_run(invocation, &run, &ended.status, &keys).await,
+        None => Ok(0),
+    };
+    Error::first(errors)?;
+    Ok(Swept { swept: swept?, status: Some(ended.status) })
 }
 
 /// Returns how an execution has ended, after an event has reported its end. Returns `None` if Step Functions still
@@ -86,12 +86,23 @@ pub(crate) async fn wait_for_end(invocation: &Invocation, execution: &str) -> Re
     Ok(None)
 }
 
-/// Returns the stacks that executions of cdkd hold, by execution, and the errors of locks that could not be
-/// read. `only_execution` limits this to one execution.
-async fn locked_stacks_by_execution(
-    invocation: &Invocation,
-    only_execution: Option<&str>,
-) -> Result<(BTreeMap<String, Vec<RecordKey>>, Vec<Error>)> {
+/// Whose locks [`read_locks`] returns.
+#[derive(Clone, Copy)]
+enum Holder<'e> {
+    /// The execution with this ARN.
+    Execution(&'e str),
+    AnyExecutionOfCdkd,
+}
+
+struct Locks {
+    /// The locked stacks, by the ARN of the execution that holds them.
+    stacks_by_execution: BTreeMap<String, Vec<RecordKey>>,
+    /// The errors of the locks that could not be read.
+    errors: Vec<Error>,
+}
+
+/// Reads all locks, and returns those of `holder`.
+async fn read_locks(invocation: &Invocation, holder: Holder<'_>) -> Result<Locks> {
     let keys: Vec<_> = invocation.catalog.list().await?.locks.into_iter().map(|(key, _)| key).collect();
     let locks = each(&keys, |key| invocation.state.records().read_lock(key)).await;
     let mut errors = Vec::new();
@@ -99,12 +110,12 @@ async fn locked_stacks_by_execution(
     for (key, lock) in keys.into_iter().zip(locks) {
         match lock {
             Ok(lock) => {
-                let execution = lock.as_ref().and_then(|lock| lock.execution());
-                let is_wanted = |execution: &&str| match only_execution {
-                    Some(wanted_execution) => *execution == wanted_execution,
-                    None => is_ours(execution, invocation.settings.account.as_str()),
+                let Some(execution) = lock.as_ref().and_then(|lock| lock.execution()) else { continue };
+                let is_wanted = match holder {
+                    Holder::Execution(wanted) => execution == wanted,
+                    Holder::AnyExecutionOfCdkd => is_ours(execution, invocation.settings.account.as_str()),
                 };
-                if let Some(execution) = execution.filter(is_wanted) {
+                if is_wanted {
                     stacks_by_execution.entry(execution.to_owned()).or_default().push(key);
                 }
             }
@@ -114,23 +125,21 @@ async fn locked_stacks_by_execution(
             Err(error) => errors.push(error),
         }
     }
-    Ok((stacks_by_execution, errors))
+    Ok(Locks { stacks_by_execution, errors })
 }
 
 /// The scheduled pass: does the periodic housekeeping, and removes all locks whose execution has ended. One failure
 /// does not stop the other work.
 async fn sweep_catalog(invocation: &Invocation) -> Result<Swept> {
-    let (stacks_by_execution, mut errors) = locked_stacks_by_execution(invocation, None).await?;
-    errors.extend(macros::sweep(invocation).await.err());
-    errors.extend(line::remove_ended(invocation).await.err());
-    errors.extend(stabilization::follow(invocation).await.err());
-    errors.extend(Box::pin(expiry::sweep(invocation)).await.err());
-    errors.extend(Box::pin(log::trim(invocation)).await.err());
+    let Locks { stacks_by_execution, mut errors } =
+        read_locks(invocation, Holder::AnyExecutionOfCdkd).await?;
+    errors.extend(do_housekeeping(invocation).await);
+
     let stacks_by_execution: Vec<(String, Vec<RecordKey>)> = stacks_by_execution.into_iter().collect();
+    let outcomes =
+        each(&stacks_by_execution, |(execution, keys)| sweep_if_ended(invocation, execution, keys)).await;
     let mut swept = 0;
-    for outcome in
-        each(&stacks_by_execution, |(execution, keys)| sweep_if_ended(invocation, execution, keys)).await
-    {
+    for outcome in outcomes {
         match outcome {
             Ok(unlocked_count) => swept += unlocked_count,
             Err(error) => errors.push(error),
@@ -138,6 +147,18 @@ async fn sweep_catalog(invocation: &Invocation) -> Result<Swept> {
     }
     Error::first(errors)?;
     Ok(Swept { swept, status: None })
+}
+
+/// Runs the other periodic tasks, and returns their errors.
+async fn do_housekeeping(invocation: &Invocation) -> Vec<Error> {
+    let mut errors = Vec::new();
+    errors.extend(macros::sweep(invocation).await.err());
+    errors.extend(line::remove_ended(invocation).await.err());
+    // This reports the creates that have failed after their deploy stopped waiting for them.
+    errors.extend(stabilization::follow(invocation).await.err());
+    errors.extend(Box::pin(expiry::sweep(invocation)).await.err());
+    errors.extend(Box::pin(log::trim(invocation)).await.err());
+    errors
 }
 
 /// Unlocks the stacks of an execution if it has ended. Returns the number of unlocked stacks.
@@ -165,13 +186,11 @@ async fn sweep_run(
     }
 
     let mut stacks = config.as_deref().map(RunConfig::stacks).unwrap_or_default();
-    stacks.extend(locked_stacks.iter().filter(|key| !stacks.contains(key)).cloned().collect::<Vec<_>>());
-    let only_examines = run.operation.only_examines();
-    if !only_examines
-        && !locked_stacks.is_empty()
-        && status != "SUCCEEDED"
-        && !has_result(invocation, run).await?
-    {
+    let unlisted: Vec<RecordKey> =
+        locked_stacks.iter().filter(|key| !stacks.contains(key)).cloned().collect();
+    stacks.extend(unlisted);
+
+    if needs_failure_result(invocation, run, status, locked_stacks).await? {
         let error = Error::new(
             Code::InternalError,
             format!("the Step Functions execution ended with the status {status} before the run finished"),
@@ -185,12 +204,26 @@ async fn sweep_run(
     } else {
         // No result has to be written. `close_unfinished` saves the changes in the journal, and unlocks the stack. It also gives up
         // the export names that the run has claimed, unless the run only examines stacks, as a drift check does.
-        let keep = if only_examines { Keep::Journal } else { Keep::JournalWithoutClaims };
+        let keep = if run.operation.only_examines() { Keep::Journal } else { Keep::JournalWithoutClaims };
         let locked_stacks: Vec<StackRef> = locked_stacks.iter().map(StackRef::from).collect();
         all_of(each(&locked_stacks, |stack| close_unfinished(invocation, run, stack, keep)).await)?;
     }
     tidy(invocation, run, &stacks).await?;
     Ok(locked_stacks.len())
+}
+
+/// Whether the execution was cut off while it was changing stacks, and has not written a result that says so.
+async fn needs_failure_result(
+    invocation: &Invocation,
+    run: &Run,
+    status: &str,
+    locked_stacks: &[RecordKey],
+) -> Result<bool> {
+    let was_changing_stacks = !run.operation.only_examines() && !locked_stacks.is_empty();
+    if !was_changing_stacks || status == "SUCCEEDED" {
+        return Ok(false);
+    }
+    Ok(!has_result(invocation, run).await?)
 }
 
 /// Whether this very execution has written its result.
