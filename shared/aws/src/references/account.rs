@@ -93,6 +93,16 @@ const EC2_LISTINGS: &[Ec2Listing] = &[
     },
 ];
 
+/// Lists network ACLs, for the attribute `DefaultNetworkAcl` of a VPC. No parameter type stands for them.
+const NETWORK_ACLS: Ec2Listing = Ec2Listing {
+    type_name: "",
+    action: "DescribeNetworkAcls",
+    item_path: &["networkAclSet", "item"],
+    value_element: "networkAclId",
+    filter_name: "",
+    accepts_page_size: true,
+};
+
 /// The resources of the account in one region.
 pub(crate) struct AccountResources<'a> {
     config: &'a SdkConfig,
@@ -144,26 +154,16 @@ impl<'a> AccountResources<'a> {
         value: &str,
         attribute: &str,
     ) -> Result<LookupResult> {
-        // The default network ACL and security group of a VPC are separate resources that name the VPC. `type_name` and `filter_name`
-        // stay empty, because `list_values` does not use them.
-        let vpc_listing = |action, item_path, element| Ec2Listing {
-            type_name: "",
-            action,
-            item_path,
-            value_element: element,
-            filter_name: "",
-            accepts_page_size: true,
-        };
-        let vpc_filter = ("vpc-id", value);
+        // The default network ACL and security group of a VPC are separate resources that name the VPC.
         match attribute {
             "DefaultNetworkAcl" => {
-                let listing = vpc_listing("DescribeNetworkAcls", &["networkAclSet", "item"], "networkAclId");
-                return self.list_values(&listing, &[vpc_filter, ("default", "true")]).await;
+                return self.list_values(&NETWORK_ACLS, &[("vpc-id", value), ("default", "true")]).await;
             }
             "DefaultSecurityGroup" => {
-                let listing =
-                    vpc_listing("DescribeSecurityGroups", &["securityGroupInfo", "item"], "groupId");
-                return self.list_values(&listing, &[vpc_filter, ("group-name", "default")]).await;
+                let security_groups = listing_for_type("AWS::EC2::SecurityGroup::Id")?;
+                return self
+                    .list_values(security_groups, &[("vpc-id", value), ("group-name", "default")])
+                    .await;
             }
             _ => {}
         }
@@ -171,10 +171,8 @@ impl<'a> AccountResources<'a> {
         let listing = listing_for_type(type_name)?;
         let filters = [(listing.filter_name, value)];
         if let Some(tag_key) = attribute.strip_prefix(TAGS) {
-            let path = [listing.item_path, &["tagSet", "item"]].concat();
-            let tags = self.describe_elements(listing, &filters, &path).await?;
-            let tag = tags.into_iter().find(|item| item.get("key").is_some_and(|key| key == tag_key));
-            return Ok(LookupResult::List(tag.and_then(|mut tag| tag.remove("value")).into_iter().collect()));
+            let tag_value = self.tag_value(listing, &filters, tag_key).await?;
+            return Ok(LookupResult::List(tag_value.into_iter().collect()));
         }
 
         let element = match attribute {
@@ -193,6 +191,22 @@ impl<'a> AccountResources<'a> {
         self.list_values(&Ec2Listing { value_element: element, ..*listing }, &filters).await
     }
 
+    /// Returns the value of a tag of the resource that the filters select.
+    async fn tag_value(
+        &self,
+        listing: &Ec2Listing,
+        filters: &[(&str, &str)],
+        tag_key: &str,
+    ) -> Result<Option<String>> {
+        let path = [listing.item_path, &["tagSet", "item"]].concat();
+        for mut tag in self.describe_elements(listing, filters, &path).await? {
+            if tag.get("key").is_some_and(|key| key == tag_key) {
+                return Ok(tag.remove("value"));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns the values that a listing finds, sorted.
     async fn list_values(&self, listing: &Ec2Listing, filters: &[(&str, &str)]) -> Result<LookupResult> {
         let items = self.describe_elements(listing, filters, listing.item_path).await?;
@@ -209,11 +223,15 @@ impl<'a> AccountResources<'a> {
         filters: &[(&str, &str)],
         path: &[&str],
     ) -> Result<Vec<ec2::Fields>> {
-        let filters = filters.iter().zip(1..).flat_map(|((name, value), number)| {
-            [(format!("Filter.{number}.Name"), *name), (format!("Filter.{number}.Value.1"), *value)]
-        });
-        let page_size = listing.accepts_page_size.then(|| ("MaxResults".to_owned(), "1000"));
-        let parameters: Vec<_> = filters.chain(page_size).collect();
+        let mut parameters: Vec<(String, &str)> = Vec::new();
+        for (index, &(name, value)) in filters.iter().enumerate() {
+            let number = index + 1;
+            parameters.push((format!("Filter.{number}.Name"), name));
+            parameters.push((format!("Filter.{number}.Value.1"), value));
+        }
+        if listing.accepts_page_size {
+            parameters.push(("MaxResults".to_owned(), "1000"));
+        }
         ec2::describe(self.config, self.region, listing.action, &parameters, path).await
     }
 

@@ -28,7 +28,7 @@ pub(crate) type Exports = BTreeMap<ExportName, String>;
 
 /// The values of outputs by name. A value that looks like a dynamic reference is ordinary text
 /// (requirement S15).
-pub(crate) type Published = BTreeMap<String, String>;
+pub(crate) type OutputValues = BTreeMap<String, String>;
 
 impl RunsBucket {
     /// Prepares a template for a request to CloudFormation. A template that is too long for `TemplateBody` is written
@@ -73,7 +73,7 @@ impl CloudFormation {
     /// Returns the outputs of a stack, or `Known(None)` if CloudFormation has no such stack.
     ///
     /// Fails only if the request may succeed later. A refusal is returned as `Lookup::Refused`.
-    pub(crate) async fn outputs(&self, key: &RecordKey) -> Result<Lookup<Option<Published>>> {
+    pub(crate) async fn outputs(&self, key: &RecordKey) -> Result<Lookup<Option<OutputValues>>> {
         let client = Client::new(&clients::retrying(&self.aws.config, &key.region));
         let response = client.describe_stacks().stack_name(key.stack.as_str()).send().await;
         match response.map_err(|error| Failure::from_sdk(&error)) {
@@ -93,19 +93,27 @@ async fn list_exports(
     let client = Client::new(&clients::retrying(config, region));
     // The paginator goes on while there is a token, because an empty page may not be the last one.
     match client.list_exports().into_paginator().items().send().try_collect().await {
-        Ok(exports) => {
-            let is_wanted = |export: &Export| {
-                !excluded_stacks.contains(&stack_name(export.exporting_stack_id().unwrap_or_default()))
-            };
-            let names_and_values =
-                exports.into_iter().filter(is_wanted).filter_map(|export| export.name.zip(export.value));
-            Ok(Lookup::Known(names_and_values.map(|(name, value)| (name.into(), value)).collect()))
-        }
+        Ok(exports) => Ok(Lookup::Known(export_values(exports, excluded_stacks))),
         Err(error) => {
             let doing = format!("list the exports that CloudFormation has in {region}");
             describe_refusal(Failure::from_sdk(&error), &doing).map(Lookup::Refused)
         }
     }
+}
+
+/// Returns the values of exports by name, except those of the excluded stacks.
+fn export_values(exports: Vec<Export>, excluded_stacks: &[&str]) -> Exports {
+    let mut values = Exports::new();
+    for export in exports {
+        let exporting_stack = stack_name(export.exporting_stack_id().unwrap_or_default());
+        if excluded_stacks.contains(&exporting_stack) {
+            continue;
+        }
+        if let (Some(name), Some(value)) = (export.name, export.value) {
+            values.insert(name.into(), value);
+        }
+    }
+    values
 }
 
 /// Returns the name in the ARN of a stack.
@@ -134,9 +142,16 @@ pub(crate) fn existing(stacks: Vec<Stack>) -> Option<Stack> {
     stacks.into_iter().find(|stack| stack.stack_status != Some(StackStatus::DeleteComplete))
 }
 
-fn outputs(stacks: Vec<Stack>) -> Option<Published> {
-    let outputs = existing(stacks)?.outputs.unwrap_or_default().into_iter();
-    Some(outputs.filter_map(|output| output.output_key.zip(output.output_value)).collect())
+/// Returns the outputs in a response to `DescribeStacks`, or `None` if the stack does not exist.
+fn outputs(stacks: Vec<Stack>) -> Option<OutputValues> {
+    let stack = existing(stacks)?;
+    let mut values = OutputValues::new();
+    for output in stack.outputs.unwrap_or_default() {
+        if let (Some(name), Some(value)) = (output.output_key, output.output_value) {
+            values.insert(name, value);
+        }
+    }
+    Some(values)
 }
 
 #[cfg(test)]
@@ -177,10 +192,10 @@ mod tests {
         use aws_sdk_cloudformation::types::Output;
         let stack = |status: StackStatus| Stack::builder().stack_name("S").stack_status(status);
         let output = Output::builder().output_key("K").output_value("v").build();
-        let known = Published::from([("K".to_owned(), "v".to_owned())]);
+        let known = OutputValues::from([("K".to_owned(), "v".to_owned())]);
         let table = [
             (None, None),
-            (Some(stack(StackStatus::CreateComplete).build()), Some(Published::new())),
+            (Some(stack(StackStatus::CreateComplete).build()), Some(OutputValues::new())),
             (Some(stack(StackStatus::UpdateComplete).outputs(output.clone()).build()), Some(known)),
             (Some(stack(StackStatus::DeleteComplete).outputs(output).build()), None),
         ];

@@ -1,9 +1,9 @@
 //! Reads and writes the [index] of exports in S3: one `exports.json` for each region, which maps each export name to
 //! the stack that exports it.
 //!
-//! A run updates the index after it has saved a state record, and imports use it to find their record. The index is
-//! only a cache, and can be rebuilt from the records at any time. That needs only their *extracts*, the parts about exports and
-//! imports, which `references.json` caches for each region.
+//! A run updates the index after it has saved a state record, and an import uses it to find the record that has the
+//! export. The index is only a cache, and can be rebuilt from the records at any time. A rebuild needs only the *extract*
+//! of each record, which is the part about exports and imports. `references.json` caches the extracts of a region.
 
 use std::rc::Rc;
 
@@ -53,7 +53,7 @@ impl IndexStore {
     }
 
     /// Creates the index of a region if there is none. Returns whether it was created.
-    pub(super) async fn make(&self, mut index: Index) -> bool {
+    pub(super) async fn create_if_absent(&self, mut index: Index) -> bool {
         let object_key = index::object_key(&self.settings.prefix, index.region());
         index.touch(settings::now());
         let store = &self.aws.store;
@@ -77,15 +77,18 @@ impl IndexStore {
         let object_key = index::object_key(&self.settings.prefix, region);
         self.state
             .change_derived(&object_key, async |body| {
-                let (stored_index, mut index) =
-                    match body.map(|body| Index::parse(body, region)).transpose()? {
-                        Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
-                        // The exports of the other stacks are only in their records now (requirement E39).
-                        Some(index::ParsedIndex::Corrupt) => {
-                            (None, Box::pin(self.index_from_records(region)).await?)
-                        }
-                        None => (None, Index::new(region)),
-                    };
+                let parsed = match body {
+                    Some(body) => Some(Index::parse(body, region)?),
+                    None => None,
+                };
+                let (stored_index, mut index) = match parsed {
+                    Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
+                    // The exports of the other stacks are only in their records now (requirement E39).
+                    Some(index::ParsedIndex::Corrupt) => {
+                        (None, Box::pin(self.index_from_records(region)).await?)
+                    }
+                    None => (None, Index::new(region)),
+                };
 
                 change(&mut index).await?;
                 let is_unchanged = match &stored_index {
@@ -146,9 +149,11 @@ impl IndexStore {
                 Ok(())
             })
             .await;
-        change_result
-            .err()
-            .map(|error| format!("cdkd's index of exports was not updated for {root}; it repairs itself, so nothing has to be done. \
-                The cause: {}", error.message()))
+        let error = change_result.err()?;
+        Some(format!(
+            "cdkd's index of exports was not updated for {root}; it repairs itself, so nothing has to be done. \
+                The cause: {}",
+            error.message()
+        ))
     }
 }

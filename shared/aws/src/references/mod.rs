@@ -1,13 +1,14 @@
 //! Does the I/O for references between stacks, which [`cdkd_core::references`] decides.
 //!
 //! [`View`] reads the state records of other stacks, and caches them for one step of a run. With it, a run finds the
-//! values that a template imports, and the *consumers* that import from a stack (the *producer*). An *extract* is the
-//! part of a record that is about exports and imports. A *foreign* export belongs to a stack that CloudFormation
-//! manages.
+//! values that a template imports, and the *consumers* that import from a stack (the *producer*).
 //!
-//! In the methods, `own` is the stack whose template is resolved. The *index* maps the export names of a region to
-//! their producers. `Ahead` is what the plan of another stack of the run says about a value: the value itself, or
-//! that it is known only after that stack is deployed.
+//! For example, the stack `Api` (`own` in the methods) imports `VpcId`. [`View::import`] looks for the value in this order:
+//!
+//! 1. In the plans of the other stacks of the run. A plan has the value, or says that it is known only after the deploy.
+//! 2. In the record that the *index* names. The index maps the export names of a region to their producers.
+//! 3. In the *extracts* of all records of the region. An extract is the part of a record about exports and imports.
+//! 4. Among the *foreign* exports, which belong to stacks that CloudFormation manages.
 
 pub(crate) mod account;
 pub mod cloudformation;
@@ -21,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cdkd_core::error::TemplateLocation;
 use cdkd_core::input::options::Options;
 use cdkd_core::input::pending::PendingOutputs;
 use cdkd_core::lifecycle::Pending;
@@ -46,7 +48,7 @@ use cdkd_core::{Code, Error, Result};
 use indexmap::IndexMap;
 use tokio::sync::OnceCell;
 
-use crate::references::cloudformation::{Exports, Lookup};
+use crate::references::cloudformation::{Exports, Lookup, OutputValues};
 use crate::store::catalog::{RegionReferences, StackCatalog};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;
@@ -58,12 +60,12 @@ use crate::{Invocation, settings, system};
 pub struct CatalogEffects<'a> {
     view: View<'a>,
     /// Makes scans run one after the other. They need the same records, and so each record is read only once.
-    turn: tokio::sync::Mutex<()>,
+    scan_mutex: tokio::sync::Mutex<()>,
 }
 
 impl<'a> CatalogEffects<'a> {
     pub fn new(invocation: &'a Invocation) -> Self {
-        Self { view: View::new(invocation), turn: tokio::sync::Mutex::default() }
+        Self { view: View::new(invocation), scan_mutex: tokio::sync::Mutex::default() }
     }
 }
 
@@ -85,16 +87,16 @@ impl EffectHandler for CatalogEffects<'_> {
                     Reply::Record(invocation.state.other_records().read_if_changed(&key, unless).await?)
                 }
                 Effect::CheckOwners { own, names, dropped } => {
-                    let _turn = self.turn.lock().await;
+                    let _guard = self.scan_mutex.lock().await;
                     self.view.check_claims(&own, &names, &dropped).await?;
                     Reply::Done
                 }
                 Effect::Scan { producer, exports } => {
-                    let _turn = self.turn.lock().await;
+                    let _guard = self.scan_mutex.lock().await;
                     Reply::Scanned(self.view.consumers(&producer, exports.as_deref()).await?)
                 }
                 Effect::FindDependents { producer, deleted } => {
-                    let _turn = self.turn.lock().await;
+                    let _guard = self.scan_mutex.lock().await;
                     Reply::Dependents(self.view.dependents(&producer, &deleted).await?)
                 }
                 other => return Err(unknown(&other)),
@@ -118,6 +120,17 @@ const NEW_ROLE_TRIES: u32 = 15;
 
 /// The result of reading a record, which may not exist.
 type RecordReadResult = Rc<Result<Option<Loaded>>>;
+
+/// The names of the exports that a template imports, each with the places in the template that import it.
+type ImportedNames<'t> = IndexMap<&'t ExportName, &'t Vec<TemplateLocation>>;
+
+/// Borrows the record from a cached read, or returns a copy of the error of that read.
+fn borrow_loaded(read: &Result<Option<Loaded>>) -> Result<Option<&Loaded>> {
+    match read {
+        Ok(loaded) => Ok(loaded.as_ref()),
+        Err(error) => Err(error.clone()),
+    }
+}
 
 /// Everything that one step of a run has read about other stacks, so that it reads each document only once.
 ///
@@ -230,27 +243,11 @@ impl<'a> View<'a> {
         planned_stacks: &PlannedStacks,
         imported: &mut Imported,
     ) -> Result<()> {
-        let account = self.invocation.settings.account.as_str();
-
-        // An output is pending if the deploy of another account, which belongs to the same command, creates or changes it.
-        let is_pending = |read: &OutputRead| {
-            read.other_account(account)
-                .is_some_and(|other| self.pending_outputs.has(&other, &read.source, &read.output))
-        };
-
         // Sort the reads: those that the run's plans answer, those through a role, and plain reads of records.
         let mut plain_reads = Vec::new();
         let mut by_role: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
         for read in reads.outputs.keys() {
-            // All stacks that this run deploys are in this account.
-            let ahead = if read.other_account(account).is_none() {
-                planned_stacks.output(own, &read.source, &read.output)?
-            } else {
-                (self.are_pending_outputs_unknown && is_pending(read))
-                    .then(|| Ahead::After(read.source.clone()))
-            };
-
-            match (ahead, &read.role) {
+            match (self.planned_output(own, read, planned_stacks)?, &read.role) {
                 (Some(Ahead::Value(found)), _) => {
                     imported.outputs.insert(read.clone(), found);
                 }
@@ -263,32 +260,60 @@ impl<'a> View<'a> {
         }
 
         for ((role, source), reads) in by_role {
-            // The role may have been created a moment ago, and IAM takes a while to spread that.
-            let mut tries_left = if reads.iter().any(|read| is_pending(read)) { NEW_ROLE_TRIES } else { 1 };
-            while let Err(error) = self.read_with_role(own, role, source, &reads, imported).await {
-                tries_left -= 1;
-                if tries_left == 0 || error.code() != Code::AccessDenied {
-                    return Err(error);
-                }
-                system::sleep(Duration::from_secs(1)).await;
-            }
+            self.read_with_role_and_retry(own, role, source, &reads, imported).await?;
         }
 
         self.load_records(plain_reads.iter().map(|read| read.source.clone()).collect()).await;
         for read in plain_reads {
-            let loaded = self.cached_record(&read.source).await;
-            let record = loaded.as_ref().as_ref().map_err(Clone::clone)?;
-            let record = record.as_ref().map(|loaded| &loaded.record);
+            self.read_plain_output(own, read, imported).await?;
+        }
+        Ok(())
+    }
 
-            if let Some(found) = resolve::output(own, &read.source, &read.output, record)? {
-                imported.outputs.insert(read.clone(), found);
-                if record.and_then(Record::deploy).is_some_and(|deploy| deploy.expires_at.is_some()) {
-                    imported.expiring.insert(read.source.clone());
-                }
-            } else {
-                let value = self.foreign_output(read).await?;
-                imported.foreign_outputs.insert(read.clone(), value);
+    /// Returns what the plans say about an output, or `None` if the output has to be read from its stack.
+    fn planned_output(
+        &self,
+        own: &RecordKey,
+        read: &OutputRead,
+        planned_stacks: &PlannedStacks,
+    ) -> Result<Option<Ahead>> {
+        // All stacks that this run deploys are in this account.
+        if read.other_account(self.invocation.settings.account.as_str()).is_none() {
+            return planned_stacks.output(own, &read.source, &read.output);
+        }
+        if self.are_pending_outputs_unknown && self.is_pending_output(read) {
+            return Ok(Some(Ahead::After(read.source.clone())));
+        }
+        Ok(None)
+    }
+
+    /// Whether the same command also deploys to another account, and creates or changes this output there.
+    fn is_pending_output(&self, read: &OutputRead) -> bool {
+        let Some(other_account) = read.other_account(self.invocation.settings.account.as_str()) else {
+            return false;
+        };
+        self.pending_outputs.has(&other_account, &read.source, &read.output)
+    }
+
+    /// Adds to `imported` an output that is read without a role: from the record of its stack, or else from CloudFormation.
+    async fn read_plain_output(
+        &self,
+        own: &RecordKey,
+        read: &OutputRead,
+        imported: &mut Imported,
+    ) -> Result<()> {
+        let cached = self.cached_record(&read.source).await;
+        let record = borrow_loaded(&cached)?.map(|loaded| &loaded.record);
+
+        if let Some(found) = resolve::output(own, &read.source, &read.output, record)? {
+            imported.outputs.insert(read.clone(), found);
+            let last_deploy = record.and_then(Record::deploy);
+            if last_deploy.is_some_and(|deploy| deploy.expires_at.is_some()) {
+                imported.expiring.insert(read.source.clone());
             }
+        } else {
+            let value = self.foreign_output(read).await?;
+            imported.foreign_outputs.insert(read.clone(), value);
         }
         Ok(())
     }
@@ -317,7 +342,7 @@ impl<'a> View<'a> {
     async fn import_foreign_exports(
         &self,
         own: &RecordKey,
-        names: &IndexMap<&ExportName, &Vec<cdkd_core::error::TemplateLocation>>,
+        names: &ImportedNames<'_>,
         resolver: &Resolver,
         imported: &mut Imported,
     ) -> Result<()> {
@@ -355,11 +380,11 @@ impl<'a> View<'a> {
     /// then reports the unreadable record.
     pub async fn has_export(&self, region: &Region, name: &ExportName) -> Result<bool> {
         let extracts = self.extracts_of(region).await?;
-        if extracts
-            .iter()
-            .any(|(_, extract)| extract.map_or(true, |extract| extract.exports.contains_key(name)))
-        {
-            return Ok(true);
+        for (_, extract) in extracts.iter() {
+            let Ok(extract) = extract else { return Ok(true) };
+            if extract.exports.contains_key(name) {
+                return Ok(true);
+            }
         }
 
         let Some(run) = self.cloudformation_fallback_run else { return Ok(false) };
@@ -370,19 +395,22 @@ impl<'a> View<'a> {
     /// Returns all exports that CloudFormation has in a region. If an earlier step of the run has kept them,
     /// they are not listed again.
     async fn cloudformation_exports(&self, run: &Run, region: &Region) -> Result<Rc<Lookup<Exports>>> {
-        if let Some(known) = self.foreign_exports.borrow().get(region) {
-            return Ok(Rc::clone(known));
+        if let Some(cached) = self.foreign_exports.borrow().get(region) {
+            return Ok(Rc::clone(cached));
         }
 
-        let response = if let Some(kept) = self.invocation.runs.documents(run).foreign_exports(region).await?
-        {
+        let kept = self.invocation.runs.documents(run).foreign_exports(region).await?;
+        let response = if let Some(kept) = kept {
             Lookup::Known(kept.exports)
         } else {
             // A proxy stack may still have an export that its record has given up.
             let extracts = self.extracts_of(region).await?;
-            let proxies =
-                extracts.iter().filter(|(_, record)| record.as_ref().is_ok_and(|extract| extract.has_proxy));
-            let proxies: Vec<&str> = proxies.map(|(key, _)| key.stack.as_str()).collect();
+            let mut proxies: Vec<&str> = Vec::new();
+            for (key, extract) in extracts.iter() {
+                if extract.is_ok_and(|extract| extract.has_proxy) {
+                    proxies.push(key.stack.as_str());
+                }
+            }
             self.invocation.cloudformation.exports(region, &proxies).await?
         };
 
@@ -404,6 +432,28 @@ impl<'a> View<'a> {
         Ok(run)
     }
 
+    /// Calls [`Self::read_with_role`], and retries a denied read of pending outputs. The deploy in the other account may have
+    /// created the role a moment ago, and IAM is eventually consistent.
+    async fn read_with_role_and_retry(
+        &self,
+        own: &RecordKey,
+        role: &RoleArn,
+        source: &RecordKey,
+        reads: &[&OutputRead],
+        imported: &mut Imported,
+    ) -> Result<()> {
+        let may_be_new_role = reads.iter().any(|read| self.is_pending_output(read));
+        let mut tries_left = if may_be_new_role { NEW_ROLE_TRIES } else { 1 };
+        while let Err(error) = self.read_with_role(own, role, source, reads, imported).await {
+            tries_left -= 1;
+            if tries_left == 0 || error.code() != Code::AccessDenied {
+                return Err(error);
+            }
+            system::sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
+    }
+
     /// Reads outputs of one stack with the credentials of a role: from its record, or from CloudFormation if the role finds none
     /// (requirement G3).
     async fn read_with_role(
@@ -418,49 +468,40 @@ impl<'a> View<'a> {
         let is_in_other_account =
             first_read.other_account(self.invocation.settings.account.as_str()).is_some();
 
-        let as_role = self.invocation.through(role).await?;
+        let as_role = self.invocation.as_reader_role(role).await?;
         let loaded = as_role
             .state
             .other_records()
             .read(source)
             .await
-            .map_err(|error| through_role::refused(error, first_read, role));
+            .map_err(|error| through_role::explain_read_error(error, first_read, role));
 
         // A role may be allowed to read only from CloudFormation. So a denied read counts like a missing record.
-        let has_no_record =
-            loaded.as_ref().map_or_else(|error| error.code() == Code::AccessDenied, Option::is_none);
+        let has_no_record = match &loaded {
+            Ok(record) => record.is_none(),
+            Err(error) => error.code() == Code::AccessDenied,
+        };
         if has_no_record
             && self.cloudformation_fallback_run.is_some()
             && let Lookup::Known(Some(outputs)) = as_role.cloudformation.outputs(source).await?
         {
-            for &read in reads {
-                let Some(value) = outputs.get(&read.output) else {
-                    return Err(resolve::no_such_output(
-                        source,
-                        &read.output,
-                        outputs.keys().map(String::as_str),
-                    ));
-                };
-                imported.foreign_outputs.insert(read.clone(), value.clone());
-            }
-            return Ok(());
+            return add_foreign_outputs(source, reads, &outputs, imported);
         }
 
         let loaded = loaded?;
         let record = loaded.as_ref().map(|loaded| &loaded.record);
-        for read in reads {
+        for &read in reads {
             let found = if is_in_other_account {
                 let record = record.ok_or_else(|| resolve::no_such_stack(source, &read.output))?;
-                through_role::no_secret(read, role, record)?;
+                through_role::refuse_secret_output(read, role, record)?;
                 resolve::output_of(source, &read.output, record)
             } else {
                 resolve::output(own, source, &read.output, record)?
                     .ok_or_else(|| resolve::no_such_stack(source, &read.output))
             };
 
-            imported
-                .outputs
-                .insert((*read).clone(), found.map_err(|error| error.detail("role", role.as_str()))?);
+            let found = found.map_err(|error| error.detail("role", role.as_str()))?;
+            imported.outputs.insert(read.clone(), found);
         }
         Ok(())
     }
@@ -470,7 +511,7 @@ impl<'a> View<'a> {
     async fn import_exports(
         &self,
         own: &RecordKey,
-        names: &IndexMap<&ExportName, &Vec<cdkd_core::error::TemplateLocation>>,
+        names: &ImportedNames<'_>,
         dropped: &DroppedExports,
         imported: &mut Imported,
     ) -> Result<()> {
@@ -481,10 +522,10 @@ impl<'a> View<'a> {
         let producers = resolver.producers();
         self.load_records(producers.iter().cloned().collect()).await;
         for key in &producers {
-            let loaded = self.cached_record(key).await;
-            let loaded = loaded.as_ref().as_ref().map_err(Clone::clone)?;
-            resolver.verify(key, loaded.as_ref().map(|loaded| &loaded.record));
-            if let Some(etag) = loaded.as_ref().and_then(|loaded| loaded.etag.clone()) {
+            let cached = self.cached_record(key).await;
+            let loaded = borrow_loaded(&cached)?;
+            resolver.verify(key, loaded.map(|loaded| &loaded.record));
+            if let Some(etag) = loaded.and_then(|loaded| loaded.etag.clone()) {
                 imported.etags.insert(key.clone(), etag);
             }
         }
@@ -516,12 +557,12 @@ impl<'a> View<'a> {
             }
         }
 
-        // `Index::rebuild` takes the `ETag` of each record, or `None` if that is not known.
-        let readable_extracts =
-            || extracts.iter().filter_map(|(key, record)| Some((key, record.ok()?, None)));
-        // If there is no index, it is created. If another writer creates it first, that one is corrected.
-        if !has_index && self.invocation.index.make(Index::rebuild(&own.region, readable_extracts())).await {
-            return Ok(());
+        if !has_index {
+            let new_index = index_of_readable_extracts(&own.region, &extracts);
+            if self.invocation.index.create_if_absent(new_index).await {
+                return Ok(());
+            }
+            // Another writer may have created an index first. That one is corrected below.
         }
 
         let changed = self
@@ -529,7 +570,7 @@ impl<'a> View<'a> {
             .index
             .change(&own.region, async |index| {
                 if !has_index && index.names().next().is_none() {
-                    *index = Index::rebuild(&own.region, readable_extracts());
+                    *index = index_of_readable_extracts(&own.region, &extracts);
                 }
                 for (name, entry) in &patches {
                     index.patch(name, entry);
@@ -568,8 +609,8 @@ impl<'a> View<'a> {
 
     /// Returns a record, and reads it unless it is cached.
     async fn cached_record(&self, key: &RecordKey) -> RecordReadResult {
-        if let Some(known) = self.records.borrow().get(key) {
-            return Rc::clone(known);
+        if let Some(cached) = self.records.borrow().get(key) {
+            return Rc::clone(cached);
         }
         self.cache_record(key.clone(), self.invocation.state.other_records().read(key).await).await
     }
@@ -589,8 +630,8 @@ impl<'a> View<'a> {
     /// Returns the extracts of a region's records.
     pub fn extracts_of<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
         Box::pin(async move {
-            if let Some(known) = self.extracts.borrow().get(region) {
-                return Ok(Rc::clone(known));
+            if let Some(cached) = self.extracts.borrow().get(region) {
+                return Ok(Rc::clone(cached));
             }
             let (catalog, references) =
                 futures::join!(self.catalog(), self.invocation.catalog.references(region));
@@ -632,7 +673,7 @@ impl<'a> View<'a> {
         let mut outputs = Outputs::new();
         for key in keys {
             let read = self.cached_record(&key).await;
-            if let Some(loaded) = read.as_ref().as_ref().map_err(Clone::clone)? {
+            if let Some(loaded) = borrow_loaded(&read)? {
                 outputs.insert(key, loaded.record.outputs());
             }
         }
@@ -643,25 +684,7 @@ impl<'a> View<'a> {
     /// then, its record is already written.
     pub async fn locks(&self) -> Result<Vec<(&RecordKey, Result<&Lock, &Error>)>> {
         let catalog = self.catalog().await?;
-        let locks = self
-            .locks
-            .get_or_init(|| async {
-                // Locks of cdkd's own executions do not matter here. Their `ETag`s are remembered, so that they are not read again.
-                let etags_of_cdkd_locks = &self.invocation.aws.known_locks;
-                let (of_cdkd, locks_to_read): (Vec<_>, Vec<_>) =
-                    catalog.locks.iter().partition(|(_, etag)| etags_of_cdkd_locks.borrow().contains(etag));
-                etags_of_cdkd_locks.replace(of_cdkd.into_iter().map(|(_, etag)| etag.clone()).collect());
-
-                let reads = locks_to_read.into_iter().map(|(key, etag)| async move {
-                    let lock = self.invocation.state.records().read_lock(key).await;
-                    if matches!(&lock, Ok(Some(lock)) if lock.execution().is_some()) {
-                        etags_of_cdkd_locks.borrow_mut().insert(etag.clone());
-                    }
-                    (key.clone(), lock)
-                });
-                concurrently(crate::store::catalog::IN_FLIGHT, reads).await
-            })
-            .await;
+        let locks = self.locks.get_or_init(|| self.read_unfamiliar_locks(catalog)).await;
 
         let mut held = Vec::new();
         for (key, lock) in locks {
@@ -672,6 +695,33 @@ impl<'a> View<'a> {
             }
         }
         Ok(held)
+    }
+
+    /// Reads the listed locks, except those that are known to belong to an execution of cdkd. Such locks do not matter
+    /// here, so their `ETag`s are remembered.
+    async fn read_unfamiliar_locks(&self, catalog: &StackCatalog) -> Vec<(RecordKey, Result<Option<Lock>>)> {
+        let etags_of_cdkd_locks = &self.invocation.aws.known_locks;
+        let mut still_listed_etags = BTreeSet::new();
+        let mut locks_to_read = Vec::new();
+        for (key, etag) in &catalog.locks {
+            if etags_of_cdkd_locks.borrow().contains(etag) {
+                still_listed_etags.insert(etag.clone());
+            } else {
+                locks_to_read.push((key, etag));
+            }
+        }
+        // Forget the locks that are gone.
+        etags_of_cdkd_locks.replace(still_listed_etags);
+
+        let reads = locks_to_read.into_iter().map(|(key, etag)| async move {
+            let lock = self.invocation.state.records().read_lock(key).await;
+            let is_of_cdkd = matches!(&lock, Ok(Some(lock)) if lock.execution().is_some());
+            if is_of_cdkd {
+                etags_of_cdkd_locks.borrow_mut().insert(etag.clone());
+            }
+            (key.clone(), lock)
+        });
+        concurrently(crate::store::catalog::IN_FLIGHT, reads).await
     }
 
     /// Returns the extracts of all records, and of the lost ones in the producer's region. Fails if the lock of another tool shows that
@@ -688,8 +738,8 @@ impl<'a> View<'a> {
     /// are still deployed, so their imports still count.
     pub fn missing_extracts<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
         Box::pin(async move {
-            if let Some(known) = self.lost_extracts.borrow().get(region) {
-                return Ok(Rc::clone(known));
+            if let Some(cached) = self.lost_extracts.borrow().get(region) {
+                return Ok(Rc::clone(cached));
             }
 
             let lost = self.invocation.state.lost_records().missing_in(region, self.catalog().await?).await?;
@@ -699,7 +749,8 @@ impl<'a> View<'a> {
         })
     }
 
-    /// Refuses names that another stack of the region exports (requirement E4).
+    /// Refuses names that another stack of the region exports (requirement E4). `dropped` are exports that stacks of this
+    /// run give up, so that their names are free.
     pub async fn check_claims(
         &self,
         own: &RecordKey,
@@ -717,4 +768,32 @@ impl<'a> View<'a> {
         }
         export_state::conflicts(own, names, dropped, readable_extracts)
     }
+}
+
+/// Adds to `imported` the values that `reads` ask for. `outputs` are those of the CloudFormation stack `source`.
+fn add_foreign_outputs(
+    source: &RecordKey,
+    reads: &[&OutputRead],
+    outputs: &OutputValues,
+    imported: &mut Imported,
+) -> Result<()> {
+    for &read in reads {
+        let Some(value) = outputs.get(&read.output) else {
+            return Err(resolve::no_such_output(source, &read.output, outputs.keys().map(String::as_str)));
+        };
+        imported.foreign_outputs.insert(read.clone(), value.clone());
+    }
+    Ok(())
+}
+
+/// Builds the index of a region from the extracts that are readable.
+fn index_of_readable_extracts(region: &Region, extracts: &RegionReferences) -> Index {
+    let mut records = Vec::new();
+    for (key, extract) in extracts.iter() {
+        if let Ok(extract) = extract {
+            // `None` says that the `ETag` of the record is not known.
+            records.push((key, extract, None));
+        }
+    }
+    Index::rebuild(region, records)
 }

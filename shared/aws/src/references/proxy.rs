@@ -37,6 +37,21 @@ struct IdleProxy {
     unadopted: UnadoptedResources,
 }
 
+impl IdleProxy {
+    fn has_failed_to_create(&self) -> bool {
+        self.description["StackStatus"] == STATUS_AFTER_FAILED_CREATE
+    }
+}
+
+/// What became of a request to create, update or delete the proxy stack.
+#[derive(PartialEq, Eq)]
+enum RequestOutcome {
+    /// CloudFormation has probably accepted it. The state of the stack will show the result.
+    Sent,
+    /// CloudFormation has refused it, because an unadopted resource has begun to change in the meantime.
+    StackBusy,
+}
+
 impl ProxyStack<'_> {
     fn driver(&self) -> StackDriver {
         let Session { invocation, key, .. } = self.session;
@@ -120,9 +135,7 @@ impl ProxyStack<'_> {
         let mut has_sent_change = false;
         loop {
             let existing_stack = self.read_when_idle().await?;
-            let has_failed_to_create = existing_stack
-                .as_ref()
-                .is_some_and(|proxy| proxy.description["StackStatus"] == STATUS_AFTER_FAILED_CREATE);
+            let has_failed_to_create = existing_stack.as_ref().is_some_and(IdleProxy::has_failed_to_create);
             let current_content = match &existing_stack {
                 Some(proxy) if !has_failed_to_create => proxy.content.clone(),
                 _ => Proxy::default(),
@@ -130,66 +143,66 @@ impl ProxyStack<'_> {
 
             let wanted_content = change(&current_content);
             if wanted_content == current_content && !has_failed_to_create {
-                return Ok(existing_stack
-                    .map(|mut proxy| proxy.description["Outputs"].take())
-                    .unwrap_or_default());
+                let Some(mut unchanged_stack) = existing_stack else { return Ok(Value::Null) };
+                return Ok(unchanged_stack.description["Outputs"].take());
             }
 
             // Fail if a stack imports an export that would change. After a failed update, this also finds a stack
             // that has begun to import one in the meantime.
-            proxy::refuse(
-                key,
-                &invocation
-                    .cloudformation
-                    .importers(key, current_content.touched_by(&wanted_content))
-                    .await?,
-            )?;
+            let importers =
+                invocation.cloudformation.importers(key, current_content.touched_by(&wanted_content)).await?;
+            proxy::refuse(key, &importers)?;
+
             // The content still differs although the change was sent, so CloudFormation has failed to make it.
             if has_sent_change {
-                let message = format!(
-                    "CloudFormation could not change the proxy stack of {key}, a small stack in which \
-                     cdkd mirrors the exports and imports: {}",
-                    self.failure_reason().await
-                );
+                let error = self.failed_change_error().await;
                 if has_failed_to_create {
                     // The next run tries again if this fails.
                     let _deleted = self.driver().delete().await;
                 }
-                return Err(Error::new(Code::ProvisioningFailed, message));
+                return Err(error);
             }
 
-            let unadopted = existing_stack.as_ref().map(|proxy| proxy.unadopted.clone()).unwrap_or_default();
-            // A stack that failed to create cannot be updated, and a stack without any content is not needed.
-            let must_delete = has_failed_to_create || wanted_content.is_empty() && unadopted.is_empty();
-            let request_result = match (existing_stack, must_delete) {
-                (Some(_), true) => self.driver().delete().await,
-                (Some(_), false) => {
-                    self.driver()
-                        .update_template(self.template_source(&wanted_content, &unadopted).await?)
-                        .await
-                }
-                (None, _) => {
-                    let template = self.template_source(&wanted_content, &unadopted).await?;
-                    self.driver()
-                        .create(template, &StackSettings::default(), OnFailure::RollBack)
-                        .await
-                        .map(drop)
-                }
-            };
-            match request_result {
-                // An unadopted resource has begun to change in the meantime.
-                Err(failure) if !unadopted.is_empty() && failure.stack_message() == StackMessage::Busy => {
-                    continue;
-                }
-                Err(failure) if !may_be_caused_by_retry(&failure) => {
-                    return Err(self.error_for(failure, "change"));
-                }
-                Ok(()) | Err(_) => {}
+            if self.send_change(existing_stack.as_ref(), &wanted_content).await? == RequestOutcome::StackBusy
+            {
+                continue;
             }
 
             // If this round has only deleted a stack that had failed to create, the create is still to be sent.
             has_sent_change = !has_failed_to_create || self.read_when_idle().await?.is_some();
         }
+    }
+
+    /// Sends the create, update or delete that brings the stack closer to `wanted_content`.
+    async fn send_change(
+        &self,
+        existing_stack: Option<&IdleProxy>,
+        wanted_content: &Proxy,
+    ) -> Result<RequestOutcome> {
+        let unadopted = existing_stack.map(|proxy| proxy.unadopted.clone()).unwrap_or_default();
+        let would_be_empty = wanted_content.is_empty() && unadopted.is_empty();
+
+        let request_result = match existing_stack {
+            // A stack that failed to create cannot be updated, and an empty stack is not needed.
+            Some(proxy) if proxy.has_failed_to_create() || would_be_empty => self.driver().delete().await,
+            Some(_) => {
+                let template = self.template_source(wanted_content, &unadopted).await?;
+                self.driver().update_template(template).await
+            }
+            None => {
+                let template = self.template_source(wanted_content, &unadopted).await?;
+                self.driver().create(template, &StackSettings::default(), OnFailure::RollBack).await.map(drop)
+            }
+        };
+
+        let Err(failure) = request_result else { return Ok(RequestOutcome::Sent) };
+        if !unadopted.is_empty() && failure.stack_message() == StackMessage::Busy {
+            return Ok(RequestOutcome::StackBusy);
+        }
+        if may_be_caused_by_retry(&failure) {
+            return Ok(RequestOutcome::Sent);
+        }
+        Err(self.error_for(failure, "change"))
     }
 
     async fn template_source(
@@ -203,11 +216,16 @@ impl ProxyStack<'_> {
         invocation.runs.template_source(&object_key, &template).await
     }
 
-    /// Returns why the last operation has failed.
-    async fn failure_reason(&self) -> String {
+    /// Returns the error for a change that CloudFormation has failed to make, with the reason from the stack events.
+    async fn failed_change_error(&self) -> Error {
         let Session { invocation, key, .. } = self.session;
         let reason = last_failure(&invocation.aws, &key.region, key.stack.as_str(), None).await;
-        reason.unwrap_or_else(|| "CloudFormation gives no reason".to_owned())
+        let reason = reason.unwrap_or_else(|| "CloudFormation gives no reason".to_owned());
+        let message = format!(
+            "CloudFormation could not change the proxy stack of {key}, a small stack in which \
+             cdkd mirrors the exports and imports: {reason}"
+        );
+        Error::new(Code::ProvisioningFailed, message)
     }
 }
 

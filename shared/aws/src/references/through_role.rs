@@ -36,28 +36,9 @@ impl Invocation {
     /// once per process.
     ///
     /// Fails with `AccessDenied`, which says what trust or permission is missing.
-    pub(crate) async fn through(&self, role: &RoleArn) -> Result<Self> {
-        let cached = self.aws.roles.borrow().get(role).cloned();
-        let assumed = if let Some(cached) = cached.filter(|cached| cached.usable_until > settings::now()) {
-            cached
-        } else {
-            let assumed = self.assume(role).await?;
-            self.aws.roles.borrow_mut().insert(role.clone(), assumed.clone());
-            assumed
-        };
-        let account = role.account();
-        let is_same_account = account == self.settings.account;
-        let settings = Settings {
-            state_bucket: if is_same_account {
-                self.settings.state_bucket.clone()
-            } else {
-                format!("cdkd-state-{account}")
-            },
-            prefix: if is_same_account { self.settings.prefix.clone() } else { "cdkd".to_owned() },
-            account,
-            exec_role: None,
-            ..(*self.settings).clone()
-        };
+    pub(crate) async fn as_reader_role(&self, role: &RoleArn) -> Result<Self> {
+        let assumed = self.assume_unless_cached(role).await?;
+        let settings = self.settings_for_role(role);
 
         let config: SdkConfig = self
             .aws
@@ -78,6 +59,30 @@ impl Invocation {
         Ok(self.with(aws, settings))
     }
 
+    /// Returns the settings that locate the state records in the account of a role.
+    fn settings_for_role(&self, role: &RoleArn) -> Settings {
+        let account = role.account();
+        let mut role_settings = Settings { exec_role: None, ..(*self.settings).clone() };
+        if account != self.settings.account {
+            role_settings.state_bucket = format!("cdkd-state-{account}");
+            "cdkd".clone_into(&mut role_settings.prefix);
+        }
+        role_settings.account = account;
+        role_settings
+    }
+
+    async fn assume_unless_cached(&self, role: &RoleArn) -> Result<Assumed> {
+        let cached = self.aws.roles.borrow().get(role).cloned();
+        if let Some(cached) = cached
+            && cached.usable_until > settings::now()
+        {
+            return Ok(cached);
+        }
+        let assumed = self.assume(role).await?;
+        self.aws.roles.borrow_mut().insert(role.clone(), assumed.clone());
+        Ok(assumed)
+    }
+
     async fn assume(&self, role: &RoleArn) -> Result<Assumed> {
         let asked_at = settings::now();
         let client = aws_sdk_sts::Client::new(&clients::retrying(&self.aws.config, &self.settings.region));
@@ -89,49 +94,46 @@ impl Invocation {
             .send()
             .await;
 
-        let response = response.map_err(|error| {
-            let failure = Failure::from_sdk(&error);
-            if !matches!(failure.status, Some(400..=499)) || failure.throttled() {
-                return failure.into_error(&format!("assume the role {role}"));
-            }
-            Error::new(
-                Code::AccessDenied,
-                format!("the role {role} of an `Fn::GetStackOutput` cannot be assumed: {}: {}", failure.code, failure.message),
-            )
-            .hint(
-                "let that role's trust policy allow the role of the Lambda function `cdkd-resolve`, and add its ARN to the \
-                 installation's parameter \
-                 `ReaderRoles`; cdkd's template `infra/reader-role.yaml` creates such a role",
-            )
-            .detail("role", role.as_str())
-        })?;
-
-        let credentials = response.credentials.map(|issued| {
-            Credentials::new(
-                issued.access_key_id,
-                issued.secret_access_key,
-                Some(issued.session_token),
-                None,
-                "cdkd",
-            )
-        });
-        let credentials = credentials.ok_or_else(|| {
-            Error::new(
+        let response = response.map_err(|error| assume_role_error(Failure::from_sdk(&error), role))?;
+        let Some(issued) = response.credentials else {
+            return Err(Error::new(
                 Code::ServiceUnavailable,
                 format!("the response of STS to assuming {role} does not have the documented form"),
-            )
-        })?;
+            ));
+        };
+        let credentials = Credentials::new(
+            issued.access_key_id,
+            issued.secret_access_key,
+            Some(issued.session_token),
+            None,
+            "cdkd",
+        );
+
         // The cache gives up the credentials a minute before they expire, so that reads that have begun can finish.
-        Ok(Assumed {
-            credentials,
-            usable_until: asked_at
-                + Duration::from_secs((CREDENTIALS_LIFETIME_SECONDS - 60).unsigned_abs().into()),
-        })
+        let usable_for = Duration::from_secs((CREDENTIALS_LIFETIME_SECONDS - 60).unsigned_abs().into());
+        Ok(Assumed { credentials, usable_until: asked_at + usable_for })
     }
 }
 
+/// Explains why a role could not be assumed. If STS has refused the request, the hint names the missing trust.
+fn assume_role_error(failure: Failure, role: &RoleArn) -> Error {
+    let is_client_error = matches!(failure.status, Some(400..=499));
+    if !is_client_error || failure.throttled() {
+        return failure.into_error(&format!("assume the role {role}"));
+    }
+    Error::new(
+        Code::AccessDenied,
+        format!("the role {role} of an `Fn::GetStackOutput` cannot be assumed: {}: {}", failure.code, failure.message),
+    )
+    .hint(
+        "let that role's trust policy allow the role of the Lambda function `cdkd-resolve`, and add its ARN to the \
+         installation's parameter `ReaderRoles`; cdkd's template `infra/reader-role.yaml` creates such a role",
+    )
+    .detail("role", role.as_str())
+}
+
 /// Explains why a read with a role has failed, and names the missing permission.
-pub(crate) fn refused(error: Error, read: &OutputRead, role: &RoleArn) -> Error {
+pub(crate) fn explain_read_error(error: Error, read: &OutputRead, role: &RoleArn) -> Error {
     match error.code() {
         Code::AccessDenied | Code::BucketUnavailable => {
             let account = role.account();
@@ -154,7 +156,7 @@ pub(crate) fn refused(error: Error, read: &OutputRead, role: &RoleArn) -> Error 
 
 /// Refuses an output of another account that is a secret (requirement G4). Its reference names a secret of that
 /// account, but would be looked up in this one.
-pub(crate) fn no_secret(read: &OutputRead, role: &RoleArn, record: &Record) -> Result<()> {
+pub(crate) fn refuse_secret_output(read: &OutputRead, role: &RoleArn, record: &Record) -> Result<()> {
     if !record.is_secret_output(&read.output) {
         return Ok(());
     }
@@ -183,7 +185,7 @@ mod tests {
     #[test]
     fn g3_the_missing_permission_is_named() {
         let (read, role) = read();
-        let error = refused(Error::new(Code::AccessDenied, "no"), &read, &role);
+        let error = explain_read_error(Error::new(Code::AccessDenied, "no"), &read, &role);
         let said = format!("{} {}", error.message(), error.hint_text().unwrap());
         for part in [
             role.as_str(),
@@ -194,7 +196,10 @@ mod tests {
         ] {
             assert!(said.contains(part), "{said}");
         }
-        assert_eq!(refused(Error::new(Code::Throttled, "slow"), &read, &role).code(), Code::Throttled);
+        assert_eq!(
+            explain_read_error(Error::new(Code::Throttled, "slow"), &read, &role).code(),
+            Code::Throttled
+        );
     }
 
     #[test]
@@ -206,7 +211,7 @@ mod tests {
                 document["outputTexts"] = json!({ "Vpc": text });
             }
             let record = Record::parse(document.to_string().as_bytes(), &read.source).unwrap();
-            no_secret(&read, &role, &record)
+            refuse_secret_output(&read, &role, &record)
         };
         assert_eq!(of("vpc-1", None), Ok(()));
         for value in ["{{resolve:secretsmanager:s}}", "x {{resolve:ssm:/p}}", "***"] {

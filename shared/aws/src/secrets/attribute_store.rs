@@ -106,18 +106,16 @@ impl SecretReader {
         // Try the edit on an empty store first. Most resources have nothing to store.
         let mut store = AttributeStore::new(name, "");
         let edit_result = edit(&mut store);
-        if store.new_content().map(Plaintext::new).is_none() {
+        // `Plaintext` wipes the content, which is not needed here.
+        let has_nothing_to_store = store.new_content().map(Plaintext::new).is_none();
+        if has_nothing_to_store {
             return Ok(edit_result);
         }
 
-        // Secrets Manager is eventually consistent. It refuses a write after a stale read, because the secret or the token exists.
         let mut retry = 0;
         loop {
             match self.write_store(name, &edit).await {
-                Err(failure)
-                    if retry < STALE_READ_RETRIES
-                        && [ALREADY_EXISTS_CODE, NOT_FOUND_CODE].contains(&failure.code.as_str()) =>
-                {
+                Err(failure) if retry < STALE_READ_RETRIES && may_follow_stale_read(&failure) => {
                     system::sleep(backoff(retry)).await;
                     retry += 1;
                 }
@@ -138,26 +136,30 @@ impl SecretReader {
         edit: impl Fn(&mut AttributeStore) -> T,
     ) -> Result<T, Failure> {
         let client = SecretsManager::new(&self.aws.config, &self.region);
-        let mut store = AttributeStore::new(name, "");
-        let (action, mut input, previous_version) = match client.value(name, None, None).await {
-            Ok(stored_secret) => {
-                store = AttributeStore::new(
-                    name,
-                    Plaintext::new(stored_secret.secret_string.unwrap_or_default()).reveal(),
-                );
-                ("PutSecretValue", json!({ "SecretId": name }), stored_secret.version_id)
-            }
-            Err(failure) if failure.code == NOT_FOUND_CODE => {
-                let description =
-                    "Attributes of a resource. cdkd deletes this secret together with that resource.";
-                ("CreateSecret", json!({ "Name": name, "Description": description }), None)
-            }
+        let stored_secret = match client.value(name, None, None).await {
+            Ok(stored_secret) => Some(stored_secret),
+            Err(failure) if failure.code == NOT_FOUND_CODE => None,
             Err(failure) => return Err(failure),
+        };
+        let secret_exists = stored_secret.is_some();
+        let (mut store, previous_version) = match stored_secret {
+            Some(stored_secret) => {
+                let previous_content = Plaintext::new(stored_secret.secret_string.unwrap_or_default());
+                (AttributeStore::new(name, previous_content.reveal()), stored_secret.version_id)
+            }
+            None => (AttributeStore::new(name, ""), None),
         };
 
         let edit_result = edit(&mut store);
         let Some(content) = store.new_content().map(Plaintext::new) else { return Ok(edit_result) };
 
+        let (action, mut input) = if secret_exists {
+            ("PutSecretValue", json!({ "SecretId": name }))
+        } else {
+            let description =
+                "Attributes of a resource. cdkd deletes this secret together with that resource.";
+            ("CreateSecret", json!({ "Name": name, "Description": description }))
+        };
         // The token becomes the id of the new version. It is derived from the previous version, so a repeated request is harmless, and of
         // two concurrent writes only one succeeds.
         let new_version_id =
@@ -174,7 +176,7 @@ impl SecretReader {
         Ok(edit_result)
     }
 
-    /// Deletes a store at once. Secrets Manager accepts that also if it is gone.
+    /// Deletes a store without a recovery window. Succeeds if the store is already gone.
     pub async fn delete_attribute_store(&self, name: &str) -> Result<()> {
         let input = json!({ "SecretId": name, "ForceDeleteWithoutRecovery": true });
         match SecretsManager::new(&self.aws.config, &self.region).call::<Value>("DeleteSecret", &input).await
@@ -185,4 +187,10 @@ impl SecretReader {
             _ => Ok(()),
         }
     }
+}
+
+/// Whether a write may have failed because the read before it was stale, as Secrets Manager is eventually consistent.
+/// The write then finds that the secret or the version already exists, or that the secret does not exist.
+fn may_follow_stale_read(failure: &Failure) -> bool {
+    failure.code == ALREADY_EXISTS_CODE || failure.code == NOT_FOUND_CODE
 }

@@ -13,8 +13,8 @@ use cdkd_core::secrets::pattern::{Pattern, with_masks};
 use cdkd_core::value::Text;
 use serde_json::Value;
 
-use super::SecretReader;
 use super::plaintext::{Plaintext, wipe};
+use super::{RequestedSecret, SecretReader};
 
 impl SecretReader {
     /// Returns for each value whether the desired text changes it, once the secrets in the recorded and the desired text are resolved.
@@ -37,13 +37,13 @@ impl SecretReader {
                 continue;
             };
 
-            let resolved = self.live_form(&value.recorded).await?;
+            let resolved_record = self.live_form(&value.recorded).await?;
 
             // If the record has a masked form of the desired value, the two are taken to be equal.
             let recorded = if self.is_masked_form(&value.recorded, &desired) {
                 Some(&desired)
             } else {
-                resolved.as_ref()
+                resolved_record.as_ref()
             };
             let in_aws = value.find_in(&model, properties);
             comparisons.push(value.compare(recorded.map(Plaintext::reveal), desired.reveal(), &in_aws));
@@ -65,12 +65,12 @@ impl SecretReader {
             }
         }
 
-        let known = self.known.borrow();
+        let by_reference = self.by_reference.borrow();
         let mut current = Vec::new();
         for (source, value) in &values {
             let mut secrets = Vec::new();
             for secret in source.text.secrets() {
-                if let Some(fetched) = known.get(&(secret.clone(), None)) {
+                if let Some(fetched) = by_reference.get(&RequestedSecret::without_version(secret)) {
                     secrets.push((secret, fetched.plain.reveal()));
                 }
             }
@@ -91,8 +91,10 @@ impl SecretReader {
     /// never matches, because it could stand for any secret.
     fn is_masked_form(&self, recorded: &Text, value: &Plaintext) -> bool {
         let stored = recorded.stored().unwrap_or_default();
-        has_bare_mask(recorded)
-            && Pattern::new(&stored).has_text()
-            && with_masks(&stored) == with_masks(&self.redact(|redactor| redactor.text(value.reveal())))
+        if !has_bare_mask(recorded) || !Pattern::new(&stored).has_text() {
+            return false;
+        }
+        let redacted_value = self.redact(|redactor| redactor.text(value.reveal()));
+        with_masks(&stored) == with_masks(&redacted_value)
     }
 }

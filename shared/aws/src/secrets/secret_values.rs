@@ -11,6 +11,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cdkd_core::Result;
 use cdkd_core::name::Region;
 use cdkd_core::scrub::clean::SecretVersions;
 use cdkd_core::secrets::redactor::{KnownSecret, Redactor, fields_beside};
@@ -18,7 +19,6 @@ use cdkd_core::secrets::reference::{self, Reference};
 use cdkd_core::secrets::{attribute_store, dynamic_reference};
 use cdkd_core::template::{Lookup, LookupResult};
 use cdkd_core::value::Secret;
-use cdkd_core::{Error, Result};
 use tokio::sync::OnceCell;
 use zeroize::Zeroizing;
 
@@ -26,7 +26,7 @@ use crate::clients::failure::Failure;
 use crate::clients::secrets_manager::SecretsManager;
 use crate::clients::ssm::ParameterStore;
 use crate::secrets::plaintext::Plaintext;
-use crate::secrets::{not_read, part};
+use crate::secrets::{json_key_value, read_error};
 use crate::tasks::try_concurrently;
 use crate::{Aws, Invocation};
 
@@ -42,11 +42,58 @@ struct SecretLocation {
     id: String,
 }
 
+/// What a dynamic reference points to.
+struct ReferenceTarget {
+    location: SecretLocation,
+    /// The key whose value is used, if the secret is a JSON object.
+    json_key: Option<String>,
+}
+
+/// A secret whose history has been read.
+struct ReadSecret<'s> {
+    secret: &'s Secret,
+    json_key: Option<String>,
+    history: Rc<OnceCell<History>>,
+}
+
 /// The values of one secret or parameter.
 struct History {
     values: Vec<VersionValue>,
     /// Whether the values are secrets. Those of a parameter that is no `SecureString` are not (requirement S3).
     is_secret: bool,
+}
+
+impl History {
+    /// Returns what the reference `secret` stood for in each version, except empty values.
+    fn referenced_values(&self, secret: &Secret, json_key: Option<&str>) -> Vec<SearchedValue> {
+        let mut searched = Vec::new();
+        for value in &self.values {
+            let plain = match json_key {
+                None => value.plain.reveal().to_owned(),
+                // An old version may lack the key.
+                Some(json_key) => {
+                    json_key_value(value.plain.reveal(), json_key, &secret.token).unwrap_or_default()
+                }
+            };
+            if !plain.is_empty() {
+                let plain = Zeroizing::new(plain);
+                searched.push(SearchedValue { secret: secret.clone(), plain, is_newest: Some(value.newest) });
+            }
+        }
+        searched
+    }
+
+    /// If the reference `secret` names one field of a JSON secret, returns the other fields of each version. They are
+    /// searched for too.
+    fn other_fields(&self, secret: &Secret) -> Vec<SearchedValue> {
+        let mut fields = Vec::new();
+        for value in &self.values {
+            for (field, plain) in fields_beside(secret, value.plain.reveal()) {
+                fields.push(SearchedValue { secret: field, plain, is_newest: Some(value.newest) });
+            }
+        }
+        fields
+    }
 }
 
 /// One version of a secret or parameter.
@@ -104,61 +151,33 @@ impl SecretValues {
         region: &Region,
         generated: &[(Secret, Zeroizing<String>)],
     ) -> Result<SearchedSecrets> {
-        let reads = secrets.iter().map(|secret| async move {
-            let Some((location, json_key)) = locate(secret, region)? else { return Ok(None) };
-            let history_cell = Rc::clone(self.histories.borrow_mut().entry(location.clone()).or_default());
-            history_cell.get_or_try_init(|| self.read_history(&location, &secret.token)).await?;
-            Ok::<_, Error>(Some((secret, history_cell, json_key)))
-        });
-        let located_secrets = try_concurrently(CONCURRENT_READS, reads).await?;
+        let reads = secrets.iter().map(|secret| self.read_one(secret, region));
+        let read_secrets = try_concurrently(CONCURRENT_READS, reads).await?;
 
         let mut searched: Vec<SearchedValue> = Vec::new();
-        // If a reference names one field of a JSON secret, the other fields are searched for too.
         let mut other_fields = Vec::new();
         let mut lost = BTreeSet::new();
         let mut versions = BTreeSet::new();
-        for (secret, history_cell, json_key) in located_secrets.into_iter().flatten() {
-            let Some(history) = history_cell.get() else { continue };
-            let version_ids = history.values.iter().map(|value| value.version.clone()).collect();
-            versions.insert(SecretVersions::new(secret, region, history.is_secret.then_some(version_ids)));
+        for read in read_secrets.into_iter().flatten() {
+            let secret = read.secret;
+            let Some(history) = read.history.get() else { continue };
             if !history.is_secret {
+                // An ordinary parameter has no versions to search for.
+                versions.insert(SecretVersions::new(secret, region, None));
                 continue;
             }
+            let version_ids = history.values.iter().map(|value| value.version.clone()).collect();
+            versions.insert(SecretVersions::new(secret, region, Some(version_ids)));
 
-            let count_before = searched.len();
-            for value in &history.values {
-                let is_newest = Some(value.newest);
-                for (field, plain) in fields_beside(secret, value.plain.reveal()) {
-                    other_fields.push(SearchedValue { secret: field, plain, is_newest });
-                }
-
-                let plain = match &json_key {
-                    None => value.plain.reveal().to_owned(),
-                    // An old version may lack the key.
-                    Some(json_key) => part(value.plain.reveal(), json_key, &secret.token).unwrap_or_default(),
-                };
-                if !plain.is_empty() {
-                    searched.push(SearchedValue {
-                        secret: secret.clone(),
-                        plain: Zeroizing::new(plain),
-                        is_newest,
-                    });
-                }
-            }
-
-            // No version has yielded a value, so the secret cannot be searched for.
-            if searched.len() == count_before {
+            other_fields.extend(history.other_fields(secret));
+            let values = history.referenced_values(secret, read.json_key.as_deref());
+            if values.is_empty() {
                 lost.insert(secret.clone());
             }
+            searched.extend(values);
         }
 
-        // Current values come first, so that a field which a rotation has left unchanged is reported as current.
-        other_fields.sort_by_key(|field| field.is_newest != Some(true));
-        for field in other_fields {
-            if searched.iter().all(|value| value.plain != field.plain) {
-                searched.push(field);
-            }
-        }
+        add_distinct_fields(&mut searched, other_fields);
         for (secret, plain) in generated {
             searched.push(SearchedValue { secret: secret.clone(), plain: plain.clone(), is_newest: None });
         }
@@ -170,23 +189,38 @@ impl SecretValues {
         Ok(SearchedSecrets { redactor, lost, versions: versions.into_iter().collect(), newest })
     }
 
+    /// Reads the history of a secret, unless it is cached. Returns `None` if the secret is not to be searched for.
+    async fn read_one<'s>(&self, secret: &'s Secret, region: &Region) -> Result<Option<ReadSecret<'s>>> {
+        let Some(ReferenceTarget { location, json_key }) = locate(secret, region)? else { return Ok(None) };
+        let history = Rc::clone(self.histories.borrow_mut().entry(location.clone()).or_default());
+        history.get_or_try_init(|| self.read_history(&location, &secret.token)).await?;
+        Ok(Some(ReadSecret { secret, json_key, history }))
+    }
+
     /// Answers the lookups of `{{resolve:ssm:…}}` references that the evaluation of a template has asked for. The parameters must have
     /// been read before.
     pub fn looked_up(&self, asked: &BTreeSet<Lookup>, region: &Region) -> Vec<(Lookup, LookupResult)> {
+        let mut answers = Vec::new();
+        for lookup in asked {
+            if let Lookup::Token(token) = lookup
+                && let Some(answer) = self.current_value(&Secret::own(token), region)
+            {
+                answers.push((lookup.clone(), answer));
+            }
+        }
+        answers
+    }
+
+    /// Returns the current value of a parameter whose history has been read. The value of a `SecureString` is withheld.
+    fn current_value(&self, parameter: &Secret, region: &Region) -> Option<LookupResult> {
+        let Ok(Some(target)) = locate(parameter, region) else { return None };
         let histories = self.histories.borrow();
-        let answer_lookup = |lookup: &Lookup| {
-            let Lookup::Token(token) = lookup else { return None };
-            let (location, _) = locate(&Secret::own(token), region).ok()??;
-            let history = histories.get(&location)?.get()?;
-            let newest = history.values.iter().find(|value| value.newest)?;
-            let response = if history.is_secret {
-                LookupResult::Secret
-            } else {
-                LookupResult::Text(newest.plain.reveal().to_owned())
-            };
-            Some((lookup.clone(), response))
-        };
-        asked.iter().filter_map(answer_lookup).collect()
+        let history = histories.get(&target.location)?.get()?;
+        let newest = history.values.iter().find(|value| value.newest)?;
+        if history.is_secret {
+            return Some(LookupResult::Secret);
+        }
+        Some(LookupResult::Text(newest.plain.reveal().to_owned()))
     }
 
     /// Whether a secret has a version whose value was not searched for. Returns `true` if that cannot be determined, so that the
@@ -196,11 +230,12 @@ impl SecretValues {
         let Some(versions) = &searched_versions.versions else { return false };
         let secret = searched_versions.secret();
         let Ok(region) = searched_versions.region.parse::<Region>() else { return true };
-        let Ok(Some((location, _))) = locate(&secret, &region) else { return true };
+        let Ok(Some(ReferenceTarget { location, .. })) = locate(&secret, &region) else { return true };
 
         let current_versions = if location.is_parameter {
             let client = ParameterStore::new(&self.aws.config, &location.region);
-            client.get(&location.id, false).await.map(|parameter| vec![parameter.version.to_string()])
+            let decrypt = false;
+            client.get(&location.id, decrypt).await.map(|parameter| vec![parameter.version.to_string()])
         } else {
             SecretsManager::new(&self.aws.config, &location.region).staged_versions(&location.id).await
         };
@@ -221,7 +256,7 @@ impl SecretValues {
             Ok(history) => Ok(history),
             // The values of a deleted secret are lost. The template still shows where they were used.
             Err(failure) if is_missing(&failure) => Ok(History { values: Vec::new(), is_secret: true }),
-            Err(failure) => Err(not_read(failure, token, &location.region)),
+            Err(failure) => Err(read_error(failure, token, &location.region)),
         }
     }
 
@@ -268,21 +303,34 @@ impl SecretValues {
     }
 }
 
+/// Adds the fields whose values are not searched for yet.
+fn add_distinct_fields(searched: &mut Vec<SearchedValue>, mut fields: Vec<SearchedValue>) {
+    // Current values come first, so that a field which a rotation has left unchanged is reported as current.
+    fields.sort_by_key(|field| field.is_newest != Some(true));
+    for field in fields {
+        if searched.iter().all(|value| value.plain != field.plain) {
+            searched.push(field);
+        }
+    }
+}
+
 /// Whether a failure says that a secret, a parameter or a version does not exist, or that it is marked for deletion.
 fn is_missing(failure: &Failure) -> bool {
     ["ResourceNotFoundException", "ParameterNotFound", "InvalidRequestException"]
         .contains(&failure.code.as_str())
 }
 
-/// Returns where a secret is, and the key that the reference names. Returns `None` for a secret without a reference.
-fn locate(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Option<String>)>> {
+/// Returns what the reference of a secret points to. Returns `None` if it has no valid reference, or is not to be searched for.
+fn locate(secret: &Secret, region: &Region) -> Result<Option<ReferenceTarget>> {
     let tokens = dynamic_reference::find_all(&secret.token);
     let Some(token) = tokens.first() else { return Ok(None) };
-    // A `minted` secret was generated by a resource, and has no location. Of the values in an attribute store (a secret with the attributes
-    // of a custom resource), only credentials are searched for. The others may be harmless, and the handler may return them again.
-    if secret.minted.is_some()
-        || attribute_store::is_kept(secret) && !attribute_store::is_kept_credential(secret)
-    {
+    // A `minted` secret was generated by a resource, and has no location.
+    if secret.minted.is_some() {
+        return Ok(None);
+    }
+    // An attribute store is a secret with the attributes of a custom resource. Of its values, only credentials are
+    // searched for. The others may be harmless, and the handler may return them again.
+    if attribute_store::is_kept(secret) && !attribute_store::is_kept_credential(secret) {
         return Ok(None);
     }
 
@@ -291,18 +339,32 @@ fn locate(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Op
     // A plan may have a reference whose secret name is `(known after …)`. That was never resolved either, and AWS
     // would refuse the name.
     let (Reference::SecretsManager { id: name, .. } | Reference::Parameter { name, .. }) = &reference;
-    if !name.trim().chars().all(|letter| letter.is_ascii_alphanumeric() || "/_+=.@-!:".contains(letter)) {
+    if !name.trim().chars().all(is_allowed_in_name) {
         return Ok(None);
     }
 
-    let default_region = secret.region.as_deref().map_or_else(|| Ok(region.clone()), str::parse)?;
-    let region = reference.home().map_or(Ok(default_region), |home| home.region.parse())?;
+    let default_region: Region = match &secret.region {
+        Some(region_of_secret) => region_of_secret.parse()?,
+        None => region.clone(),
+    };
+    // An ARN names its own region.
+    let region: Region = match reference.home() {
+        Some(home) => home.region.parse()?,
+        None => default_region,
+    };
     Ok(Some(match reference {
-        Reference::SecretsManager { id, key, .. } => {
-            (SecretLocation { region, is_parameter: false, id: id.to_owned() }, key.map(str::to_owned))
-        }
-        Reference::Parameter { name, .. } => {
-            (SecretLocation { region, is_parameter: true, id: name.to_owned() }, None)
-        }
+        Reference::SecretsManager { id, key, .. } => ReferenceTarget {
+            location: SecretLocation { region, is_parameter: false, id: id.to_owned() },
+            json_key: key.map(str::to_owned),
+        },
+        Reference::Parameter { name, .. } => ReferenceTarget {
+            location: SecretLocation { region, is_parameter: true, id: name.to_owned() },
+            json_key: None,
+        },
     }))
+}
+
+/// Whether a character can occur in the name or ARN of a secret or parameter.
+fn is_allowed_in_name(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "/_+=.@-!:".contains(character)
 }
