@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
+use cdkd_core::assembly::manifests::tree::Assembly;
 use cdkd_core::assembly::stacks::select::find_stacks;
 use cdkd_core::assets::mode::CDK_JSON;
 use cdkd_core::name::StackName;
@@ -22,8 +23,7 @@ use crate::screen::terminal::Terminal;
 pub enum Names<'n> {
     /// The command needs an app, and the first argument may be its path.
     AppOrStacks(&'n [String]),
-    /// The command works on deployed stacks and needs no app, so it prefers to read valid stack names as stacks. The first word can be an
-    /// app only if some word is not a valid stack name, or if several words come with `--app`, `--context` or `--output`.
+    /// The command works on deployed stacks and needs no app, so it prefers to read its arguments as stacks.
     Deployed(&'n [String]),
     /// No argument can be an app.
     OnlyStacks(&'n [String]),
@@ -44,17 +44,8 @@ impl AppArgument {
 /// Splits off the first argument if it is the path of an app or of an assembly.
 pub fn split(names: &Names<'_>, config: &Config) -> Result<AppArgument> {
     let (Names::AppOrStacks(words) | Names::Deployed(words) | Names::OnlyStacks(words)) = *names;
-    let may_have_app = match names {
-        Names::AppOrStacks(_) => true,
-        Names::Deployed(_) => {
-            let has_app_options = config.app_options != AppOptions::default();
-            (words.len() > 1 && has_app_options) || !words.iter().all(|word| is_stack_name(word))
-        }
-        Names::OnlyStacks(_) => false,
-    };
-
     if let Some((first, stacks)) = words.split_first()
-        && may_have_app
+        && may_begin_with_app(names, config)
         && is_path_of_app(first, config)?
     {
         return Ok(AppArgument { path: Some(first.into()), stacks: stacks.to_vec() });
@@ -62,8 +53,19 @@ pub fn split(names: &Names<'_>, config: &Config) -> Result<AppArgument> {
     Ok(AppArgument { path: None, stacks: words.to_vec() })
 }
 
-fn is_stack_name(word: &str) -> bool {
-    word.parse::<StackName>().is_ok()
+fn may_begin_with_app(names: &Names<'_>, config: &Config) -> bool {
+    match *names {
+        Names::AppOrStacks(_) => true,
+        Names::OnlyStacks(_) => false,
+        Names::Deployed(words) => {
+            // `--app`, `--context` and `--output` suggest an app. Even so, a single valid stack name is read as a stack.
+            let has_app_options = config.app_options != AppOptions::default();
+            if has_app_options && words.len() > 1 {
+                return true;
+            }
+            words.iter().any(|word| word.parse::<StackName>().is_err())
+        }
+    }
 }
 
 /// Whether a word is the path of an app or assembly. If it is also the name of a stack of the current app, the stack wins.
@@ -72,8 +74,8 @@ fn is_path_of_app(word: &str, config: &Config) -> Result<bool> {
     refuse_template(path)?;
 
     let has_current_app = is_app(Path::new(".")) || config.app_options.app.is_some();
-    // The word cannot be a stack of the current app if there is no such app, or if the word looks like a path.
-    if !has_current_app || word.contains(['.', '/']) {
+    let may_be_stack = has_current_app && !word.contains(['.', '/']);
+    if !may_be_stack {
         return Ok(is_app(path) || is_assembly(path));
     }
     if is_app(path) {
@@ -86,11 +88,7 @@ fn is_path_of_app(word: &str, config: &Config) -> Result<bool> {
 
 /// Whether the app in the current folder has a stack of this name. This has to run the app.
 fn is_stack_of_this_app(name: &str, config: &Config) -> Result<bool> {
-    let stacks = App::find(None, &[], &config.app_options).and_then(|mut app| {
-        app.list(None, config, &Terminal::new(config))?;
-        app.all_stacks()
-    });
-    let stacks = stacks.map_err(|error| {
+    let stacks = list_current_app(config).map_err(|error| {
         error.hint(format!(
             "`{name}` is also a folder with another CDK app, so cdkd first checks whether the current app has a stack of that \
              name. Fix the current app, or write `./{name}` for the folder"
@@ -99,20 +97,30 @@ fn is_stack_of_this_app(name: &str, config: &Config) -> Result<bool> {
     Ok(!find_stacks(&stacks, name).is_empty())
 }
 
+fn list_current_app(config: &Config) -> Result<Assembly> {
+    let mut app = App::find(None, &[], &config.app_options)?;
+    app.list(None, config, &Terminal::new(config))?;
+    app.all_stacks()
+}
+
+/// Whether a path is a folder with a manifest, or a zip.
 pub fn is_assembly(path: &Path) -> bool {
-    path.join("manifest.json").is_file()
-        || path.is_file() && path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("zip"))
+    let has_zip_extension = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("zip"));
+    path.join("manifest.json").is_file() || (has_zip_extension && path.is_file())
 }
 
 /// Fails if the path is a plain CloudFormation template, with a hint that says how to deploy it.
 fn refuse_template(path: &Path) -> Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-    let is_template =
+    let has_template_extension =
         ["json", "yaml", "yml", "template"].iter().any(|template_extension| extension == *template_extension);
-    if !is_template || !path.is_file() || [CDK_JSON, "manifest.json"].contains(&name.as_ref()) {
+    let is_file_of_cdk = [CDK_JSON, "manifest.json"].contains(&name.as_ref());
+    let is_template = has_template_extension && !is_file_of_cdk && path.is_file();
+    if !is_template {
         return Ok(());
     }
+
     let stack = json!({
         "type": "aws:cloudformation:stack",
         "environment": "aws://unknown-account/unknown-region",

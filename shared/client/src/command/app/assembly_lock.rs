@@ -13,8 +13,11 @@ use cdkd_core::Code;
 
 const WRITE_LOCK_FILE: &str = "synth.lock";
 
-/// A lock, with the path of its file if one could be written. Dropping the value removes the file.
-pub struct AssemblyLock(Option<PathBuf>);
+/// Dropping the lock removes its file.
+pub struct AssemblyLock {
+    /// `None` if the file could not be written.
+    file: Option<PathBuf>,
+}
 
 impl AssemblyLock {
     /// Locks the folder of an assembly. Fails while another process synthesizes into it.
@@ -22,20 +25,21 @@ impl AssemblyLock {
         let process_id = std::process::id();
         let file = folder.join(format!("read.{process_id}.1.lock"));
         // A zip or a read-only folder gets no lock. The upload still notices if a file changes.
-        let lock = Self(fs::write(&file, process_id.to_string()).is_ok().then_some(file));
+        let is_written = fs::write(&file, process_id.to_string()).is_ok();
+        let lock = Self { file: is_written.then_some(file) };
 
         // The read lock is written before this check, so a writer that starts now either sees the read lock, or is seen here. This command
         // never reads while it writes, so a write lock with its own process id is a stale one that could not be removed.
-        match running_owner(&folder.join(WRITE_LOCK_FILE)).filter(|writer| *writer != process_id) {
-            Some(writer) => {
-                let message =
-                    format!("another command (process {writer}) is synthesizing into `{}`", folder.display());
-                Err(Error::with_code(Code::FileUnusable, message).hint(
-                    "try again when that command has finished, or synthesize into another folder with `--output`",
-                ))
-            }
-            None => Ok(lock),
+        if let Some(writer) = running_owner(&folder.join(WRITE_LOCK_FILE))
+            && writer != process_id
+        {
+            let message =
+                format!("another command (process {writer}) is synthesizing into `{}`", folder.display());
+            return Err(Error::with_code(Code::FileUnusable, message).hint(
+                "try again when that command has finished, or synthesize into another folder with `--output`",
+            ));
         }
+        Ok(lock)
     }
 
     /// Locks the folder for a synthesis. Returns `None` if another process may be using it. The caller then runs the CDK CLI, which reports
@@ -44,7 +48,7 @@ impl AssemblyLock {
         let path = folder.join(WRITE_LOCK_FILE);
         fs::create_dir_all(folder).ok()?;
         let mut file = fs::File::create_new(&path).ok()?;
-        let lock = Self(Some(path));
+        let lock = Self { file: Some(path) };
         write!(file, "{}", std::process::id()).ok()?;
 
         for entry in fs::read_dir(folder).ok()?.flatten() {
@@ -62,16 +66,20 @@ impl AssemblyLock {
 /// In a container, each job gets the same process ids. So a stale lock may contain the id of this command, or an id that one of its threads
 /// or children is about to get, and would then look valid again.
 pub fn remove_stale(folder: &Path) {
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let is_stale = |process_id: u32| process_id == std::process::id() || !is_running(process_id);
-        if is_assembly_lock(&entry.file_name().to_string_lossy())
-            && owner(&entry.path()).is_some_and(is_stale)
-        {
+    let Ok(entries) = fs::read_dir(folder) else { return };
+    for entry in entries.flatten() {
+        if is_assembly_lock(&entry.file_name().to_string_lossy()) && is_stale(&entry.path()) {
             let _may_be_read_only = fs::remove_file(entry.path());
         }
     }
 }
 
+fn is_stale(lock_file: &Path) -> bool {
+    let Some(process_id) = owner(lock_file) else { return false };
+    process_id == std::process::id() || !is_running(process_id)
+}
+
+/// Returns the process id in a lock file.
 fn owner(lock_file: &Path) -> Option<u32> {
     fs::read_to_string(lock_file).ok()?.trim().parse().ok()
 }
@@ -82,7 +90,7 @@ fn running_owner(lock_file: &Path) -> Option<u32> {
 
 impl Drop for AssemblyLock {
     fn drop(&mut self) {
-        if let Some(file) = &self.0 {
+        if let Some(file) = &self.file {
             let _may_be_gone = fs::remove_file(file);
         }
     }

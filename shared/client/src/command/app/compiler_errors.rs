@@ -20,11 +20,18 @@ pub struct CompilerErrors {
 
 impl CompilerErrors {
     pub fn add(&mut self, line: &str) {
-        let words = line.trim();
-        self.is_in_list &= line.starts_with(char::is_whitespace) && !is_library_noise(words);
-        if self.lines.len() < MAX_LINES && (self.is_in_list || is_about_error(words)) {
-            self.lines.push(words.to_owned());
-            self.is_in_list |= words.ends_with(':');
+        let text = line.trim();
+        let is_indented = line.starts_with(char::is_whitespace);
+        if !is_indented || is_library_noise(text) {
+            self.is_in_list = false;
+        }
+
+        let is_relevant = self.is_in_list || is_about_error(text);
+        if is_relevant && self.lines.len() < MAX_LINES {
+            self.lines.push(text.to_owned());
+            if text.ends_with(':') {
+                self.is_in_list = true;
+            }
         }
     }
 
@@ -53,26 +60,29 @@ fn is_about_error(line: &str) -> bool {
         return false;
     }
 
-    let names_error = |word: &str| {
-        let word = word.trim_matches(['[', ']', ':']).to_lowercase();
-        word.ends_with("error") || word.ends_with("exception")
-    };
+    let has_error_word_near_start = line.split_whitespace().take(6).any(is_error_word);
     // CDK puts the name of an error between guillemets.
-    line.split_whitespace().take(6).any(names_error)
-        || line.trim_start_matches('[').starts_with('«')
-        || begins_with_source_location(line)
+    let is_error_of_cdk = line.trim_start_matches('[').starts_with('«');
+    has_error_word_near_start || is_error_of_cdk || begins_with_source_location(line)
 }
 
-/// Whether a line begins with a source location, such as `main.go:12`, as Go, Node.js and Python print it.
+/// Whether a word is one such as `error`, `[ERROR]`, `NameError:` or `Exception`.
+fn is_error_word(word: &str) -> bool {
+    let word = word.trim_matches(['[', ']', ':']).to_lowercase();
+    word.ends_with("error") || word.ends_with("exception")
+}
+
+/// Whether a line begins with a source location: `File "app.py"` in Python, or `main.go:12` in Go and Node.js.
 fn begins_with_source_location(line: &str) -> bool {
+    if line.starts_with("File \"") {
+        return true;
+    }
+
     let first_word = line.split(' ').next().unwrap_or_default();
-    let is_file_and_line = first_word.split_once(':').is_some_and(|(file, rest)| {
-        let has_extension = file
-            .rsplit_once('.')
-            .is_some_and(|(_, end)| end.starts_with(|letter: char| letter.is_ascii_lowercase()));
-        has_extension && rest.starts_with(|letter: char| letter.is_ascii_digit())
-    });
-    is_file_and_line || line.starts_with("File \"")
+    let Some((file, line_number)) = first_word.split_once(':') else { return false };
+    let Some((_, extension)) = file.rsplit_once('.') else { return false };
+    extension.starts_with(|letter: char| letter.is_ascii_lowercase())
+        && line_number.starts_with(|letter: char| letter.is_ascii_digit())
 }
 
 #[cfg(test)]

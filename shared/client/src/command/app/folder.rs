@@ -27,14 +27,15 @@ pub fn for_assembly(assembly: &Path) -> Option<PathBuf> {
 
     // The output of an app may lie outside of its folder, or be a link to another disk.
     let absolute_assembly = absolute(assembly).ok()?;
-    let candidates = parent.ancestors().chain(absolute_assembly.ancestors().skip(1)).chain([Path::new(".")]);
+    let folders_above_link = absolute_assembly.ancestors().skip(1);
+    let candidates = parent.ancestors().chain(folders_above_link).chain([Path::new(".")]);
     for candidate in candidates {
         let Ok(app_folder) = canonicalize(candidate) else { continue };
-        if is_app(&app_folder)
-            && outputs_of(&app_folder)
-                .iter()
-                .any(|output| is_output(&canonical_assembly, &app_folder, output))
-        {
+        if !is_app(&app_folder) {
+            continue;
+        }
+        let outputs = outputs_of(&app_folder);
+        if outputs.iter().any(|output| is_output(&canonical_assembly, &app_folder, output)) {
             return Some(app_folder);
         }
     }
@@ -47,10 +48,11 @@ fn is_output(assembly: &Path, app_folder: &Path, output: &Path) -> bool {
         return true;
     }
 
-    let Some(folder) = assembly.parent() else { return false };
-    assembly.is_file()
-        && folder.starts_with(app_folder)
-        && output.parent().and_then(|parent| canonicalize(parent).ok()).as_deref() == Some(folder)
+    let (Some(assembly_parent), Some(output_parent)) = (assembly.parent(), output.parent()) else {
+        return false;
+    };
+    let is_zip_in_app = assembly.is_file() && assembly_parent.starts_with(app_folder);
+    is_zip_in_app && canonicalize(output_parent).is_ok_and(|path| path == assembly_parent)
 }
 
 /// Returns the paths at which the settings of an app expect its assembly. Returns none if the settings cannot be read.
@@ -59,14 +61,12 @@ fn outputs_of(app_folder: &Path) -> Vec<PathBuf> {
     let output = settings.text("output").ok().flatten().unwrap_or_else(|| DEFAULT_OUTPUT.to_owned());
     let mut outputs = vec![app_folder.join(output)];
     // The setting `app` is usually a command, but may be the path of an assembly.
-    outputs.extend(
-        settings
-            .app()
-            .ok()
-            .flatten()
-            .map(|app_setting| app_folder.join(app_setting))
-            .filter(|path| path.exists()),
-    );
+    if let Ok(Some(app_setting)) = settings.app() {
+        let path = app_folder.join(app_setting);
+        if path.exists() {
+            outputs.push(path);
+        }
+    }
     outputs
 }
 

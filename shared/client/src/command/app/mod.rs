@@ -83,30 +83,44 @@ pub struct App {
 impl App {
     /// Finds the app or the assembly at a path, or else that in the current folder.
     pub fn find(path: Option<&Path>, stacks: &[String], options: &AppOptions) -> Result<Self> {
-        let path_is_assembly = path.is_some_and(|path| !is_app(path));
+        let is_given_assembly = path.is_some_and(|path| !is_app(path));
         let path = path.unwrap_or(Path::new(".")).to_owned();
         let stacks = stacks.to_vec();
         let options = options.clone();
 
-        // An app that has to be run returns early. The rest of the function is about an assembly that exists already.
-        let assembly = match &options.app {
-            Some(_) if path_is_assembly => return Err(conflict("`--app`", &path)),
-            Some(app) if is_assembly(app.as_ref()) => PathBuf::from(app),
-            None if !is_app(&path) && is_assembly(&path) => path,
-            None if !is_app(&path) => {
-                let message = "the current folder has neither a `cdk.json` nor a cloud assembly";
-                return Err(Error::with_code(Code::AppNotFound, message)
-                    .hint("change to the folder of the app, or name that folder as the first argument"));
+        // `--app` is either the path of an assembly, or the command that runs the app.
+        if let Some(app_flag) = &options.app {
+            if is_given_assembly {
+                return Err(conflict_with_assembly("`--app`", &path));
             }
-            _ => return Self::from_source(path, stacks, options),
-        };
+            if is_assembly(Path::new(app_flag)) {
+                let assembly = PathBuf::from(app_flag);
+                return Self::from_assembly(assembly, stacks, options);
+            }
+            return Self::from_source(path, stacks, options);
+        }
 
+        if is_app(&path) {
+            return Self::from_source(path, stacks, options);
+        }
+        if is_assembly(&path) {
+            return Self::from_assembly(path, stacks, options);
+        }
+        let message = "the current folder has neither a `cdk.json` nor a cloud assembly";
+        Err(Error::with_code(Code::AppNotFound, message)
+            .hint("change to the folder of the app, or name that folder as the first argument"))
+    }
+
+    /// Describes an assembly that exists already, with the settings of its app if that can be found.
+    fn from_assembly(assembly: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
+        // The assembly of a stage stands for the outermost assembly, with the stage's stacks selected.
         let stage = Stage::from_folder(&assembly);
         let is_whole_stage = stage.is_some() && stacks.is_empty();
         let (assembly, stacks) = match stage {
             Some(stage) => (stage.assembly.clone(), stage.select(&stacks)?),
             None => (assembly, stacks),
         };
+
         let folder = folder::for_assembly(&assembly);
         let settings = Settings::read_folder(folder.as_deref().unwrap_or(Path::new(".")))?;
         let has_own_settings = folder.is_some();
@@ -123,32 +137,17 @@ impl App {
         })
     }
 
-    /// Returns the name of the app in its `cdk.json`.
-    pub fn name(&self) -> Result<Option<String>> {
-        if self.has_own_settings { self.settings.app_name() } else { Ok(None) }
-    }
-
-    /// Returns the commit that is checked out where the app is, if Git tracks its `cdk.json`.
-    pub fn commit(&self) -> Option<String> {
-        let git = |arguments: &[&str]| {
-            let folder = Path::new(".").join(&self.settings.folder);
-            let git_output =
-                std::process::Command::new("git").args(arguments).current_dir(folder).output().ok()?;
-            git_output.status.success().then(|| String::from_utf8_lossy(&git_output.stdout).trim().to_owned())
-        };
-        // The second revision only makes the command fail if the commit has no `cdk.json` here. The first line is the commit.
-        git(&["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])?.lines().next().map(str::to_owned)
-    }
-
     /// Describes the app in a folder with a `cdk.json`, and works out where its assembly is written.
     fn from_source(source: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
         let settings = Settings::read_folder(&source)?;
+
         // The CDK CLI synthesizes nothing if the setting `app` is the path of an assembly.
-        let app_setting_as_path =
-            if options.app.is_none() { settings.app()?.map(|app| source.join(app)) } else { None };
-        if let Some(assembly) = app_setting_as_path.filter(|path| is_assembly(path)) {
+        if options.app.is_none()
+            && let Some(app_setting) = settings.app()?
+            && is_assembly(&source.join(&app_setting))
+        {
             return Ok(Self {
-                assembly,
+                assembly: source.join(app_setting),
                 source: None,
                 settings,
                 stacks,
@@ -187,9 +186,32 @@ impl App {
         })
     }
 
+    /// Returns the name of the app in its `cdk.json`.
+    pub fn name(&self) -> Result<Option<String>> {
+        if self.has_own_settings { self.settings.app_name() } else { Ok(None) }
+    }
+
+    /// Returns the commit that is checked out where the app is, if Git tracks its `cdk.json`.
+    pub fn commit(&self) -> Option<String> {
+        // The second revision only makes the command fail if the commit has no `cdk.json` here.
+        let git_output = std::process::Command::new("git")
+            .args(["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])
+            .current_dir(Path::new(".").join(&self.settings.folder))
+            .output()
+            .ok()?;
+        if !git_output.status.success() {
+            return None;
+        }
+
+        let hashes = String::from_utf8_lossy(&git_output.stdout);
+        let commit = hashes.trim().lines().next()?;
+        Some(commit.to_owned())
+    }
+
     /// Whether the `cdk.json` of the app says that its assets stay in the storage of `cdk bootstrap`.
     pub fn uses_cdk_bootstrap_assets(&self) -> Result<bool> {
-        Ok(opted_out(None, std::fs::read(self.settings.folder.join(CDK_JSON)).ok().as_deref())?)
+        let cdk_json = std::fs::read(self.settings.folder.join(CDK_JSON)).ok();
+        Ok(opted_out(None, cdk_json.as_deref())?)
     }
 
     /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing. Afterwards,
@@ -198,36 +220,50 @@ impl App {
         let Some(source) = &self.source else { return Ok(()) };
         terminal.keeping_results_apart().note(&format!("synthesizing {}", source.display()));
 
-        let run_listing = |app: &Self| {
-            Runner { app, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
-        };
         let with_usual_folder = self.clone();
         let last_synthesis = self.synthesized_at();
 
         // An assembly without bundled assets cannot be deployed, so it must not overwrite one that can.
-        let folder = private::temporary_folder("cdkd-list-")?;
-        self.assembly = self.temporary.insert(Arc::new(folder)).path().join(DEFAULT_OUTPUT);
-        // An app that is given an absolute output folder may change its working directory, so the new folder has to be absolute too.
-        self.output = self.output.take().filter(|output| output.is_absolute()).map(|_| self.assembly.clone());
-        let listing_result = run_listing(self);
+        self.use_temporary_folder()?;
+        let listing_result = self.run_listing(client, config);
 
         // An app with a hard-coded `outdir` ignores the temporary folder, so it runs again with its usual one.
         if listing_result.is_err() && with_usual_folder.synthesized_at() != last_synthesis {
             *self = with_usual_folder;
             assembly_lock::remove_stale(&self.assembly);
-            return run_listing(self);
+            return self.run_listing(client, config);
         }
         listing_result
+    }
+
+    /// Makes the next synthesis write its assembly into a temporary folder.
+    fn use_temporary_folder(&mut self) -> Result<()> {
+        let folder = private::temporary_folder("cdkd-list-")?;
+        self.assembly = folder.path().join(DEFAULT_OUTPUT);
+        self.temporary = Some(Arc::new(folder));
+
+        // An app that is given an absolute output folder may change its working directory, so the new folder has to be absolute too.
+        let was_absolute = self.output.as_deref().is_some_and(Path::is_absolute);
+        self.output = if was_absolute { Some(self.assembly.clone()) } else { None };
+        Ok(())
+    }
+
+    fn run_listing(&self, client: Option<&Client>, config: &Config) -> Result<()> {
+        Runner { app: self, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
     }
 
     /// Returns the `outdir` that the app is given. An app may write it into a file or append it to another path, so it is spelled as the
     /// CDK CLI would spell it. For the same reason, a temporary folder is given as a relative path.
     pub fn outdir(&self) -> PathBuf {
-        let relative = || {
-            let temporary = relative_path(self.source.as_ref()?, self.temporary.as_ref()?.path())?;
-            Some(temporary.join(DEFAULT_OUTPUT))
-        };
-        self.output.clone().or_else(relative).unwrap_or_else(|| self.assembly.clone())
+        if let Some(output) = &self.output {
+            return output.clone();
+        }
+        if let (Some(source), Some(temporary)) = (&self.source, &self.temporary)
+            && let Some(relative_folder) = relative_path(source, temporary.path())
+        {
+            return relative_folder.join(DEFAULT_OUTPUT);
+        }
+        self.assembly.clone()
     }
 
     /// Returns when the manifest of the assembly was written.
@@ -263,7 +299,9 @@ impl App {
 
     /// Reads which stacks the synthesized app has.
     pub fn all_stacks(&self) -> Result<Assembly> {
-        self.stacks_in(self.zip()?.as_deref().map(ZipBytes::new).transpose()?.as_ref())
+        let zip = self.zip()?;
+        let zip = zip.as_deref().map(ZipBytes::new).transpose()?;
+        self.stacks_in(zip.as_ref())
     }
 
     /// Splits a request that includes other accounts into one run for each account. `zip` is the result of [`Self::zip`].
@@ -286,7 +324,8 @@ impl App {
         inspect: impl FnOnce(&Assembly, Documents<'_>) -> T,
     ) -> Result<T> {
         let zip = zip.map(ZipBytes::new).transpose()?;
-        Ok(inspect(&self.stacks_in(zip.as_ref())?, &|path| self.document(zip.as_ref(), path).ok().flatten()))
+        let assembly = self.stacks_in(zip.as_ref())?;
+        Ok(inspect(&assembly, &|path| self.document(zip.as_ref(), path).ok().flatten()))
     }
 
     /// Reads a document of an assembly that is a folder.
@@ -308,7 +347,7 @@ impl App {
 
 /// Reads the manifests of an assembly and of its stages. `document` returns the file at a path, if there is one.
 pub fn read_stacks(document: impl Fn(&str) -> Result<Option<Vec<u8>>>) -> Result<Assembly> {
-    let mut manifests = Vec::new();
+    let mut manifests: Vec<(String, Manifest)> = Vec::new();
     let mut unread_folders = vec![String::new()];
     while let Some(folder) = unread_folders.pop() {
         let path = resolve(&folder, "manifest.json")?;
@@ -317,13 +356,13 @@ pub fn read_stacks(document: impl Fn(&str) -> Result<Option<Vec<u8>>>) -> Result
                 .hint("synthesize the app again, and pass the whole `cdk.out` folder")
         })?;
         let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
-        let stage_folders = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {
-            ArtifactKind::Assembly { folder, .. } => Some(folder.clone()),
-            _ => None,
-        });
-        unread_folders.extend(
-            stage_folders.filter(|stage_folder| manifests.iter().all(|(known, _)| known != stage_folder)),
-        );
+        for artifact in manifest.artifacts.values() {
+            if let ArtifactKind::Assembly { folder: stage_folder, .. } = &artifact.kind
+                && manifests.iter().all(|(read_folder, _)| read_folder != stage_folder)
+            {
+                unread_folders.push(stage_folder.clone());
+            }
+        }
         manifests.push((folder, manifest));
     }
     Ok(Assembly::from_manifests(&manifests.into_iter().collect())?)
@@ -344,7 +383,7 @@ fn relative_path(from: &Path, to: &Path) -> Option<PathBuf> {
     None
 }
 
-fn conflict(argument: &str, assembly: &Path) -> Error {
+fn conflict_with_assembly(argument: &str, assembly: &Path) -> Error {
     let message = format!(
         "{argument} cannot be used with `{}`, which is an already synthesized cloud assembly",
         assembly.display()

@@ -68,29 +68,33 @@ pub fn glob(word: &str) -> Option<GlobMatcher> {
     // Only plain characters, `*`, `?` and lists such as `{a,b}` are accepted.
     let has_only_supported_characters =
         word.chars().all(|letter| letter.is_alphanumeric() || "-_/*?{,}".contains(letter));
-    let are_all_braces_lists = word
-        .split('{')
-        .skip(1)
-        .all(|rest| rest.split_once('}').is_some_and(|(items, _)| items.contains(',')));
+    let are_all_braces_lists = word.split('{').skip(1).all(begins_with_list_items);
     if !has_only_supported_characters || !are_all_braces_lists {
         return None;
     }
-    Some(
-        GlobBuilder::new(word).literal_separator(true).empty_alternates(true).build().ok()?.compile_matcher(),
-    )
+    let glob = GlobBuilder::new(word).literal_separator(true).empty_alternates(true).build().ok()?;
+    Some(glob.compile_matcher())
 }
 
-/// Returns the stacks that one word matches. `glob_matches` and `find_stacks` have the simpler rules of the deploy in AWS, whose only
-/// wildcards are `*`, `**` and `?`. `find_stacks` compares the word with stack names, construct paths and artifact ids.
+/// Whether the text after a `{` has a comma before its `}`.
+fn begins_with_list_items(after_brace: &str) -> bool {
+    after_brace.split_once('}').is_some_and(|(items, _)| items.contains(','))
+}
+
+/// Returns the stacks that one word matches.
+///
+/// `glob_matches` and `find_stacks` have the simpler rules of the deploy in AWS, whose only wildcards are `*`, `**` and `?`. `find_stacks`
+/// compares the word with stack names, construct paths and artifact ids.
 fn find(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
-    let glob = glob(word);
-    let by_path = indices(assembly, |stack| {
-        let path = &stack.artifact.display_name;
-        glob.as_ref().map_or_else(|| glob_matches(word, path), |glob| glob.is_match(path))
-    });
+    let by_path = match glob(word) {
+        Some(matcher) => indices(assembly, |stack| matcher.is_match(&stack.artifact.display_name)),
+        None => indices(assembly, |stack| glob_matches(word, &stack.artifact.display_name)),
+    };
 
     let may_be_name = wildcards == Wildcards::AlsoNames || !is_pattern(word);
-    if may_be_name && (by_path.is_empty() || word == "*") {
+    // As a path, `*` would miss the stacks inside stages.
+    let needs_names = by_path.is_empty() || word == "*";
+    if may_be_name && needs_names {
         return find_stacks(assembly, word).into_iter().collect();
     }
     by_path
@@ -143,32 +147,38 @@ pub fn select(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Re
 /// Translates the words into the list `stacks` for the input of a deploy. The deploy has simpler rules for patterns, so a word is passed on
 /// only if both rules select the same stacks. Any other word is replaced by the names of its stacks.
 pub fn for_input(assembly: &Assembly, words: &[String], account: &str) -> Result<Vec<String>> {
-    let name_of = |stack| unambiguous_name(assembly, stack);
-
     if words.iter().any(|word| is_exclusion(word)) {
-        let selected = select(assembly, words, Wildcards::OnlyPaths)?;
-        // Stacks of other accounts are included only if a word is more specific than `*` or `**`.
-        let has_specific_word =
-            words.iter().any(|word| !is_exclusion(word) && !["*", "**"].contains(&word.as_str()));
-        let stacks =
-            stacks_at(assembly, &selected).filter(|stack| has_specific_word || is_in_account(stack, account));
-
-        let names: Vec<String> = stacks.map(name_of).collect();
-        return if names.is_empty() {
-            Err(stack_not_found(assembly, &words.join(" ")).into())
-        } else {
-            Ok(names)
-        };
+        return names_after_exclusions(assembly, words, account);
     }
 
     let mut names = Vec::new();
     for word in words {
         let matched = find(assembly, word, Wildcards::AlsoNames);
-        if matched.iter().eq(&find_stacks(assembly, word)) {
+        let matched_by_deploy = find_stacks(assembly, word);
+        if matched.iter().eq(&matched_by_deploy) {
             names.push(word.clone());
         } else {
-            names.extend(stacks_at(assembly, &matched).map(name_of));
+            names.extend(stacks_at(assembly, &matched).map(|stack| unambiguous_name(assembly, stack)));
         }
+    }
+    Ok(names)
+}
+
+/// Returns the names of the stacks that the words select. The deploy knows no exclusions, so none of the words can be passed on.
+fn names_after_exclusions(assembly: &Assembly, words: &[String], account: &str) -> Result<Vec<String>> {
+    let selected = select(assembly, words, Wildcards::OnlyPaths)?;
+    // Stacks of other accounts are included only if a word is more specific than `*` or `**`.
+    let has_specific_word =
+        words.iter().any(|word| !is_exclusion(word) && !["*", "**"].contains(&word.as_str()));
+
+    let mut names = Vec::new();
+    for stack in stacks_at(assembly, &selected) {
+        if has_specific_word || is_in_account(stack, account) {
+            names.push(unambiguous_name(assembly, stack));
+        }
+    }
+    if names.is_empty() {
+        return Err(stack_not_found(assembly, &words.join(" ")).into());
     }
     Ok(names)
 }

@@ -20,7 +20,7 @@ use crate::screen::show;
 use crate::screen::terminal::Terminal;
 
 /// How long to wait for more output after the child has exited. A daemon that the build has started can keep the pipe open.
-const LAST_MESSAGES: Duration = Duration::from_secs(2);
+const WAIT_FOR_LAST_OUTPUT: Duration = Duration::from_secs(2);
 
 /// Which output streams of the child are relayed: none, only its standard error, or both.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,10 +48,12 @@ impl Route {
 }
 
 /// The start of a tip of the CDK CLI that is dropped, because it only helps people who have typed `cdk synth` themselves.
-const ABOUT_CDK_SYNTH: &str = "Supply a stack id (";
+const CDK_SYNTH_TIP: &str = "Supply a stack id (";
 
 /// The key in the details of an error under which the lines of [`CompilerErrors`] are stored.
 const COMPILER_ERRORS: &str = "compilerErrors";
+
+const SEE_ABOVE: &str = "fix the error in the output above, and run the command again";
 
 /// Runs the CDK CLI to its end. If it fails, the details of the error have the compiler errors from its output, with secrets masked.
 pub fn run(command: Command, relayed: Relayed, route: Route) -> Result<()> {
@@ -61,12 +63,15 @@ pub fn run(command: Command, relayed: Relayed, route: Route) -> Result<()> {
         ended.map_err(|error| Error::with_code(Code::SynthesisFailed, format!("{program}: {error}")))?;
 
     check(status).map_err(|error| {
-        let variables =
-            env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let mut cause = Cause::clone(&error);
-        cause.details.insert(COMPILER_ERRORS.to_owned(), errors.masked(variables).into());
+        cause.details.insert(COMPILER_ERRORS.to_owned(), errors.masked(unicode_variables()).into());
         cause.into()
     })
+}
+
+/// Returns the environment variables whose names and values are valid Unicode.
+fn unicode_variables() -> impl Iterator<Item = (String, String)> {
+    env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
 /// Like [`run`], for a program other than the CDK CLI. `failure` is the error message if the program fails.
@@ -76,9 +81,7 @@ pub fn run_other(command: Command, relayed: Relayed, route: Route, failure: &str
     })
 }
 
-const SEE_ABOVE: &str = "fix the error in the output above, and run the command again";
-
-/// Fails unless the tool has succeeded.
+/// Fails unless `cdk synth` has succeeded.
 pub fn check(status: ExitStatus) -> Result<()> {
     if status.success() {
         return Ok(());
@@ -105,10 +108,12 @@ fn wait_for(
     relayed: Relayed,
     route: Route,
 ) -> io::Result<(ExitStatus, CompilerErrors)> {
-    if relayed == Relayed::Nothing || route == Route::Direct {
-        if relayed == Relayed::Nothing {
-            command.stderr(Stdio::null());
-        } else if relayed == Relayed::Both {
+    if relayed == Relayed::Nothing {
+        command.stderr(Stdio::null());
+        return Ok((command.status()?, CompilerErrors::default()));
+    }
+    if route == Route::Direct {
+        if relayed == Relayed::Both {
             command.stdout(io::stderr());
         }
         return Ok((command.status()?, CompilerErrors::default()));
@@ -128,7 +133,10 @@ fn wait_for(
 }
 
 /// A thread that passes on the lines of a pipe.
-pub struct Messages(mpsc::Receiver<String>);
+pub struct Messages {
+    /// The lines that the thread has printed.
+    printed: mpsc::Receiver<String>,
+}
 
 impl Messages {
     pub fn relay(reader: io::PipeReader) -> Self {
@@ -138,22 +146,22 @@ impl Messages {
             for line in BufReader::new(reader).split(b'\n').map_while(io::Result::ok) {
                 let line = String::from_utf8_lossy(&line).trim_end_matches('\r').replace('\r', "\n");
                 let line = console::strip_ansi_codes(&line);
-                if line.starts_with(ABOUT_CDK_SYNTH) {
+                if line.starts_with(CDK_SYNTH_TIP) {
                     continue;
                 }
                 log.announce(&line);
                 let _nobody_waits = sender.send(line.into_owned());
             }
         });
-        Self(printed)
+        Self { printed }
     }
 
     /// Waits for the last output of a child that has exited, and returns the compiler errors in all of its output.
     pub fn finish(self) -> CompilerErrors {
-        let deadline = Instant::now() + LAST_MESSAGES;
+        let deadline = Instant::now() + WAIT_FOR_LAST_OUTPUT;
         let mut errors = CompilerErrors::default();
-        while let Some(left) = deadline.checked_duration_since(Instant::now())
-            && let Ok(line) = self.0.recv_timeout(left)
+        while let Some(time_left) = deadline.checked_duration_since(Instant::now())
+            && let Ok(line) = self.printed.recv_timeout(time_left)
         {
             errors.add(&line);
         }

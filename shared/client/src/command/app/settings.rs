@@ -46,7 +46,8 @@ impl Settings {
 
     /// Returns a setting if it has the type `T`, and otherwise `None`. The CDK CLI also ignores some malformed settings.
     pub fn get_if_valid<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
-        T::deserialize(self.find(name)?.1).ok()
+        let (_file, value) = self.find(name)?;
+        T::deserialize(value).ok()
     }
 
     /// Returns a setting as text. An empty string and `false` mean "not set", and a number is converted to text.
@@ -83,9 +84,14 @@ impl Settings {
 
     /// Returns a setting with its file. As in the CDK CLI, `null` in the app's file cancels the user's setting.
     fn find(&self, name: &str) -> Option<(&Path, &Value)> {
-        let first_occurrence =
-            self.files.iter().find_map(|(file, settings)| Some((file.as_path(), settings.get(name)?)));
-        first_occurrence.filter(|(_, value)| !value.is_null())
+        for (file, settings) in &self.files {
+            match settings.get(name) {
+                Some(Value::Null) => return None,
+                Some(value) => return Some((file.as_path(), value)),
+                None => {}
+            }
+        }
+        None
     }
 
     /// Returns the tags of all stacks.
@@ -94,9 +100,9 @@ impl Settings {
         let Some((file, Value::Array(list))) = self.find("tags") else { return Ok(tags) };
 
         for tag in list {
-            let (key, value) = as_text(&tag["Key"])
-                .zip(as_text(&tag["Value"]))
-                .ok_or_else(|| unusable(file, &format!("`tags` has to be {TAGS}")))?;
+            let (Some(key), Some(value)) = (as_text(&tag["Key"]), as_text(&tag["Value"])) else {
+                return Err(unusable(file, &format!("`tags` has to be {TAGS}")));
+            };
             tags.insert(key, value);
         }
         Ok(tags)
@@ -122,9 +128,10 @@ pub fn read_json(file: &Path) -> Result<Value> {
 
 /// Writes a file, and creates the folders that it needs.
 pub fn write(file: &Path, content: &str) -> Result<()> {
-    let written =
-        file.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(file, content));
-    written.map_err(|error| unusable(file, &error))
+    if let Some(folder) = file.parent() {
+        std::fs::create_dir_all(folder).map_err(|error| unusable(file, &error))?;
+    }
+    std::fs::write(file, content).map_err(|error| unusable(file, &error))
 }
 
 /// Returns the error for a file or folder that cannot be read, written or understood.

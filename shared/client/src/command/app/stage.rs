@@ -28,12 +28,16 @@ impl Stage {
         let enclosing_assemblies =
             folder.ancestors().skip(1).take_while(|parent| parent.join("manifest.json").is_file());
         let assembly = enclosing_assemblies.last()?;
+
         let mut stacks = read_stacks(|path| Ok(fs::read(assembly.join(path)).ok())).ok()?;
         stacks.stacks.retain(|stack| assembly.join(&stack.folder).starts_with(&folder));
-        (!stacks.stacks.is_empty()).then(|| Self { assembly: assembly.to_owned(), stacks })
+        if stacks.stacks.is_empty() {
+            return None;
+        }
+        Some(Self { assembly: assembly.to_owned(), stacks })
     }
 
-    /// Returns the construct paths of the stage's stacks that match the names and patterns in `words`. No words select all stacks.
+    /// Returns the construct paths of the stage's stacks that match the names and patterns in `words`. If `words` is empty, all match.
     pub fn select(&self, words: &[String]) -> Result<Vec<String>> {
         let selected = patterns::select(&self.stacks, words, Wildcards::AlsoNames)?;
         if selected.is_empty() {

@@ -51,48 +51,80 @@ const IGNORED_FLAGS: &str = "--progress --ec2creds -i --asset-parallelism --asse
 const PASSED_ON_FLAGS: &str = "--notices --telemetry --telemetry-file --version-reporting --path-metadata --asset-metadata --lookups \
     --validation --build --unstable --trace --debug --debug-app --debug-cli --plugin";
 
-/// Rules for particular commands, which override the general lists. Each row has flags, commands, and their treatment.
-const COMMAND_RULES: &[(&str, &str, Use)] = &[
-    ("--yes", "plan list synth publish-assets gc doctor", Use::Ignored),
+struct CommandRule {
+    flags: &'static str,
+    commands: &'static str,
+    treatment: Use,
+}
+
+/// Rules for particular commands, which override the general lists.
+const COMMAND_RULES: &[CommandRule] = &[
+    CommandRule {
+        flags: "--yes",
+        commands: "plan list synth publish-assets gc doctor",
+        treatment: Use::Ignored,
+    },
     // An asset is skipped only if its `ETag` proves that it has the right content.
-    ("--concurrency --force", "publish-assets", Use::Ignored),
-    ("--strict --ignore-errors", "list destroy drift rollback bootstrap gc doctor", Use::Ignored),
-    ("--app --context --output", "bootstrap gc doctor", Use::Ignored),
-    ("--import-existing-resources", "bootstrap", Use::Ignored),
-    (
-        "--validate-bootstrap-version --qualifier --bootstrap-stack-name --confirm",
-        "rollback bootstrap gc",
-        Use::Ignored,
-    ),
-    ("--exclusively --strict --ignore-errors --staging --watch", "synth", Use::PassedOn),
-    ("--force", "rollback", Use::Refused { unless: "false", instead: NOTHING_TO_ORPHAN }),
-    (
-        "--region",
-        "doctor",
-        Use::Refused { unless: "", instead: Text("set the environment variable `AWS_REGION` instead") },
-    ),
-    (
-        "--rollback",
-        "import",
-        Use::Refused { unless: "true", instead: Text("leave it out; a failed import is always rolled back") },
-    ),
-    (
-        "--action --type --rollback-buffer-days --created-buffer-days",
-        "gc",
-        Use::Refused {
+    CommandRule { flags: "--concurrency --force", commands: "publish-assets", treatment: Use::Ignored },
+    CommandRule {
+        flags: "--strict --ignore-errors",
+        commands: "list destroy drift rollback bootstrap gc doctor",
+        treatment: Use::Ignored,
+    },
+    CommandRule {
+        flags: "--app --context --output",
+        commands: "bootstrap gc doctor",
+        treatment: Use::Ignored,
+    },
+    CommandRule { flags: "--import-existing-resources", commands: "bootstrap", treatment: Use::Ignored },
+    CommandRule {
+        flags: "--validate-bootstrap-version --qualifier --bootstrap-stack-name --confirm",
+        commands: "rollback bootstrap gc",
+        treatment: Use::Ignored,
+    },
+    CommandRule {
+        flags: "--exclusively --strict --ignore-errors --staging --watch",
+        commands: "synth",
+        treatment: Use::PassedOn,
+    },
+    CommandRule {
+        flags: "--force",
+        commands: "rollback",
+        treatment: Use::Refused { unless: "false", instead: NOTHING_TO_ORPHAN },
+    },
+    CommandRule {
+        flags: "--region",
+        commands: "doctor",
+        treatment: Use::Refused {
+            unless: "",
+            instead: Text("set the environment variable `AWS_REGION` instead"),
+        },
+    },
+    CommandRule {
+        flags: "--rollback",
+        commands: "import",
+        treatment: Use::Refused {
+            unless: "true",
+            instead: Text("leave it out; a failed import is always rolled back"),
+        },
+    },
+    CommandRule {
+        flags: "--action --type --rollback-buffer-days --created-buffer-days",
+        commands: "gc",
+        treatment: Use::Refused {
             unless: "full all",
             instead: Text(
                 "`gc` deletes unused assets from cdkd's own bucket and repository; use `--dry-run` and `--older-than`",
             ),
         },
-    ),
-    (
-        "--bootstrap-bucket-name --bootstrap-kms-key-id --example-permissions-boundary --custom-permissions-boundary \
+    },
+    CommandRule {
+        flags: "--bootstrap-bucket-name --bootstrap-kms-key-id --example-permissions-boundary --custom-permissions-boundary \
          --apply-permissions-boundary-to-all-roles --bootstrap-customer-key --public-access-block-configuration \
          --deny-external-id --tags --trust --trust-for-lookup --untrust --cloudformation-execution-policies \
          --termination-protection --show-template --template --previous-parameters",
-        "bootstrap",
-        Use::Refused {
+        commands: "bootstrap",
+        treatment: Use::Refused {
             unless: "",
             instead: WithCommand(|| {
                 format!(
@@ -101,7 +133,7 @@ const COMMAND_RULES: &[(&str, &str, Use)] = &[
                 )
             }),
         },
-    ),
+    },
 ];
 
 /// The network settings of `cdk.json`, each with the environment variables that `cdkdctl` reads instead.
@@ -127,74 +159,105 @@ const RELEASE_RESOURCE: Advice = WithCommand(|| {
     )
 });
 
-/// The flags and settings that would change the result. Each row has the flags, their harmless values, the matching keys of `cdk.json`, and
-/// the advice. Keys that only affect `cdk synth` are not listed, because the CDK CLI reads them itself.
-const REFUSED_FLAGS_AND_SETTINGS: &[(&str, &str, &str, Advice)] = &[
-    (
-        "--ignore-errors",
-        "false",
-        "",
-        Text("fix the errors that the app reports, or name only the stacks without errors"),
-    ),
-    (
-        "--staging",
-        "true",
-        "",
-        Text("leave it out; cdkd can publish assets only if they are staged in `cdk.out`"),
-    ),
-    ("--proxy", "", "proxy", Text("set `HTTPS_PROXY`")),
-    ("--ca-bundle-path", "", "caBundlePath", Text("set `AWS_CA_BUNDLE`")),
-    (
-        "-r",
-        "",
-        "roleArn",
-        Text(
+struct Refusal {
+    flags: &'static str,
+    /// The values with which the flags are harmless.
+    unless: &'static str,
+    /// The keys of `cdk.json` that do the same as the flags.
+    keys: &'static str,
+    instead: Advice,
+}
+
+/// The flags and settings that would change the result. Keys that only affect `cdk synth` are not listed, because the CDK CLI reads them
+/// itself.
+const REFUSED_FLAGS_AND_SETTINGS: &[Refusal] = &[
+    Refusal {
+        flags: "--ignore-errors",
+        unless: "false",
+        keys: "",
+        instead: Text("fix the errors that the app reports, or name only the stacks without errors"),
+    },
+    Refusal {
+        flags: "--staging",
+        unless: "true",
+        keys: "",
+        instead: Text("leave it out; cdkd can publish assets only if they are staged in `cdk.out`"),
+    },
+    Refusal { flags: "--proxy", unless: "", keys: "proxy", instead: Text("set `HTTPS_PROXY`") },
+    Refusal {
+        flags: "--ca-bundle-path",
+        unless: "",
+        keys: "caBundlePath",
+        instead: Text("set `AWS_CA_BUNDLE`"),
+    },
+    Refusal {
+        flags: "-r",
+        unless: "",
+        keys: "roleArn",
+        instead: Text(
             "leave it out; cdkd creates resources with its own role, `cdkd-exec`. To assume a role for \
              calling cdkd, use `--role-arn`",
         ),
-    ),
-    ("--execute", "true", "", NO_CHANGE_SETS),
-    ("--method -m", "direct change-set auto template", "", NO_CHANGE_SETS),
-    ("--revert-drift", "false", "", WithCommand(|| format!("run {}", NextCommand::revert_drift([])))),
-    (
-        "",
-        "",
-        "toolkitBucket",
-        WithCommand(|| {
+    },
+    Refusal { flags: "--execute", unless: "true", keys: "", instead: NO_CHANGE_SETS },
+    Refusal {
+        flags: "--method -m",
+        unless: "direct change-set auto template",
+        keys: "",
+        instead: NO_CHANGE_SETS,
+    },
+    Refusal {
+        flags: "--revert-drift",
+        unless: "false",
+        keys: "",
+        instead: WithCommand(|| format!("run {}", NextCommand::revert_drift([]))),
+    },
+    Refusal {
+        flags: "",
+        unless: "",
+        keys: "toolkitBucket",
+        instead: WithCommand(|| {
             format!(
                 "cdkd does not need the CDK bootstrap stack; {} creates its asset storage",
                 NextCommand::bootstrap(None)
             )
         }),
-    ),
-    (
-        "--express",
-        "false",
-        "hotswap",
-        Text("deploy without it; cdkd already calls the services directly, and has no separate fast mode"),
-    ),
-    ("--orphan", "", "", RELEASE_RESOURCE),
-    (
-        "--build-exclude -E",
-        "",
-        "",
-        Text("leave it out: cdkd builds and publishes only the assets that are missing"),
-    ),
-    (
-        "--record-resource-mapping --resource-mapping-inline",
-        "",
-        "",
-        Text("give `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`"),
-    ),
-    (
-        "--template",
-        "",
-        "",
-        Text(
+    },
+    Refusal {
+        flags: "--express",
+        unless: "false",
+        keys: "hotswap",
+        instead: Text(
+            "deploy without it; cdkd already calls the services directly, and has no separate fast mode",
+        ),
+    },
+    Refusal { flags: "--orphan", unless: "", keys: "", instead: RELEASE_RESOURCE },
+    Refusal {
+        flags: "--build-exclude -E",
+        unless: "",
+        keys: "",
+        instead: Text("leave it out: cdkd builds and publishes only the assets that are missing"),
+    },
+    Refusal {
+        flags: "--record-resource-mapping --resource-mapping-inline",
+        unless: "",
+        keys: "",
+        instead: Text("give `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`"),
+    },
+    Refusal {
+        flags: "--template",
+        unless: "",
+        keys: "",
+        instead: Text(
             "cdkd always compares the app with the deployed stack; to compare it with a file, use `cdk diff --template`",
         ),
-    ),
-    ("", "", "deploy diff destroy", Text("pass these options as flags on the command line")),
+    },
+    Refusal {
+        flags: "",
+        unless: "",
+        keys: "deploy diff destroy",
+        instead: Text("pass these options as flags on the command line"),
+    },
 ];
 
 /// The commands of CDK that `cdkdctl` does not have, and what to do instead.
@@ -249,31 +312,31 @@ const CDK_ONLY_COMMANDS: &[(&str, Advice)] = &[
 
 /// Returns what to do instead of a command that only CDK has.
 pub fn instead_of_command(name: &str) -> Option<Advice> {
-    CDK_ONLY_COMMANDS.iter().find(|(names, _)| has(names, name)).map(|(_, instead)| *instead)
+    CDK_ONLY_COMMANDS.iter().find(|(names, _)| list_contains(names, name)).map(|(_, instead)| *instead)
 }
 
 /// Whether a list of words separated by spaces contains a word.
-pub(super) fn has(list: &str, word: &str) -> bool {
+pub(super) fn list_contains(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|entry| entry == word)
 }
 
 /// Returns what a command does with a flag, or `None` if no list has it.
 pub fn use_of(flag: &str, command: &str) -> Option<Use> {
-    for &(flags, commands, treatment) in COMMAND_RULES {
-        if has(commands, command) && has(flags, flag) {
-            return Some(treatment);
+    for rule in COMMAND_RULES {
+        if list_contains(rule.commands, command) && list_contains(rule.flags, flag) {
+            return Some(rule.treatment);
         }
     }
 
-    if has(IGNORED_FLAGS, flag) {
+    if list_contains(IGNORED_FLAGS, flag) {
         return Some(Use::Ignored);
     }
-    if has(PASSED_ON_FLAGS, flag) {
+    if list_contains(PASSED_ON_FLAGS, flag) {
         return Some(Use::PassedOn);
     }
 
-    let &(_, unless, _, instead) = REFUSED_FLAGS_AND_SETTINGS.iter().find(|(flags, ..)| has(flags, flag))?;
-    Some(Use::Refused { unless, instead })
+    let refusal = REFUSED_FLAGS_AND_SETTINGS.iter().find(|refusal| list_contains(refusal.flags, flag))?;
+    Some(Use::Refused { unless: refusal.unless, instead: refusal.instead })
 }
 
 /// Refuses the settings with which CDK would reach AWS in another way, or with other credentials.
@@ -300,12 +363,15 @@ pub fn check_connection(settings: &Settings) -> Result<()> {
 
 /// Returns a note for each setting that would change the result in the CDK CLI, but that `cdkdctl` ignores.
 pub fn unused_settings(settings: &Settings) -> Vec<String> {
-    let keys = REFUSED_FLAGS_AND_SETTINGS
-        .iter()
-        .flat_map(|(_, _, keys, instead)| keys.split_whitespace().map(move |key| (key, instead)));
-    keys.filter(|(key, _)| settings.has(key))
-        .map(|(key, instead)| format!("the setting `{key}` of CDK has no effect: {instead}"))
-        .collect()
+    let mut notes = Vec::new();
+    for Refusal { keys, instead, .. } in REFUSED_FLAGS_AND_SETTINGS {
+        for key in keys.split_whitespace() {
+            if settings.has(key) {
+                notes.push(format!("the setting `{key}` of CDK has no effect: {instead}"));
+            }
+        }
+    }
+    notes
 }
 
 /// Returns a note for each malformed setting, which both the CDK CLI and `cdkdctl` ignore.
@@ -349,7 +415,7 @@ mod tests {
         let refused = "`cdkdctl` refuses these flags and their variables. It says that these keys have no effect, and refuses\n\
             `proxy` and `caBundlePath` without the variable that takes their place:\n\n\
             | flags | unless they are | keys of `cdk.json` | instead |\n|---|---|---|---|\n";
-        let row = |(flags, unless, keys, instead): &(&str, &str, &str, Advice)| {
+        let row = |Refusal { flags, unless, keys, instead }: &Refusal| {
             format!("| {} | {} | {} | {instead} |\n", code(flags), code(unless), code(keys))
         };
         let rows: Vec<String> = REFUSED_FLAGS_AND_SETTINGS.iter().map(row).collect();

@@ -10,7 +10,7 @@ use std::iter::Peekable;
 
 use clap::{Arg, Command};
 
-use super::cdk_flags::{self, Use, has};
+use super::cdk_flags::{self, Use, list_contains};
 use super::cdk_options::{self, CdkOption};
 use super::origin::{Origin, Setting};
 
@@ -31,90 +31,6 @@ pub struct CommandLine<'c> {
     pub origins: BTreeMap<String, Origin>,
     /// What the user has to be told about flags without an effect.
     pub notes: Vec<String>,
-}
-
-/// Returns the name of the command with its position. It is the first word that is neither a flag nor the value of one.
-fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w str)> {
-    let takes_next_word_as_value = |word: &str| {
-        let flag = Flag::parse(word).filter(|flag| flag.value.is_none());
-        flag.is_some_and(|Flag { name, .. }| {
-            // The command is not known yet, so the flag is looked up among the global flags and those of `deploy`.
-            let commands = [root].into_iter().chain(root.find_subcommand("deploy"));
-            match own_flag(commands, &name) {
-                Some(own_argument) => own_argument.get_action().takes_values(),
-                None => cdk_options::find(&name, "deploy").is_some_and(CdkOption::takes_value),
-            }
-        })
-    };
-    let mut words = words.iter().map(|word| word.to_str().unwrap_or_default()).enumerate().skip(1);
-    while let Some((position, word)) = words.next() {
-        if takes_next_word_as_value(word) {
-            words.next();
-        } else if !word.starts_with('-') && parse_bool(word).is_none() {
-            return Some((position, word));
-        }
-    }
-    None
-}
-
-/// Finds the flag of `cdkdctl` that has this spelling in any of the commands.
-pub fn own_flag<'c>(commands: impl IntoIterator<Item = &'c Command>, name: &str) -> Option<&'c Arg> {
-    commands.into_iter().flat_map(Command::get_arguments).find(|flag| {
-        let long_spellings = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
-        let short_spellings =
-            flag.get_short().into_iter().chain(flag.get_all_short_aliases().unwrap_or_default());
-        let long_spellings = long_spellings.map(|long| format!("--{long}"));
-        long_spellings
-            .chain(short_spellings.map(|short| format!("-{short}")))
-            .any(|spelling| spelling == name)
-    })
-}
-
-fn parse_bool(value: &str) -> Option<bool> {
-    value.parse().ok()
-}
-
-struct Flag {
-    /// The name with its dashes, in kebab case and without `no-`.
-    name: String,
-    is_negated: bool,
-    /// What follows an equals sign.
-    value: Option<String>,
-}
-
-impl Flag {
-    fn parse(word: &str) -> Option<Self> {
-        let (name, value) =
-            word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value.to_owned())));
-        let Some(long) = name.strip_prefix("--") else {
-            let is_short = name.starts_with('-') && name.len() == 2;
-            return is_short.then(|| Self { name: name.to_owned(), is_negated: false, value });
-        };
-        let long = kebab_case(long);
-        let positive = long.strip_prefix("no-");
-        Some(Self { name: format!("--{}", positive.unwrap_or(&long)), is_negated: positive.is_some(), value })
-    }
-
-    /// Returns whether a boolean flag is on, and consumes a following `true` or `false`. Returns `None` if the value after `=` is neither.
-    fn take_switch_value(&self, rest: &mut RemainingWords) -> Option<bool> {
-        let value = match &self.value {
-            Some(value) => parse_bool(value)?,
-            None => rest.next_if(|word| word == "true" || word == "false").is_none_or(|word| word == "true"),
-        };
-        Some(value != self.is_negated)
-    }
-}
-
-/// Turns `assetPrebuild` into `asset-prebuild`.
-fn kebab_case(name: &str) -> String {
-    let mut kebab = String::new();
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() {
-            kebab.push('-');
-        }
-        kebab.push(letter.to_ascii_lowercase());
-    }
-    kebab
 }
 
 type RemainingWords = Peekable<std::vec::IntoIter<OsString>>;
@@ -197,7 +113,10 @@ impl<'c> CommandLine<'c> {
                 self.origins.insert(self.name_of(&flag.name), origin.clone());
                 let is_known = self.take_own_flag(&flag, &mut words)
                     || self.take_cdk_flag(&flag, &word.to_string_lossy(), &mut words)?;
-                self.own.extend((!is_known).then_some(word));
+                // clap reports a flag that neither tool has.
+                if !is_known {
+                    self.own.push(word);
+                }
             } else {
                 self.record_short_flags(&word.to_string_lossy());
                 self.own.push(word);
@@ -212,7 +131,7 @@ impl<'c> CommandLine<'c> {
             let flag = format!("-{letter}");
             let Some(definition) = self.find_own_flag(&flag) else { return };
             self.origins.insert(self.name_of(&flag), Origin::Flag);
-            if definition.get_action().takes_values() {
+            if takes_value(definition) {
                 return;
             }
         }
@@ -225,30 +144,34 @@ impl<'c> CommandLine<'c> {
 
     /// Adds a flag to `own` if `cdkdctl` has it, and returns whether it does. A boolean flag may exist as `--x`, as `--no-x`, or as both.
     fn take_own_flag(&mut self, flag: &Flag, remaining_words: &mut RemainingWords) -> bool {
-        // `positive_flag` is the argument `--x`, and `negative_flag` is the argument `--no-x`.
-        let positive_flag = self.find_own_flag(&flag.name);
-        let negative_flag =
+        // `positive` defines `--x`, and `negative` defines `--no-x`.
+        let positive = self.find_own_flag(&flag.name);
+        let negative =
             flag.name.strip_prefix("--").and_then(|long| self.find_own_flag(&format!("--no-{long}")));
-        // A flag with a value cannot be negated. If the value is the next word, `distribute_words` passes it on like any other word.
-        if positive_flag.is_some_and(|positive_flag| positive_flag.get_action().takes_values()) {
-            if !flag.is_negated {
-                let value = flag.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
-                self.own.push(format!("{}{value}", flag.name).into());
-            }
-            return !flag.is_negated;
-        }
-        let Some(is_on) =
-            positive_flag.or(negative_flag).and_then(|_| flag.take_switch_value(remaining_words))
-        else {
+        if positive.is_none() && negative.is_none() {
             return false;
-        };
-        let [positive_spelling, negative_spelling] = [positive_flag, negative_flag]
-            .map(|definition| Some(OsString::from(format!("--{}", definition?.get_long()?))));
+        }
+
+        if positive.is_some_and(takes_value) {
+            // A flag with a value cannot be negated.
+            if flag.is_negated {
+                return false;
+            }
+            // If the value is the next word, `distribute_words` passes it on like any other word.
+            let word = match &flag.value {
+                Some(value) => format!("{}={value}", flag.name),
+                None => flag.name.clone(),
+            };
+            self.own.push(word.into());
+            return true;
+        }
+
+        let Some(is_on) = flag.take_switch_value(remaining_words) else { return false };
+        let on_spelling = positive.and_then(long_spelling);
+        let off_spelling = negative.and_then(long_spelling);
         // If a boolean flag is repeated, the last occurrence wins.
-        self.own.retain(|word| {
-            ![&positive_spelling, &negative_spelling].into_iter().flatten().any(|spelling| spelling == word)
-        });
-        self.own.extend(if is_on { positive_spelling } else { negative_spelling });
+        self.own.retain(|word| Some(word) != on_spelling.as_ref() && Some(word) != off_spelling.as_ref());
+        self.own.extend(if is_on { on_spelling } else { off_spelling });
         true
     }
 
@@ -266,61 +189,23 @@ impl<'c> CommandLine<'c> {
             return Ok(self.take_own_flag(&json_flag, remaining_words));
         }
 
-        let command = self.command();
-        let Some(option) = cdk_options::find(name, command).filter(|_| !self.is_own(name)) else {
+        if self.is_own(name) {
             return Ok(false);
-        };
-        // Decide how the flag is treated. The CDK CLI ignores a flag that belongs to another of its commands.
-        let is_of_other_command = cdk_options::has_command(command)
-            && !cdk_options::for_command(command).any(|option_of_command| option_of_command == option);
-        let mut treatment = option.spellings().find_map(|spelling| cdk_flags::use_of(spelling, command));
-        if is_of_other_command && has(READ_ONLY_COMMANDS, command) {
-            // The refusal is dropped, so that the flag only gets the note below.
-            treatment.take_if(|treatment| matches!(treatment, Use::Refused { .. }));
         }
-        let treatment = match treatment {
-            Some(treatment) => treatment,
-            None if is_of_other_command => {
-                self.notes.push(format!("`{}` has no effect on this command, as in CDK", option.name()));
-                Use::Ignored
-            }
-            None => return Ok(false),
-        };
+        let Some(option) = cdk_options::find(name, self.command()) else { return Ok(false) };
+        let Some(treatment) = self.choose_treatment(option) else { return Ok(false) };
 
-        // Read its value. `flag_with_value` is the flag in the form `--name=value`.
-        let (value, flag_with_value) = if option.takes_value() && !flag.is_negated {
-            let take_next_word = || {
-                remaining_words
-                    .next_if(|argument| !argument.to_string_lossy().starts_with('-'))?
-                    .into_string()
-                    .ok()
-            };
-            let value = flag
-                .value
-                .clone()
-                .or_else(take_next_word)
-                .ok_or_else(|| format!("`{name}` needs a value"))?;
-            (value.clone(), format!("{name}={value}"))
-        } else {
-            let is_on = flag
-                .take_switch_value(remaining_words)
-                .ok_or_else(|| format!("the value of `{name}` must be true or false"))?;
-            (is_on.to_string(), format!("{name}={is_on}"))
-        };
+        let value = flag.take_value(option, remaining_words)?;
+        let flag_with_value = format!("{name}={value}");
         match treatment {
             Use::Ignored => {}
             Use::PassedOn => self.for_cdk.push(flag_with_value),
             // The flag has a harmless value, such as `--execute=true`.
-            Use::Refused { unless, .. }
-                if unless
-                    .split(' ')
-                    .any(|harmless_value| harmless_value == value && !harmless_value.is_empty()) => {}
+            Use::Refused { unless, .. } if list_contains(unless, &value) => {}
             Use::Refused { unless, instead } => {
-                // The message shows the flag without a value if no value is harmless, or if it is a switch that was typed without one,
-                // such as `--no-staging`. Otherwise the value is the problem, as in `--method=prepare-change-set`.
-                let shown_flag = if unless.is_empty()
-                    || !typed_word.contains('=') && value == (!flag.is_negated).to_string()
-                {
+                // The message shows the value only if that is the problem, as in `--method=prepare-change-set`.
+                let has_no_harmless_value = unless.is_empty();
+                let shown_flag = if has_no_harmless_value || flag.is_bare_switch(&value) {
                     typed_word.split('=').next().unwrap_or_default()
                 } else {
                     &flag_with_value
@@ -330,6 +215,150 @@ impl<'c> CommandLine<'c> {
         }
         Ok(true)
     }
+
+    /// Returns how this command treats an option of the CDK CLI, or `None` if nothing says so. The CDK CLI ignores an option that belongs
+    /// to another of its commands. If `cdkdctl` ignores an option only for that reason, this adds a note.
+    fn choose_treatment(&mut self, option: CdkOption) -> Option<Use> {
+        let command = self.command();
+        let listed_treatment = option.spellings().find_map(|spelling| cdk_flags::use_of(spelling, command));
+        let is_of_other_command = cdk_options::has_command(command)
+            && !cdk_options::for_command(command).any(|option_of_command| option_of_command == option);
+        if !is_of_other_command {
+            return listed_treatment;
+        }
+
+        let is_ignored_with_note = match listed_treatment {
+            None => true,
+            Some(Use::Refused { .. }) => list_contains(READ_ONLY_COMMANDS, command),
+            Some(Use::Ignored | Use::PassedOn) => false,
+        };
+        if is_ignored_with_note {
+            self.notes.push(format!("`{}` has no effect on this command, as in CDK", option.name()));
+            return Some(Use::Ignored);
+        }
+        listed_treatment
+    }
+}
+
+/// Returns the name of the command with its position. It is the first word that is neither a flag nor the value of one.
+fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w str)> {
+    let mut words = words.iter().map(|word| word.to_str().unwrap_or_default()).enumerate().skip(1);
+    while let Some((position, word)) = words.next() {
+        if takes_next_word_as_value(root, word) {
+            words.next();
+        } else if !word.starts_with('-') && parse_bool(word).is_none() {
+            return Some((position, word));
+        }
+    }
+    None
+}
+
+/// Whether a word is a flag such as `--app`, which takes a value and has none after an equals sign.
+fn takes_next_word_as_value(root: &Command, word: &str) -> bool {
+    let Some(Flag { name, value: None, .. }) = Flag::parse(word) else { return false };
+
+    // The command is not known yet, so the flag is looked up among the global flags and those of `deploy`.
+    let commands = [root].into_iter().chain(root.find_subcommand("deploy"));
+    match own_flag(commands, &name) {
+        Some(definition) => takes_value(definition),
+        None => cdk_options::find(&name, "deploy").is_some_and(CdkOption::takes_value),
+    }
+}
+
+/// Finds the flag of `cdkdctl` that has this spelling in any of the commands.
+pub fn own_flag<'c>(commands: impl IntoIterator<Item = &'c Command>, name: &str) -> Option<&'c Arg> {
+    commands.into_iter().flat_map(Command::get_arguments).find(|definition| is_spelled(definition, name))
+}
+
+fn is_spelled(definition: &Arg, spelling: &str) -> bool {
+    let mut long_names =
+        definition.get_long().into_iter().chain(definition.get_all_aliases().unwrap_or_default());
+    let mut letters =
+        definition.get_short().into_iter().chain(definition.get_all_short_aliases().unwrap_or_default());
+    long_names.any(|name| format!("--{name}") == spelling)
+        || letters.any(|letter| format!("-{letter}") == spelling)
+}
+
+fn takes_value(definition: &Arg) -> bool {
+    definition.get_action().takes_values()
+}
+
+fn long_spelling(definition: &Arg) -> Option<OsString> {
+    Some(format!("--{}", definition.get_long()?).into())
+}
+
+fn parse_bool(value: &str) -> Option<bool> {
+    value.parse().ok()
+}
+
+struct Flag {
+    /// The name with its dashes, in kebab case and without `no-`.
+    name: String,
+    is_negated: bool,
+    /// What follows an equals sign.
+    value: Option<String>,
+}
+
+impl Flag {
+    fn parse(word: &str) -> Option<Self> {
+        let (name, value) = match word.split_once('=') {
+            Some((name, value)) => (name, Some(value.to_owned())),
+            None => (word, None),
+        };
+        let Some(long) = name.strip_prefix("--") else {
+            let is_short = name.starts_with('-') && name.len() == 2;
+            return is_short.then(|| Self { name: name.to_owned(), is_negated: false, value });
+        };
+        let long = kebab_case(long);
+        let positive = long.strip_prefix("no-");
+        Some(Self { name: format!("--{}", positive.unwrap_or(&long)), is_negated: positive.is_some(), value })
+    }
+
+    /// Returns whether a boolean flag is on, and consumes a following `true` or `false`. Returns `None` if the value after `=` is neither.
+    fn take_switch_value(&self, rest: &mut RemainingWords) -> Option<bool> {
+        let value = if let Some(value) = &self.value {
+            parse_bool(value)?
+        } else {
+            let next_word = rest.next_if(|word| word == "true" || word == "false");
+            next_word.is_none_or(|word| word == "true")
+        };
+        Some(if self.is_negated { !value } else { value })
+    }
+
+    /// Returns the value of a flag of the CDK CLI, and consumes the next word if that is the value. A switch has `true` or `false`.
+    fn take_value(&self, option: CdkOption, rest: &mut RemainingWords) -> Result<String, String> {
+        let name = &self.name;
+        if self.is_negated || !option.takes_value() {
+            let is_on = self
+                .take_switch_value(rest)
+                .ok_or_else(|| format!("the value of `{name}` must be true or false"))?;
+            return Ok(is_on.to_string());
+        }
+
+        if let Some(value) = &self.value {
+            return Ok(value.clone());
+        }
+        let next_word = rest.next_if(|word| !word.to_string_lossy().starts_with('-'));
+        next_word.and_then(|word| word.into_string().ok()).ok_or_else(|| format!("`{name}` needs a value"))
+    }
+
+    /// Whether this is a switch that was typed without a value, such as `--no-staging`. `value` is the result of [`Self::take_value`].
+    fn is_bare_switch(&self, value: &str) -> bool {
+        let implied_value = if self.is_negated { "false" } else { "true" };
+        self.value.is_none() && value == implied_value
+    }
+}
+
+/// Turns `assetPrebuild` into `asset-prebuild`.
+fn kebab_case(name: &str) -> String {
+    let mut kebab = String::new();
+    for letter in name.chars() {
+        if letter.is_ascii_uppercase() {
+            kebab.push('-');
+        }
+        kebab.push(letter.to_ascii_lowercase());
+    }
+    kebab
 }
 
 #[cfg(test)]

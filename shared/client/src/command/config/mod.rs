@@ -20,7 +20,7 @@ use cdkd_core::{Code, NextCommand};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _};
 
-use self::cdk_flags::has;
+use self::cdk_flags::list_contains;
 use self::command_line::CommandLine;
 pub use self::origin::Origin;
 use self::origin::Setting;
@@ -128,13 +128,19 @@ impl Config {
         let AppOptions { app, context, output } = &self.app_options;
         let mut command = command.with_app_arguments(self.app_path.as_deref().and_then(Path::to_str));
 
-        if let Some(app) = app.as_ref().filter(|_| self.is_on_command_line("app")) {
+        if let Some(app) = app
+            && self.is_on_command_line("app")
+        {
             command = command.with_app(app);
         }
-        for assignment in context.iter().filter(|_| self.is_on_command_line("context")) {
-            command = command.with_context(assignment);
+        if self.is_on_command_line("context") {
+            for assignment in context {
+                command = command.with_context(assignment);
+            }
         }
-        if let Some(folder) = output.as_ref().filter(|_| self.is_on_command_line("output")) {
+        if let Some(folder) = output
+            && self.is_on_command_line("output")
+        {
             command = command.with_output(&folder.to_string_lossy());
         }
         if let Some(region) = self.only_region() {
@@ -151,20 +157,21 @@ impl Config {
     /// Returns the region if `--region` is on the command line. Unlike a variable or a key, the flag also excludes deployed stacks in other
     /// regions.
     pub fn only_region(&self) -> Option<&str> {
-        self.region.as_deref().filter(|_| self.is_on_command_line("region"))
+        if self.is_on_command_line("region") { self.region.as_deref() } else { None }
     }
 
     /// Names the variables and keys that have chosen the account or the region.
     pub fn choices(&self) -> Option<String> {
         let mut choices = Vec::new();
         for (name, value) in [("profile", &self.profile), ("region", &self.region)] {
-            if let Some((value, origin)) = value.as_ref().zip(self.origin(name))
+            if let Some(value) = value
+                && let Some(origin) = self.origin(name)
                 && *origin != Origin::Flag
             {
                 choices.push(format!("the {name} {value} comes from {origin}"));
             }
         }
-        (!choices.is_empty()).then(|| choices.join(", and "))
+        if choices.is_empty() { None } else { Some(choices.join(", and ")) }
     }
 
     fn set_app(&mut self, argument: &AppArgument) {
@@ -183,11 +190,11 @@ pub fn definition() -> clap::Command {
     let region = Arg::new("region").long("region").value_name("REGION").global(true);
 
     Arguments::command().mut_subcommands(|command| {
-        if has(COMMANDS_WITH_APP, command.get_name()) {
+        if list_contains(COMMANDS_WITH_APP, command.get_name()) {
             let options = AppOptions::augment_args(clap::Command::new(""));
             let help = "The region of stacks without an `env`. For deployed stacks, selects only stacks in this region";
             command.args(options.get_arguments()).arg(region.clone().help(help))
-        } else if has(COMMANDS_WITH_STORAGE, command.get_name()) {
+        } else if list_contains(COMMANDS_WITH_STORAGE, command.get_name()) {
             command.arg(region.clone().help("The region of the asset storage; defaults to that of the installation"))
         } else {
             command
@@ -209,7 +216,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     let mut line = CommandLine::translate(&root, line)
         .map_err(|refusal| Error::with_code(Code::InvalidInput, refusal))?;
     let command = line.command();
-    if has("explain completions", command) {
+    if list_contains("explain completions", command) {
         return parse_with_added_settings(&line);
     }
 
@@ -228,39 +235,48 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
 
     // CDK reads the `cdk.json` of the current folder, also if `--app` names the assembly of another app.
     let current_folder = Path::new(".");
-    if app_argument.path.is_none() && first_parse.config.app_options.app.is_some() && is_app(current_folder) {
+    let is_app_chosen_by_flag = app_argument.path.is_none() && first_parse.config.app_options.app.is_some();
+    if is_app_chosen_by_flag && is_app(current_folder) {
         added_settings.extend(origin::from_keys(command, &Settings::read_folder(current_folder)?)?);
     }
     added_settings.extend(origin::from_keys(command, &settings_files)?);
     added_settings.extend(origin::from_amazon_variables(variable));
     add_settings_as_flags(&mut line, &added_settings)?;
-    if !has("list synth local", command) {
+    if !list_contains("list synth local", command) {
         cdk_flags::check_connection(&settings_files)?;
     }
 
     let mut arguments = parse_with_added_settings(&line)?;
-    let config = &mut arguments.config;
-    config.set_app(&app_argument);
+    arguments.config.set_app(&app_argument);
+    set_missing_region(&mut arguments.config, added_settings);
+    add_notes(&mut arguments.config, command, &settings_files, app.as_ref());
+    Ok(arguments)
+}
 
-    // A command without `--region` still has to find cdkd where a deploy does.
-    if let Some(setting) = added_settings.into_iter().find(|setting| setting.flag == "--region")
-        && config.region.is_none()
+/// Takes the region from a variable or a key if the command has no `--region`. Such a command still has to find cdkd where a deploy does.
+fn set_missing_region(config: &mut Config, settings: Vec<Setting>) {
+    if config.region.is_none()
+        && let Some(setting) = settings.into_iter().find(|setting| setting.flag == "--region")
     {
         config.region = setting.values.into_iter().next();
         config.origins.insert("region".to_owned(), setting.origin);
     }
+}
 
-    if has("deploy watch plan import publish-assets destroy", command) {
-        config.notes.extend(cdk_flags::unused_settings(&settings_files));
-        config.notes.extend(cdk_flags::malformed_settings(&settings_files));
+/// Adds a note for each setting that has no effect.
+fn add_notes(config: &mut Config, command: &str, settings_files: &Settings, app: Option<&App>) {
+    if list_contains("deploy watch plan import publish-assets destroy", command) {
+        config.notes.extend(cdk_flags::unused_settings(settings_files));
+        config.notes.extend(cdk_flags::malformed_settings(settings_files));
     }
-    if app.is_some_and(|app| app.source.is_none()) && !config.app_options.context.is_empty() {
+
+    let is_synthesized = app.is_some_and(|app| app.source.is_none());
+    if is_synthesized && !config.app_options.context.is_empty() {
         config.notes.push(
             "`--context` has no effect on an app that is already synthesized; to apply it, synthesize the app again with it"
                 .to_owned(),
         );
     }
-    Ok(arguments)
 }
 
 /// Adds settings to the command line as flags. A flag that the line already has is kept, so the first source wins.
@@ -296,7 +312,7 @@ fn parse_with_clap(line: &CommandLine<'_>) -> std::result::Result<Arguments, cla
     let command_matches: &ArgMatches = matches.subcommand().map_or(&matches, |(_, matches)| matches);
     config.region = command_matches.try_get_one("region").ok().flatten().cloned();
     config.role_path = command_matches.try_get_one("role_path").ok().flatten().cloned();
-    if has(COMMANDS_WITH_APP, line.command()) {
+    if list_contains(COMMANDS_WITH_APP, line.command()) {
         config.app_options = AppOptions::from_arg_matches(command_matches)?;
     }
 

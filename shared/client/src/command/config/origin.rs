@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use cdkd_client::Result;
 use cdkd_core::input::options::Approval;
 
-use super::cdk_flags::{self, Use, has};
+use super::cdk_flags::{self, Use, list_contains};
 use super::cdk_options::{self, CdkOption};
 use super::command_line::CommandLine;
 use super::variables::FlagVariable;
@@ -54,104 +54,130 @@ pub struct Setting {
 }
 
 impl Setting {
-    /// Whether the setting is added to the command line. A region is not added to a command without `--region`, but is still used to find
-    /// cdkd.
+    /// Whether the setting is added to the command line.
     pub fn applies_to(&self, line: &CommandLine<'_>) -> bool {
-        let is_fixed_by_plan =
-            line.command() == "deploy" && line.has("--plan") && has(FIXED_BY_PLAN, self.flag);
+        let executes_saved_plan = line.command() == "deploy" && line.has("--plan");
+        if executes_saved_plan && list_contains(FIXED_BY_PLAN, self.flag) {
+            return false;
+        }
+        if line.is_own(self.flag) {
+            return true;
+        }
+        // A command without `--region` uses the region only to find cdkd.
+        if self.flag == "--region" {
+            return false;
+        }
         // A refused flag is added, so that it causes its error. A flag for the CDK CLI is not, because the CLI reads the variable itself.
-        let is_refused = matches!(cdk_flags::use_of(self.flag, line.command()), Some(Use::Refused { .. }));
-        !is_fixed_by_plan && (line.is_own(self.flag) || is_refused && self.flag != "--region")
+        matches!(cdk_flags::use_of(self.flag, line.command()), Some(Use::Refused { .. }))
     }
 }
 
 /// Returns the flags for which there is a variable, such as `CDK_REQUIRE_APPROVAL`.
 pub fn from_variables(line: &CommandLine<'_>, variables: &[FlagVariable]) -> Vec<Setting> {
-    let command = line.command();
-    let mut options: Vec<CdkOption> = cdk_options::for_command(command).collect();
-    options.retain(|option| cdk_options::has_command(command) || has(COMMON_FLAGS, option.name()));
-    // `plan` and `watch` also read the variables of `deploy`, because a plan has to show what a deploy in the same environment does.
-    if has("plan watch", command) {
-        options.extend(cdk_options::for_command("deploy").filter(|option| line.is_own(option.name())));
-    }
-
     let mut settings = Vec::new();
-    for option in options {
-        for FlagVariable { name, value, .. } in
-            variables.iter().filter(|variable| option.is_spelled(&variable.flag))
-        {
-            if value.is_empty() && option.takes_value() && !has(FLAGS_THAT_MAY_BE_EMPTY, option.name()) {
-                continue;
+    for option in options_with_variables(line) {
+        for variable in variables {
+            if option.is_spelled(&variable.flag) {
+                settings.extend(from_variable(option, variable));
             }
-
-            // For CDK, a switch is off with any other value than `true`.
-            let value = if option.takes_value() { value.clone() } else { (value == "true").to_string() };
-            // `CDK_ROLE_ARN` is CloudFormation's service role. In `cdkdctl`, `--role-arn` means something else, and only `-r` keeps that
-            // meaning.
-            let flag = if option.name() == "--role-arn" { "-r" } else { option.name() };
-            settings.push(Setting { flag, values: vec![value], origin: Origin::Variable(name.clone()) });
         }
     }
     settings
 }
 
-/// Returns the flags for which `cdk.json` or `~/.cdk.json` has a key. [`crate::app::App`] reads the keys about the app itself.
-pub fn from_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
-    let mut settings_from_keys = Vec::new();
-    let mut add_if_key_is_set = |flag: &'static str, name: &'static str, values: Vec<String>| {
-        if let Some(file) = settings.file_with(name)
-            && !values.is_empty()
-        {
-            settings_from_keys.push(Setting {
-                flag,
-                values,
-                origin: Origin::Key { name, file: file.to_owned() },
-            });
+/// Returns the options that variables can set for the command.
+fn options_with_variables(line: &CommandLine<'_>) -> Vec<CdkOption> {
+    let command = line.command();
+    let mut options: Vec<CdkOption> = cdk_options::for_command(command).collect();
+    if !cdk_options::has_command(command) {
+        options.retain(|option| list_contains(COMMON_FLAGS, option.name()));
+    }
+    // `plan` and `watch` also read the variables of `deploy`, because a plan has to show what a deploy in the same environment does.
+    if list_contains("plan watch", command) {
+        options.extend(cdk_options::for_command("deploy").filter(|option| line.is_own(option.name())));
+    }
+    options
+}
+
+/// Returns `None` if the variable is ignored because it is empty.
+fn from_variable(option: CdkOption, variable: &FlagVariable) -> Option<Setting> {
+    let value = if option.takes_value() {
+        if variable.value.is_empty() && !list_contains(FLAGS_THAT_MAY_BE_EMPTY, option.name()) {
+            return None;
         }
+        variable.value.clone()
+    } else {
+        // For CDK, a switch is off with any other value than `true`.
+        (variable.value == "true").to_string()
     };
 
-    add_if_key_is_set("--profile", "profile", Vec::from_iter(settings.text("profile")?));
-    add_if_key_is_set("--region", "region", Vec::from_iter(settings.text("region")?));
+    // `CDK_ROLE_ARN` is CloudFormation's service role. In `cdkdctl`, `--role-arn` means something else, and only `-r` keeps that meaning.
+    let flag = if option.name() == "--role-arn" { "-r" } else { option.name() };
+    Some(Setting { flag, values: vec![value], origin: Origin::Variable(variable.name.clone()) })
+}
 
-    if has("deploy watch plan import", command) {
-        add_if_key_is_set(
-            "--tags",
-            "tags",
-            settings.tags()?.iter().map(|(key, value)| format!("{key}={value}")).collect(),
-        );
+/// Returns the flags for which `cdk.json` or `~/.cdk.json` has a key. [`crate::app::App`] reads the keys about the app itself.
+pub fn from_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
+    let mut flags = Vec::new();
+    flags.extend(from_key(settings, "profile", "--profile", settings.text("profile")?));
+    flags.extend(from_key(settings, "region", "--region", settings.text("region")?));
+
+    if list_contains("deploy watch plan import", command) {
+        let tags = settings.tags()?;
+        let assignments = tags.iter().map(|(key, value)| format!("{key}={value}"));
+        flags.extend(from_key(settings, "tags", "--tags", assignments));
     }
 
-    if has("deploy watch", command) {
+    if list_contains("deploy watch", command) {
         if settings.get_if_valid::<Approval>("requireApproval").is_some() {
-            add_if_key_is_set(
-                "--require-approval",
-                "requireApproval",
-                Vec::from_iter(settings.text("requireApproval")?),
-            );
+            let level = settings.text("requireApproval")?;
+            flags.extend(from_key(settings, "requireApproval", "--require-approval", level));
         }
 
-        let outputs_file = settings
-            .text("outputsFile")?
-            .map(|outputs_file| settings.folder.join(outputs_file).display().to_string());
-        add_if_key_is_set("--outputs-file", "outputsFile", Vec::from_iter(outputs_file));
+        let outputs_file =
+            settings.text("outputsFile")?.map(|file| settings.folder.join(file).display().to_string());
+        flags.extend(from_key(settings, "outputsFile", "--outputs-file", outputs_file));
 
-        for (flag, name) in [("--rollback", "rollback"), ("--ignore-no-stacks", "ignoreNoStacks")] {
-            let is_on: Option<bool> = settings.get_if_valid(name);
-            add_if_key_is_set(flag, name, is_on.iter().map(bool::to_string).collect());
+        for (key, flag) in [("rollback", "--rollback"), ("ignoreNoStacks", "--ignore-no-stacks")] {
+            let value = settings.get_if_valid::<bool>(key).map(|is_on| is_on.to_string());
+            flags.extend(from_key(settings, key, flag, value));
         }
     }
-    Ok(settings_from_keys)
+    Ok(flags)
+}
+
+/// Returns the flag that a key stands for, or `None` if the key is not set or has no values.
+fn from_key(
+    settings: &Settings,
+    key: &'static str,
+    flag: &'static str,
+    values: impl IntoIterator<Item = String>,
+) -> Option<Setting> {
+    let file = settings.file_with(key)?;
+    let values: Vec<String> = values.into_iter().collect();
+    if values.is_empty() {
+        return None;
+    }
+    Some(Setting { flag, values, origin: Origin::Key { name: key, file: file.to_owned() } })
 }
 
 /// Returns the region from `AMAZON_REGION` or `AMAZON_DEFAULT_REGION`, which the CDK CLI reads and the AWS SDK does not.
 pub fn from_amazon_variables(read_variable: impl Fn(&str) -> Option<String>) -> Option<Setting> {
-    // The first variable that is set wins. If its name begins with `AWS`, the SDK reads it by itself.
-    let names_by_precedence = ["AWS_REGION", "AMAZON_REGION", "AWS_DEFAULT_REGION", "AMAZON_DEFAULT_REGION"];
-    let (name, region) =
-        names_by_precedence.into_iter().find_map(|name| Some((name, read_variable(name)?)))?;
-
-    let origin = Origin::Variable(name.to_owned());
-    name.starts_with("AMAZON").then(|| Setting { flag: "--region", values: vec![region], origin })
+    // The first variable that is set wins.
+    for name in ["AWS_REGION", "AMAZON_REGION", "AWS_DEFAULT_REGION", "AMAZON_DEFAULT_REGION"] {
+        if let Some(region) = read_variable(name) {
+            let is_read_by_sdk = name.starts_with("AWS");
+            if is_read_by_sdk {
+                return None;
+            }
+            return Some(Setting {
+                flag: "--region",
+                values: vec![region],
+                origin: Origin::Variable(name.to_owned()),
+            });
+        }
+    }
+    None
 }
 
 #[cfg(test)]

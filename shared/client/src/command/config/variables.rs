@@ -1,8 +1,8 @@
 //! Reads the environment variables that the CDK CLI treats as flags, such as `CDK_OUTPUTS_FILE` for `--outputs-file`. `cdkdctl` obeys them
 //! too.
 //!
-//! Its parser, yargs, takes each variable that begins with `CDK`, whatever separates the words and in any case. So `CDK_OUTPUTS_FILE`,
-//! `CDKOUTPUTS_FILE` and `CDK_outputsFile` are all the same.
+//! The CDK CLI's parser, yargs, takes each variable that begins with `CDK`, whatever separates the words and in any case. So
+//! `CDK_OUTPUTS_FILE`, `CDKOUTPUTS_FILE` and `CDK_outputsFile` are all the same.
 
 use std::env;
 
@@ -17,27 +17,35 @@ pub struct FlagVariable {
 
 impl FlagVariable {
     pub fn parse(name: &str, value: &str) -> Option<Self> {
+        let rest = name.strip_prefix(PREFIX)?;
         // For yargs, two underscores select a field of an object, and no flag is an object.
-        let rest = name.strip_prefix(PREFIX).filter(|rest| !rest.contains("__"))?;
-
-        let mut spaced = String::new();
-        let mut follows_lowercase = false;
-        for letter in rest.chars() {
-            if follows_lowercase && letter.is_ascii_uppercase() {
-                spaced.push(' ');
-            }
-            spaced.push(if "_-.".contains(letter) { ' ' } else { letter.to_ascii_lowercase() });
-            follows_lowercase = letter.is_ascii_lowercase();
+        if rest.contains("__") {
+            return None;
         }
-        let words = spaced.split_whitespace().collect::<Vec<_>>().join("-");
-        let dashes = if words.len() == 1 { "-" } else { "--" };
+
+        let flag_name = kebab_case(rest);
+        let dashes = if flag_name.len() == 1 { "-" } else { "--" };
 
         Some(Self {
             name: name.to_owned(),
-            flag: format!("{dashes}{words}"),
+            flag: format!("{dashes}{flag_name}"),
             value: unquoted(value).to_owned(),
         })
     }
+}
+
+/// Turns `_OUTPUTS_FILE` or `outputsFile` into `outputs-file`.
+fn kebab_case(name: &str) -> String {
+    let mut spaced = String::new();
+    let mut follows_lowercase = false;
+    for letter in name.chars() {
+        if follows_lowercase && letter.is_ascii_uppercase() {
+            spaced.push(' ');
+        }
+        spaced.push(if "_-.".contains(letter) { ' ' } else { letter.to_ascii_lowercase() });
+        follows_lowercase = letter.is_ascii_lowercase();
+    }
+    spaced.split_whitespace().collect::<Vec<_>>().join("-")
 }
 
 /// The CLI removes the quotes that `docker run --env-file` leaves around a value.

@@ -21,22 +21,14 @@ const HARMLESS_FLAGS: [&str; 6] =
 impl AppCommand {
     /// Returns `None` for any other language, and for a command with anything that a shell would interpret.
     pub fn parse(command: &str) -> Option<Self> {
-        let (tsc, command) = match command.split_once("&&") {
-            Some((first, second)) => match without_launcher(&words(first)?) {
-                ["tsc"] => (Some(Vec::new()), second),
-                ["tsc", "--noEmit"] => (Some(vec!["--noEmit".to_owned()]), second),
-                _ => return None,
-            },
+        let (tsc, node_command) = match command.split_once("&&") {
+            Some((first, second)) => (Some(tsc_arguments(first)?), second),
             None => (None, command),
         };
-        let words = words(command)?;
+
+        let words = plain_words(node_command)?;
         let (entry, runner) = words.split_last()?;
-        let (["ts-node", "-P" | "--project", _, flags @ ..] | ["node" | "ts-node" | "tsx", flags @ ..]) =
-            without_launcher(runner)
-        else {
-            return None;
-        };
-        if entry.starts_with('-') || !flags.iter().all(|flag| HARMLESS_FLAGS.contains(flag)) {
+        if entry.starts_with('-') || !is_harmless_runner(runner) {
             return None;
         }
         Some(Self { tsc, runner: runner.join(" "), entry: (*entry).to_owned() })
@@ -52,8 +44,28 @@ impl AppCommand {
     }
 }
 
+/// Returns the arguments of `tsc` or `tsc --noEmit`, and `None` for any other command.
+fn tsc_arguments(command: &str) -> Option<Vec<String>> {
+    let words = plain_words(command)?;
+    match without_launcher(&words) {
+        ["tsc"] => Some(Vec::new()),
+        ["tsc", "--noEmit"] => Some(vec!["--noEmit".to_owned()]),
+        _ => None,
+    }
+}
+
+/// Whether the words start `node`, `ts-node` or `tsx` without loading any of the user's code.
+fn is_harmless_runner(words: &[&str]) -> bool {
+    match without_launcher(words) {
+        ["ts-node", "-P" | "--project", _, flags @ ..] | ["node" | "ts-node" | "tsx", flags @ ..] => {
+            flags.iter().all(|flag| HARMLESS_FLAGS.contains(flag))
+        }
+        _ => false,
+    }
+}
+
 /// Splits a command into words. Returns `None` if it has a character that a shell might interpret.
-fn words(command: &str) -> Option<Vec<&str>> {
+fn plain_words(command: &str) -> Option<Vec<&str>> {
     let is_plain = command.chars().all(|letter| letter.is_alphanumeric() || " -./@_".contains(letter));
     is_plain.then(|| command.split_whitespace().collect())
 }

@@ -41,7 +41,9 @@ impl CliCommand {
         for (flag, negation) in
             [("--all", "--no-all"), ("--watch", "--no-watch"), ("--strict", "--no-strict")]
         {
-            arguments.extend(variables::value_of(flag).map(|_| negation));
+            if variables::value_of(flag).is_some() {
+                arguments.push(negation);
+            }
         }
         // With `CDK_TAGS` set, these commands of the CLI fail unless the tags are a list, and only a repeated flag makes a list.
         if variables::value_of("--tags").is_some() {
@@ -52,7 +54,10 @@ impl CliCommand {
 
     /// Whether the CLI fails for errors that annotations and validation plugins report.
     pub fn validates(&self) -> bool {
-        matches!(self, Self::Synth(further_arguments) if !further_arguments.iter().any(|flag| flag == IGNORE_ERRORS))
+        match self {
+            Self::List(_) => false,
+            Self::Synth(further_arguments) => !further_arguments.iter().any(|flag| flag == IGNORE_ERRORS),
+        }
     }
 
     /// Returns the output to relay to the standard error. The standard output of `cdkdctl` is reserved for its own result.
@@ -74,15 +79,16 @@ impl CliCommand {
 /// Finds the CDK CLI in the `node_modules` of the app or of its workspace, or else on the `PATH`.
 pub fn program(folder: &Path) -> Result<PathBuf> {
     let name = if cfg!(windows) { "cdk.cmd" } else { "cdk" };
-    let installed_locally = folder
-        .canonicalize()
-        .ok()
-        .and_then(|folder| super::installed(&folder, &format!(".bin/{name}"))?.canonicalize().ok());
-
-    installed_locally.or_else(|| on_path(name)).ok_or_else(|| {
+    installed_locally(folder, name).or_else(|| on_path(name)).ok_or_else(|| {
         Error::with_code(Code::SynthesisFailed, "the CDK CLI is not installed")
             .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
     })
+}
+
+fn installed_locally(folder: &Path, program_name: &str) -> Option<PathBuf> {
+    let folder = folder.canonicalize().ok()?;
+    let program = super::find_in_node_modules(&folder, &format!(".bin/{program_name}"))?;
+    program.canonicalize().ok()
 }
 
 /// Returns a command of the CLI for an app. If `app_command` is given, the CLI runs it instead of the app's own command.
@@ -97,31 +103,38 @@ pub fn command(app: &App, arguments: &[&str], app_command: Option<&str>, config:
     if config.is_on_command_line("profile") {
         cdk.args(["--profile", config.profile.as_deref().unwrap_or_default()]);
     }
-    cdk.args(config.only_region().into_iter().flat_map(|region| ["--region", region]));
+    if let Some(region) = config.only_region() {
+        cdk.args(["--region", region]);
+    }
 
     if app.source.is_some() {
         // The folder is always passed. If the CLI chose another one from its own settings, an outdated assembly would be deployed.
         cdk.arg("--output").arg(app.outdir());
-        cdk.args(
-            app_command
-                .or(config.app_options.app.as_deref())
-                .into_iter()
-                .flat_map(|command_line| ["--app", command_line]),
-        );
+        if let Some(command_line) = app_command.or(config.app_options.app.as_deref()) {
+            cdk.args(["--app", command_line]);
+        }
     } else {
         let assembly = std::path::absolute(&app.assembly).map_err(|error| unusable(&app.assembly, &error))?;
         cdk.arg("--app").arg(assembly);
     }
 
-    cdk.args(config.app_options.context.iter().flat_map(|value| ["--context", value]));
-    cdk.args(config.verbose.then_some("--verbose")).args(&config.for_cdk);
+    for assignment in &config.app_options.context {
+        cdk.arg("--context").arg(assignment);
+    }
+    if config.verbose {
+        cdk.arg("--verbose");
+    }
+    cdk.args(&config.for_cdk);
     Ok(cdk)
 }
 
 /// Gives a command the folder and the variables with which the CLI starts.
 pub fn set_environment(command: &mut Command, folder: &Path, config: &Config) {
+    command.current_dir(folder);
     // Earlier versions of the CLI have no `--region`.
-    command.current_dir(folder).envs(config.only_region().map(|region| ("AWS_REGION", region)));
+    if let Some(region) = config.only_region() {
+        command.env("AWS_REGION", region);
+    }
     // The CLI takes each variable that begins with `CDK` for a flag, and would warn of this one, which `npx cdkdctl` sets.
     command.env_remove("CDKD_PACKAGE");
 }

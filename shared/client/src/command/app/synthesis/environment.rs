@@ -33,27 +33,28 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Records what the CLI has added to the environment. The CLI was started with `cli_variables`. The caller passes all variables of the
-    /// app as `added`, and those that the CLI only inherited are removed here. `assembly` is the output folder, and `arguments` are the
-    /// values of `--context`.
+    /// Records what the CLI has added to the environment: the difference between `app_variables`, with which it started the app, and
+    /// `cli_variables`, with which it was started itself. `assembly` is the output folder.
     ///
     /// Returns `None` if a variable may not be stored, or if [`Self::restore`] would not reproduce the variables exactly.
     pub fn record(
         cli_variables: &Variables,
-        mut added: Variables,
+        app_variables: Variables,
         assembly: &str,
-        arguments: &[String],
+        context_flags: &[String],
     ) -> Option<Self> {
+        let mut added = app_variables;
         added.retain(|name, value| {
-            cli_variables.get(name) != Some(value) && !PER_PROCESS_VARIABLES.contains(&name.as_str())
+            let is_inherited = cli_variables.get(name) == Some(value);
+            !is_inherited && !PER_PROCESS_VARIABLES.contains(&name.as_str())
         });
         if !added.keys().all(|name| is_recordable(name)) {
             return None;
         }
 
-        let mut recorded =
-            Self { context: serde_json::from_str(added.get(CONTEXT)?).ok()?, ..Self::default() };
-        for key in context_assignments(arguments).into_keys() {
+        let context = serde_json::from_str(added.get(CONTEXT)?).ok()?;
+        let mut recorded = Self { context, ..Self::default() };
+        for key in context_assignments(context_flags).into_keys() {
             *recorded.context.get_mut(key)? = Value::Null;
         }
         for (name, value) in added.iter().filter(|(name, _)| *name != CONTEXT) {
@@ -62,26 +63,30 @@ impl Environment {
                 None => recorded.variables.insert(name.clone(), value.clone()),
             };
         }
-        (recorded.restore(assembly, arguments) == added).then_some(recorded)
+
+        let is_reproducible = recorded.restore(assembly, context_flags) == added;
+        is_reproducible.then_some(recorded)
     }
 
     /// Returns the variables that the CLI would add.
-    pub fn restore(&self, assembly: &str, arguments: &[String]) -> Variables {
+    pub fn restore(&self, assembly: &str, context_flags: &[String]) -> Variables {
         let mut context = self.context.clone();
-        for (key, value) in context_assignments(arguments) {
+        for (key, value) in context_assignments(context_flags) {
             context.insert(key.to_owned(), value.into());
         }
 
         let mut variables = self.variables.clone();
         variables.insert(CONTEXT.to_owned(), Value::Object(context).to_string());
-        variables
-            .extend(self.in_assembly.iter().map(|(name, rest)| (name.clone(), format!("{assembly}{rest}"))));
+        for (name, rest) in &self.in_assembly {
+            variables.insert(name.clone(), format!("{assembly}{rest}"));
+        }
         variables
     }
 }
 
-fn context_assignments(arguments: &[String]) -> BTreeMap<&str, &str> {
-    arguments.iter().filter_map(|argument| argument.split_once('=')).collect()
+/// Splits the values of `--context`, such as `stage=dev`.
+fn context_assignments(context_flags: &[String]) -> BTreeMap<&str, &str> {
+    context_flags.iter().filter_map(|argument| argument.split_once('=')).collect()
 }
 
 #[cfg(test)]

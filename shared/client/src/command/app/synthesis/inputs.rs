@@ -13,7 +13,7 @@ use serde_json::json;
 use super::app_command::AppCommand;
 use super::environment::is_recordable;
 use super::recorder::own_variables;
-use super::{cli, installed};
+use super::{cli, find_in_node_modules};
 use crate::app::App;
 use crate::app::settings::{read_json, variable};
 use crate::config::{Config, variables};
@@ -43,37 +43,46 @@ const VARIABLE_SUFFIXES: [&str; 3] = ["_PROFILE", "_REGION", "NODE_OPTIONS"];
 pub fn digest(app: &App) -> Option<Digest> {
     let folder = app.source.as_ref()?.canonicalize().ok()?;
     let command = app.command()?;
-    let entry_module =
-        AppCommand::parse(&command).and_then(|parsed| folder.join(parsed.entry).canonicalize().ok());
 
-    let mut files: BTreeSet<PathBuf> =
-        PATH_VARIABLES.iter().filter_map(env::var_os).map(PathBuf::from).collect();
-    for ancestor in folder
-        .ancestors()
-        .chain(entry_module.iter().flat_map(|entry_module| entry_module.ancestors().skip(1)))
-    {
-        files.extend(PROJECT_FILES.map(|name| ancestor.join(name)));
-    }
-    if let Some(home) = env::home_dir() {
-        files.extend(HOME_FILES.map(|name| home.join(name)));
-    }
-    files.insert(cli::program(&folder).ok()?);
-
+    let files = input_files(&folder, &command)?;
     let mut file_digests = BTreeMap::new();
     for file in files.iter().filter(|file| file.is_file()) {
         file_digests.insert(file.to_string_lossy(), fs::read(file).ok().map(|bytes| Digest::compute(&bytes)));
     }
 
     let mut variables = own_variables();
-    variables.retain(|name, _| {
-        name.starts_with(variables::PREFIX)
-            || is_recordable(name)
-            || VARIABLE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
-    });
+    variables.retain(|name, _| is_input_variable(name));
 
-    Some(Digest::compute(
-        json!([command, cli_version(&folder), file_digests, variables]).to_string().as_bytes(),
-    ))
+    let inputs = json!([command, cli_version(&folder), file_digests, variables]);
+    Some(Digest::compute(inputs.to_string().as_bytes()))
+}
+
+/// Returns the files that may be read before the app's code, whether they exist or not. Returns `None` if the CLI is not installed.
+fn input_files(app_folder: &Path, command: &str) -> Option<BTreeSet<PathBuf>> {
+    let mut files: BTreeSet<PathBuf> =
+        PATH_VARIABLES.iter().filter_map(env::var_os).map(PathBuf::from).collect();
+
+    for ancestor in app_folder.ancestors() {
+        files.extend(PROJECT_FILES.map(|name| ancestor.join(name)));
+    }
+    if let Some(app_command) = AppCommand::parse(command)
+        && let Ok(entry_module) = app_folder.join(app_command.entry).canonicalize()
+    {
+        for ancestor in entry_module.ancestors().skip(1) {
+            files.extend(PROJECT_FILES.map(|name| ancestor.join(name)));
+        }
+    }
+    if let Some(home) = env::home_dir() {
+        files.extend(HOME_FILES.map(|name| home.join(name)));
+    }
+    files.insert(cli::program(app_folder).ok()?);
+    Some(files)
+}
+
+fn is_input_variable(name: &str) -> bool {
+    name.starts_with(variables::PREFIX)
+        || is_recordable(name)
+        || VARIABLE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
 /// Reads the version of the CLI from its `package.json`. Returns `None` if a version manager hides the package.
@@ -82,27 +91,38 @@ pub fn cli_version(folder: &Path) -> Option<String> {
     let enclosing_package = program.parent()?.parent()?.to_owned();
 
     // The `cdk` of pnpm is a script beside the package.
-    let packages = [enclosing_package].into_iter().chain(installed(&program, "aws-cdk"));
-    let mut manifests = packages.filter_map(|package| read_json(&package.join("package.json")).ok());
-    manifests.find(|manifest| manifest["name"] == "aws-cdk")?["version"].as_str().map(str::to_owned)
+    let packages = [enclosing_package].into_iter().chain(find_in_node_modules(&program, "aws-cdk"));
+    for package in packages {
+        if let Ok(manifest) = read_json(&package.join("package.json"))
+            && manifest["name"] == "aws-cdk"
+        {
+            return manifest["version"].as_str().map(str::to_owned);
+        }
+    }
+    None
 }
 
 /// Whether the CLI or Node.js runs a build command, a plugin or a module of the user before the app. The inputs of such code are unknown,
 /// so no digest can cover them.
 pub fn runs_user_code_early(app: &App, config: &Config) -> bool {
-    let has_variable_for_flag = |flag: &str| variables::value_of(flag).is_some_and(|value| !value.is_empty());
-    let is_set = |name: &str| {
-        app.settings.has(name) || has_variable_for_flag(&format!("--{name}")) || config.origin(name).is_some()
-    };
-    let is_harmless_node_option = |option: &str| {
-        ["--enable-source-maps", "--max-", "--max_", "--no-"]
-            .iter()
-            .any(|harmless_prefix| option.starts_with(harmless_prefix))
-    };
-
+    let has_build_command = is_cli_option_set("build", app, config);
+    // `-p` is the short form of `--plugin`.
+    let has_plugin = is_cli_option_set("plugin", app, config) || has_variable_for_flag("-p");
     let node_options = variable("NODE_OPTIONS").unwrap_or_default();
-    is_set("build")
-        || is_set("plugin")
-        || has_variable_for_flag("-p")
-        || !node_options.split_whitespace().all(is_harmless_node_option)
+    let may_preload_module = !node_options.split_whitespace().all(is_harmless_node_option);
+
+    has_build_command || has_plugin || may_preload_module
+}
+
+/// Whether a key of `cdk.json`, a variable or a flag sets an option of the CLI.
+fn is_cli_option_set(name: &str, app: &App, config: &Config) -> bool {
+    app.settings.has(name) || has_variable_for_flag(&format!("--{name}")) || config.origin(name).is_some()
+}
+
+fn has_variable_for_flag(flag: &str) -> bool {
+    variables::value_of(flag).is_some_and(|value| !value.is_empty())
+}
+
+fn is_harmless_node_option(option: &str) -> bool {
+    ["--enable-source-maps", "--max-", "--max_", "--no-"].iter().any(|prefix| option.starts_with(prefix))
 }

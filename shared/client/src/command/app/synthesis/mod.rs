@@ -64,54 +64,88 @@ impl Synthesis<'_> {
     /// Runs the app for the first time, unless it is synthesized already. This needs no credentials.
     pub fn begin(&self) -> Result<Bundled> {
         let app = self.runner.app;
-        let Some(source) = &app.source else { return self.lock_assembly().map(|()| Bundled::All) };
+        let Some(source) = &app.source else {
+            self.lock_assembly()?;
+            return Ok(Bundled::All);
+        };
+
         self.terminal.note(&format!("synthesizing {}", source.display()));
         if app.stacks.is_empty() && !self.all {
-            return self.synthesize(&[]).map(|()| Bundled::All);
+            self.synthesize(&[])?;
+            return Ok(Bundled::All);
         }
-        // Guess the stacks from the assembly of the last synthesis. Without one, a name is most likely a construct path.
-        let guess = self.selected_on_disk().unwrap_or_else(|_| {
-            let has_patterns = app.stacks.iter().any(|name| patterns::is_pattern(name));
-            if has_patterns { BTreeSet::new() } else { app.stacks.iter().cloned().collect() }
-        });
+
+        let guess = self.guess_selected_stacks();
         if guess.is_empty() {
-            return self.list(Relayed::Errors).map(|()| Bundled::Only(guess));
+            self.list(Relayed::Errors)?;
+            return Ok(Bundled::Only(Paths::new()));
         }
-        let Err(error) = self.bundle(&guess) else { return Ok(Bundled::Only(guess)) };
-        // List the stacks to check the guess. If it had a stack that is not selected or does not exist, that stack may have caused the
-        // failure, and `complete` bundles the right ones. If it had only selected stacks, the error is reported.
-        match self.list(Relayed::Nothing).and_then(|()| self.selected_on_disk()) {
-            Ok(selected_on_disk) if !guess.is_subset(&selected_on_disk) => Ok(Bundled::Only(Paths::new())),
-            _ => Err(error),
+        match self.bundle(&guess) {
+            Ok(()) => Ok(Bundled::Only(guess)),
+            // A stack that is not selected may have caused the failure. `complete` then bundles the right ones.
+            Err(_) if self.has_unselected_stack(&guess) => Ok(Bundled::Only(Paths::new())),
+            Err(error) => Err(error),
         }
+    }
+
+    /// Guesses the stacks from the assembly of the last synthesis. Without one, a name is most likely a construct path.
+    fn guess_selected_stacks(&self) -> Paths {
+        if let Ok(selected) = self.selected_on_disk() {
+            return selected;
+        }
+        let names = &self.runner.app.stacks;
+        let has_patterns = names.iter().any(|name| patterns::is_pattern(name));
+        if has_patterns { Paths::new() } else { names.iter().cloned().collect() }
+    }
+
+    /// Whether a guess has a stack that is not selected, or does not exist. This runs `cdk ls`, and returns `false` if that fails.
+    fn has_unselected_stack(&self, guess: &Paths) -> bool {
+        if self.list(Relayed::Nothing).is_err() {
+            return false;
+        }
+        self.selected_on_disk().is_ok_and(|selected| !guess.is_subset(&selected))
     }
 
     /// Runs the app again until all stacks of the request are bundled, and validates them. Returns the paths of their asset manifests.
     /// Returns `None` if the assembly is a zip, or is unreadable, which the run in AWS then reports.
     pub fn complete(&self, bundled: Bundled, request: &Request) -> Result<Option<BTreeSet<String>>> {
-        let read_assembly_file = |path: &str| self.runner.app.file(path);
         // A stack joins the run if it has an export that is needed and missing. Only the run knows which exports exist, so every stack that
         // might join is bundled.
         let with_all_exporters = &Request { exporters: Exporters::All, ..request.clone() };
 
         if let Bundled::Only(bundled_paths) = bundled {
             self.bundle_the_rest(bundled_paths, with_all_exporters)?;
-            // CDK was told to ignore errors, so the errors of the selected stacks are reported here.
-            if let Err(error) = AssemblyReader::read(request.clone(), read_assembly_file)
-                && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
-            {
-                let failed = Error::with_code(Code::SynthesisFailed, error.message());
-                return Err(failed.hint(error.hint_text().unwrap_or_default()));
-            }
+            self.validate(request)?;
         }
-        if !self.runner.app.assembly.is_dir() {
-            return Ok(None);
+        Ok(self.asset_manifests(with_all_exporters))
+    }
+
+    /// Fails if an annotation or a validation plugin reports an error for the selected stacks. CDK was told to ignore such errors.
+    fn validate(&self, request: &Request) -> Result<()> {
+        let read_assembly_file = |path: &str| self.runner.app.file(path);
+        if let Err(error) = AssemblyReader::read(request.clone(), read_assembly_file)
+            && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
+        {
+            let failed = Error::with_code(Code::SynthesisFailed, error.message());
+            return Err(failed.hint(error.hint_text().unwrap_or_default()));
         }
-        let Ok(assembly) = self.runner.app.all_stacks() else { return Ok(None) };
-        let stacks = chosen(&assembly, with_all_exporters, &read_assembly_file)
-            .into_iter()
-            .filter_map(|index| assembly.stacks.get(index));
-        Ok(Some(stacks.flat_map(|stack| stack.asset_manifests.clone()).collect()))
+        Ok(())
+    }
+
+    /// Returns the paths of the asset manifests of the stacks that a request deploys, if the assembly is a readable folder.
+    fn asset_manifests(&self, request: &Request) -> Option<BTreeSet<String>> {
+        let app = self.runner.app;
+        if !app.assembly.is_dir() {
+            return None;
+        }
+        let assembly = app.all_stacks().ok()?;
+        let deployed = chosen(&assembly, request, &|path| app.file(path));
+
+        let mut paths = BTreeSet::new();
+        for stack in patterns::stacks_at(&assembly, &deployed) {
+            paths.extend(stack.asset_manifests.iter().cloned());
+        }
+        Some(paths)
     }
 
     /// Runs the app again until every stack that the request needs is among the `bundled` ones.
@@ -154,7 +188,10 @@ impl Synthesis<'_> {
         let command = CliCommand::Synth(flags.to_vec());
 
         self.lock.set(None);
-        self.standby.synthesize(&self.runner, &command).unwrap_or_else(|| self.runner.run(&command))?;
+        match self.standby.synthesize(&self.runner, &command) {
+            Some(outcome) => outcome?,
+            None => self.runner.run(&command)?,
+        }
         self.lock_assembly()
     }
 
@@ -192,25 +229,29 @@ impl Synthesis<'_> {
 }
 
 /// Finds a package or a program in the `node_modules` of a folder or of one above it.
-fn installed(folder: &Path, name: &str) -> Option<PathBuf> {
+fn find_in_node_modules(folder: &Path, name: &str) -> Option<PathBuf> {
     folder.ancestors().map(|folder| folder.join("node_modules").join(name)).find(|path| path.exists())
 }
 
 fn describe_synthesis_time(time: Duration, command: &str) -> String {
     /// Below this, a faster runner would save too little to be worth a hint.
     const SLOW_SYNTHESIS: Duration = Duration::from_secs(4);
-    let command_has_any_of = |words: &[&str]| command.split_whitespace().any(|word| words.contains(&word));
+
     let took = format!("the synthesis took {:.1} s", time.as_secs_f64());
-    if time < SLOW_SYNTHESIS
-        || !command_has_any_of(&["ts-node"])
-        || command_has_any_of(&["--swc", "--transpile-only", "-T"])
-    {
+    if time < SLOW_SYNTHESIS || !checks_types_with_ts_node(command) {
         return took;
     }
     format!(
         "{took}. `ts-node` is slow to check types. To speed it up, install `tsx` and TypeScript 7, and set `app` in \
          `cdk.json` to `npx tsc --noEmit && npx tsx FILE`, where FILE is the app's entry point"
     )
+}
+
+fn checks_types_with_ts_node(command: &str) -> bool {
+    let uses_ts_node = command.split_whitespace().any(|word| word == "ts-node");
+    let skips_type_check =
+        command.split_whitespace().any(|word| ["--swc", "--transpile-only", "-T"].contains(&word));
+    uses_ts_node && !skips_type_check
 }
 
 fn construct_paths<'i>(assembly: &Assembly, stacks: impl IntoIterator<Item = &'i usize>) -> Paths {

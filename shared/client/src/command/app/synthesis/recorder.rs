@@ -30,11 +30,13 @@ pub fn own_variables() -> Variables {
 pub fn serve(arguments: impl Iterator<Item = OsString>) -> bool {
     let arguments: Vec<OsString> = arguments.collect();
     let [_, first, socket] = &arguments[..] else { return false };
-    if first == REPORT {
-        // The send fails if the CLI runs the app a second time after a context lookup, because the listener has gone by then.
-        let _unheard = send(socket.as_ref(), &own_variables());
+    if first != REPORT {
+        return false;
     }
-    first == REPORT
+
+    // The send fails if the CLI runs the app a second time after a context lookup, because the listener has gone by then.
+    let _unheard = send(socket.as_ref(), &own_variables());
+    true
 }
 
 /// The listening side, in the first `cdkdctl`.
@@ -60,7 +62,8 @@ impl Recorder {
     /// Returns the variables of the first run of the app, once the CLI has ended.
     pub fn finish(self) -> Option<Variables> {
         // If the CLI never started the app, this empty message unblocks the listening thread.
-        if send(&self.socket, &Variables::new()).is_err() && !self.receiving.is_finished() {
+        let is_unblocked = send(&self.socket, &Variables::new()).is_ok();
+        if !is_unblocked && !self.receiving.is_finished() {
             return None;
         }
         self.receiving.join().ok()?
@@ -84,7 +87,8 @@ fn send(socket: &Path, variables: &Variables) -> io::Result<()> {
 fn receive(socket: &Path) -> io::Result<JoinHandle<Option<Variables>>> {
     let listener = std::os::unix::net::UnixListener::bind(socket)?;
     Ok(std::thread::spawn(move || {
-        serde_json::from_reader(io::BufReader::new(listener.accept().ok()?.0)).ok()
+        let (stream, _address) = listener.accept().ok()?;
+        serde_json::from_reader(io::BufReader::new(stream)).ok()
     }))
 }
 

@@ -55,10 +55,7 @@ impl CacheEntry {
     /// Returns the entry for a command, or `None` if caching is unsafe and the CLI has to run each time.
     pub fn find(app: &App, command: &CliCommand, config: &Config) -> Option<Self> {
         let folder = app.source.as_ref()?.canonicalize().ok()?;
-        // With a role, the account of this command says nothing about the one that the CLI would find.
-        let needs_cli =
-            config.verbose || config.role_arn.is_some() || inputs::runs_user_code_early(app, config);
-        if needs_cli || needs_interpreter(&app.command()?, &folder) {
+        if needs_cli(app, config) || needs_interpreter(&app.command()?, &folder) {
             return None;
         }
         // Without a known version, an upgrade of the CLI would go unnoticed.
@@ -73,11 +70,8 @@ impl CacheEntry {
             config.profile,
             config.region,
         ]);
-        let cache_folder = variable("XDG_CACHE_HOME")
-            .map(PathBuf::from)
-            .or_else(|| Some(env::home_dir()?.join(".cache")))?;
-        let file = cache_folder
-            .join(format!("cdkd/synthesis/{}.json", Digest::compute(arguments.to_string().as_bytes())));
+        let name = Digest::compute(arguments.to_string().as_bytes());
+        let file = cache_folder()?.join(format!("cdkd/synthesis/{name}.json"));
         Some(Self { file, inputs: inputs::digest(app)? })
     }
 
@@ -99,16 +93,20 @@ impl CacheEntry {
         command: &CliCommand,
         config: &Config,
     ) -> Option<()> {
-        // The CLI that ran has to be the one whose version is in the digest. And the inputs may have changed during the synthesis: for
-        // example, a context lookup writes `cdk.context.json`.
-        let is_same_cli =
-            inputs::cli_version(app.source.as_ref()?).as_ref() == app_variables.get("CDK_CLI_VERSION");
-        if !is_same_cli || inputs::digest(app)? != self.inputs {
+        // The CLI that ran has to be the one whose version is in the digest.
+        let installed_version = inputs::cli_version(app.source.as_ref()?);
+        if installed_version.as_ref() != app_variables.get("CDK_CLI_VERSION") {
+            return None;
+        }
+        // The inputs may have changed during the synthesis. For example, a context lookup writes `cdk.context.json`.
+        if inputs::digest(app)? != self.inputs {
             return None;
         }
 
         let mut cli_variables = own_variables();
-        cli_variables.extend(config.only_region().map(|region| ("AWS_REGION".to_owned(), region.to_owned())));
+        if let Some(region) = config.only_region() {
+            cli_variables.insert("AWS_REGION".to_owned(), region.to_owned());
+        }
         let assembly = app.outdir();
         let recording = Recording {
             inputs: self.inputs.clone(),
@@ -122,14 +120,18 @@ impl CacheEntry {
             )?,
             manifest_version: version_if_complete(app, command)?,
         };
+        self.write(&recording)
+    }
 
+    fn write(&self, recording: &Recording) -> Option<()> {
         let folder = self.file.parent()?;
         fs::create_dir_all(folder).ok()?;
         remove_old_files(folder);
         // A temporary file is readable only by its owner, and stays so when it is renamed.
         let mut file = NamedTempFile::new_in(folder).ok()?;
-        file.write_all(&serde_json::to_vec(&recording).ok()?).ok()?;
-        file.persist(&self.file).ok().map(drop)
+        file.write_all(&serde_json::to_vec(recording).ok()?).ok()?;
+        file.persist(&self.file).ok()?;
+        Some(())
     }
 }
 
@@ -142,22 +144,45 @@ pub fn version_if_complete(app: &App, command: &CliCommand) -> Option<Value> {
 
     let has_lookups = manifest["missing"].as_array().is_some_and(|missing| !missing.is_empty());
     let has_errors = command.validates() && Findings::from_stacks(&stacks, &|path| app.file(path)).has_errors;
-    (!stacks.is_empty() && !has_lookups && !has_errors).then(|| manifest["version"].clone())
+    if stacks.is_empty() || has_lookups || has_errors {
+        return None;
+    }
+    Some(manifest["version"].clone())
+}
+
+/// Whether the options of this command rule out a recording.
+fn needs_cli(app: &App, config: &Config) -> bool {
+    // With a role, the account of this command says nothing about the one that the CLI would find.
+    let assumes_role = config.role_arn.is_some();
+    config.verbose || assumes_role || inputs::runs_user_code_early(app, config)
+}
+
+fn cache_folder() -> Option<PathBuf> {
+    if let Some(folder) = variable("XDG_CACHE_HOME") {
+        return Some(PathBuf::from(folder));
+    }
+    Some(env::home_dir()?.join(".cache"))
 }
 
 /// Whether the CLI may change the command before it gives it to a shell, as it does with `bin/app.js`.
 fn needs_interpreter(command: &str, folder: &Path) -> bool {
     let first_word = command.split_whitespace().next().unwrap_or_default();
-    folder.join(command).exists()
-        || first_word.contains(['"', '\'', '\\'])
-        || Path::new(first_word).extension() == Some("js".as_ref())
+    let is_path = folder.join(command).exists();
+    let is_quoted = first_word.contains(['"', '\'', '\\']);
+    let is_script = Path::new(first_word).extension() == Some("js".as_ref());
+    is_path || is_quoted || is_script
 }
 
 fn remove_old_files(folder: &Path) {
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let modified_at = entry.metadata().and_then(|metadata| metadata.modified());
-        if modified_at.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > MAX_RECORDING_AGE)) {
+    let Ok(entries) = fs::read_dir(folder) else { return };
+    for entry in entries.flatten() {
+        if age_of(&entry).is_some_and(|age| age > MAX_RECORDING_AGE) {
             let _may_be_gone = fs::remove_file(entry.path());
         }
     }
+}
+
+fn age_of(file: &fs::DirEntry) -> Option<Duration> {
+    let modified_at = file.metadata().ok()?.modified().ok()?;
+    modified_at.elapsed().ok()
 }

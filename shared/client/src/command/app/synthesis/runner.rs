@@ -30,35 +30,42 @@ pub struct Runner<'a> {
 impl Runner<'_> {
     /// Writes the assembly that a command of the CDK CLI would write: directly if there is a valid recording, and otherwise with the CLI.
     pub fn run(&self, cli_command: &CliCommand) -> Result<()> {
-        let Self { app, config, .. } = *self;
-        let cache_entry = CacheEntry::find(app, cli_command, config);
+        let Some(cache_entry) = CacheEntry::find(self.app, cli_command, self.config) else {
+            return self.run_cli(cli_command);
+        };
 
-        if let Some(cache_entry) = &cache_entry
-            && let Some(recording) = cache_entry.read().filter(|recording| self.has_account_of(recording))
+        if let Some(recording) = cache_entry.read()
+            && self.has_account_of(&recording)
         {
-            match self
-                .run_in_place_of_cli(&recording, cli_command, || self.run_directly(&recording, cli_command))
-            {
-                Some(outcome) => return outcome,
-                None => cache_entry.remove(),
+            let run_app = || self.run_directly(&recording, cli_command);
+            if let Some(outcome) = self.run_in_place_of_cli(&recording, cli_command, run_app) {
+                return outcome;
             }
+            cache_entry.remove();
         }
+        self.run_cli_and_record(cli_command, &cache_entry)
+    }
 
-        // Run the CLI, and record its environment for the next time if the app can be cached.
-        let recorder = cache_entry.as_ref().and_then(|_| Recorder::start(&app.command()?));
-        let cli_process = cli_command.build(
-            app,
-            recorder.as_ref().map(|recorder| recorder.app_command.as_str()),
-            config,
-        )?;
+    /// Runs the CLI, and saves the environment that it gives to the app for the next time.
+    fn run_cli_and_record(&self, cli_command: &CliCommand, cache_entry: &CacheEntry) -> Result<()> {
+        let Self { app, config, .. } = *self;
+        let Some(recorder) = app.command().as_deref().and_then(Recorder::start) else {
+            return self.run_cli(cli_command);
+        };
+
+        let cli_process = cli_command.build(app, Some(recorder.app_command.as_str()), config)?;
         let outcome = relay::run(cli_process, cli_command.relayed(), Route::for_command(config));
-
-        if let Some((cache_entry, app_variables)) = cache_entry.zip(recorder.and_then(Recorder::finish))
+        if let Some(app_variables) = recorder.finish()
             && outcome.is_ok()
         {
             cache_entry.save(app_variables, app, cli_command, config);
         }
         outcome
+    }
+
+    fn run_cli(&self, cli_command: &CliCommand) -> Result<()> {
+        let cli_process = cli_command.build(self.app, None, self.config)?;
+        relay::run(cli_process, cli_command.relayed(), Route::for_command(self.config))
     }
 
     /// Whether a recording was made for the account and the region of this command. This may wait for the sign-in.
@@ -87,8 +94,15 @@ impl Runner<'_> {
             }
             return Some(outcome);
         }
-        (has_written_assembly && version_if_complete(app, command)? == recording.manifest_version)
-            .then_some(outcome)
+
+        if !has_written_assembly {
+            return None;
+        }
+        // Only the CLI can tell whether it accepts another version of the manifest.
+        if version_if_complete(app, command)? != recording.manifest_version {
+            return None;
+        }
+        Some(outcome)
     }
 
     /// Returns a shell that runs a command line with the recorded environment.
@@ -106,20 +120,15 @@ impl Runner<'_> {
     fn run_directly(&self, recording: &Recording, cli_command: &CliCommand) -> Option<Result<()>> {
         let route = Route::for_command(self.config);
         let run_in_shell = |command_line: &str| {
-            Some(relay::run_other(
-                self.shell(command_line, recording)?,
-                cli_command.relayed(),
-                route,
-                "the app failed to synthesize",
-            ))
+            let shell = self.shell(command_line, recording)?;
+            Some(relay::run_other(shell, cli_command.relayed(), route, "the app failed to synthesize"))
         };
 
         let command_line = self.app.command()?;
         let folder = self.app.source.as_ref()?.canonicalize().ok()?;
         let Some(app_command) = AppCommand::parse(&command_line) else { return run_in_shell(&command_line) };
-        let Some(type_check) =
-            app_command.tsc.clone().and_then(|flags| TypeCheck::find(&folder, flags, route))
-        else {
+        let Some(tsc_flags) = app_command.tsc.clone() else { return run_in_shell(&command_line) };
+        let Some(type_check) = TypeCheck::find(&folder, tsc_flags, route) else {
             return run_in_shell(&command_line);
         };
 
@@ -131,9 +140,10 @@ impl Runner<'_> {
         }
         thread::scope(|scope| {
             let type_check_thread = scope.spawn(|| type_check.run());
-            let outcome = run_in_shell(&app_command.without_tsc());
+            let app_outcome = run_in_shell(&app_command.without_tsc());
+            let type_check_outcome = type_check_thread.join().ok()?;
             // If both have failed, the error of the type check is the one that is reported.
-            Some(type_check_thread.join().ok()?.and(outcome?))
+            Some(type_check_outcome.and(app_outcome?))
         })
     }
 }

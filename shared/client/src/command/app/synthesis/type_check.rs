@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use cdkd_client::Result;
 use serde_json::Value;
 
-use super::installed;
+use super::find_in_node_modules;
 use crate::app::relay::{self, Relayed, Route};
 
 pub struct TypeCheck {
@@ -23,9 +23,10 @@ pub struct TypeCheck {
 impl TypeCheck {
     /// Returns `None` if TypeScript is not installed in the `node_modules` of the app.
     pub fn find(folder: &Path, arguments: Vec<String>, route: Route) -> Option<Self> {
-        let program = installed(folder, ".bin/tsc")?;
-        let check = Self { program, arguments, folder: folder.to_owned(), route, runs_first: true };
-        Some(Self { runs_first: check.writes_files(), ..check })
+        let program = find_in_node_modules(folder, ".bin/tsc")?;
+        let mut check = Self { program, arguments, folder: folder.to_owned(), route, runs_first: true };
+        check.runs_first = check.writes_files();
+        Some(check)
     }
 
     /// Whether `tsc` may write files that the app or its assets need.
@@ -34,8 +35,9 @@ impl TypeCheck {
         let configuration: Value = serde_json::from_slice(&shown.stdout).unwrap_or_default();
         let is_on = |option: &str| configuration["compilerOptions"][option] == true;
 
-        // The last two options write a cache, which may lie in the folder of an asset.
-        !is_on("noEmit") || is_on("incremental") || is_on("composite")
+        // The cache may lie in the folder of an asset.
+        let writes_cache = is_on("incremental") || is_on("composite");
+        writes_cache || !is_on("noEmit")
     }
 
     pub fn run(&self) -> Result<()> {

@@ -40,10 +40,16 @@ pub fn refuse(app: &App, request: &Request) -> Result<()> {
 
 /// Returns the command that writes this assembly again.
 fn synth_command(assembly: &Path) -> NextCommand {
-    let app = folder::for_assembly(assembly);
-    let is_usual_output = app.is_some() && assembly.ends_with(DEFAULT_OUTPUT);
+    let app_folder = folder::for_assembly(assembly);
+    let is_usual_output = app_folder.is_some() && assembly.ends_with(DEFAULT_OUTPUT);
 
-    let elsewhere = app.filter(|folder| canonicalize(".").is_ok_and(|here| here != *folder));
-    let command = NextCommand::synth(elsewhere.as_deref().and_then(Path::to_str));
+    let app_argument = match &app_folder {
+        // The command has to name the app only if that is not in the current folder.
+        Some(folder) if canonicalize(".").is_ok_and(|current_folder| current_folder != *folder) => {
+            folder.to_str()
+        }
+        _ => None,
+    };
+    let command = NextCommand::synth(app_argument);
     if is_usual_output { command } else { command.with_output(&assembly.to_string_lossy()) }
 }

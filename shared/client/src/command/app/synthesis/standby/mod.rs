@@ -18,12 +18,14 @@ use super::app_command::AppCommand;
 use super::cli::CliCommand;
 use super::recording::{CacheEntry, Recording};
 use super::type_check::TypeCheck;
-use super::{Runner, inputs, installed};
+use super::{Runner, find_in_node_modules, inputs};
 use crate::app::relay::Route;
 
 /// Holds at most one paused synthesis. Commands other than `watch` never prepare one.
 #[derive(Default)]
-pub struct Standby(RefCell<State>);
+pub struct Standby {
+    state: RefCell<State>,
+}
 
 #[derive(Default)]
 struct State {
@@ -45,7 +47,7 @@ struct Prepared {
 impl Standby {
     /// Starts the next synthesis, if the app has a command for which that is safe.
     pub fn prepare(&self, runner: &Runner<'_>) {
-        let mut state = self.0.borrow_mut();
+        let mut state = self.state.borrow_mut();
         // The old process is killed before the new one starts.
         state.prepared = None;
         state.prepared = state.start(runner);
@@ -53,18 +55,23 @@ impl Standby {
 
     /// Resumes the paused synthesis, and waits for it. Returns `None` if there is none, or if it is outdated.
     pub fn synthesize(&self, runner: &Runner<'_>, command: &CliCommand) -> Option<Result<()>> {
-        let mut state = self.0.borrow_mut();
-        let is_same_command = state.last_command.replace(command.clone()).as_ref() == Some(command);
+        let mut state = self.state.borrow_mut();
+        let is_same_command = state.last_command.as_ref() == Some(command);
+        state.last_command = Some(command.clone());
+
         let mut prepared = state.prepared.take()?;
         if !is_same_command || inputs::digest(runner.app)? != prepared.inputs {
             return None;
         }
 
         let outcome = match prepared.recording.take() {
-            // The account is checked only afterwards, so that the sign-in overlaps with the app.
             Some(recording) => {
                 let outcome = runner.run_in_place_of_cli(&recording, command, || prepared.finish())?;
-                runner.has_account_of(&recording).then_some(outcome)?
+                // The account is checked only now, so that the sign-in overlaps with the app.
+                if !runner.has_account_of(&recording) {
+                    return None;
+                }
+                outcome
             }
             None => prepared.finish()?,
         };
@@ -81,7 +88,8 @@ impl State {
         let Runner { app, config, .. } = *runner;
         let cli_command = self.last_command.as_ref()?;
         // With `--verbose`, CDK prints more than a pipe holds, and would block before it starts the app.
-        if cfg!(not(unix)) || config.verbose || inputs::runs_user_code_early(app, config) {
+        let would_block = config.verbose;
+        if cfg!(not(unix)) || would_block || inputs::runs_user_code_early(app, config) {
             return None;
         }
 
@@ -89,7 +97,7 @@ impl State {
         let folder = app.source.as_ref()?.canonicalize().ok()?;
         let entry_module = folder.join(&app_command.entry).canonicalize().ok()?;
         // Without the CDK library, there is nothing to load in advance.
-        installed(entry_module.parent()?, "aws-cdk-lib")?;
+        find_in_node_modules(entry_module.parent()?, "aws-cdk-lib")?;
 
         let inputs = inputs::digest(app)?;
         let type_check = match &app_command.tsc {
@@ -120,15 +128,19 @@ impl State {
 impl Prepared {
     /// Runs the type check and the rest of the app. Returns `None` if a fresh synthesis is needed instead.
     fn finish(&mut self) -> Option<Result<()>> {
-        let check_first = self.type_check.as_ref().filter(|check| check.runs_first);
-        let check_in_parallel = self.type_check.as_ref().filter(|check| !check.runs_first);
-
-        if let Some(Err(error)) = check_first.map(TypeCheck::run) {
+        if let Some(type_check) = &self.type_check
+            && type_check.runs_first
+            && let Err(error) = type_check.run()
+        {
             return Some(Err(error));
         }
 
         self.synthesis.resume().ok()?;
-        if let Some(Err(error)) = check_in_parallel.map(TypeCheck::run) {
+        // A type check that writes no files runs in parallel with the app.
+        if let Some(type_check) = &self.type_check
+            && !type_check.runs_first
+            && let Err(error) = type_check.run()
+        {
             // The app's output would bury the type error. The app still has to exit before another synthesis writes to its folder.
             self.synthesis.silence();
             self.synthesis.wait();

@@ -1,11 +1,15 @@
 //! The process of a synthesis that `watch` has started in advance, and that is paused until the user saves a file.
 //!
-//! The script `preload.cjs` runs inside the app, and talks to this side through files in a temporary folder. This side creates `go`. The
-//! script creates `started`, `outdated` and `modules.json`, and documents them all.
+//! The script `preload.cjs` runs inside the app, and talks to `cdkdctl` through files in a temporary folder:
+//!
+//! - `go`: `cdkdctl` lets the app continue.
+//! - `started`: the user's code has begun to run.
+//! - `outdated`: what the app has loaded in advance no longer fits, so a fresh synthesis is needed.
+//! - `modules.json`: the files of CDK that the app has used.
 
 use std::io::{self, PipeReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -53,8 +57,10 @@ impl PausedSynthesis {
         let script = folder.path().join("preload.cjs");
         fs::write(&script, include_str!("preload.cjs")).ok()?;
         fs::write(folder.path().join("settings.json"), serde_json::to_vec(preload).ok()?).ok()?;
+
         let (messages, message_writer) = io::pipe().ok()?;
-        let mut command = launcher(&app_command.with_preload(&quoted(script.to_str()?)))?;
+        let command_line = app_command.with_preload(&quoted(script.to_str()?));
+        let mut command = launcher(&command_line)?;
         let process = command.stdout(message_writer.try_clone().ok()?).stderr(message_writer).spawn().ok()?;
         Some(Self { process, messages: Some(messages), folder })
     }
@@ -73,20 +79,36 @@ impl PausedSynthesis {
 
     /// Waits for the process to exit. Returns `None` if the caller has to run a fresh synthesis instead.
     pub fn wait(&mut self) -> Option<Result<()>> {
-        // If the process exits without creating `started`, CDK failed before the save, and the save may have fixed the cause.
+        self.wait_for_user_code()?;
+        let messages = self.messages.take().map(Messages::relay);
+        let status = self.wait_for_exit()?;
+        if let Some(messages) = messages {
+            messages.finish();
+        }
+        Some(relay::check(status))
+    }
+
+    /// Returns `None` if the process is outdated, or exits first. An exit means that CDK failed before the save, which may have fixed the
+    /// cause.
+    fn wait_for_user_code(&mut self) -> Option<()> {
         while !self.control_file("started").exists() {
-            if self.is_outdated() || self.process.try_wait().ok()?.is_some() {
+            if self.is_outdated() {
+                return None;
+            }
+            let has_exited = self.process.try_wait().ok()?.is_some();
+            if has_exited {
                 return None;
             }
             thread::sleep(POLL_INTERVAL);
         }
-        let messages = self.messages.take().map(Messages::relay);
+        Some(())
+    }
+
+    /// Returns `None` as soon as the process turns out to be outdated.
+    fn wait_for_exit(&mut self) -> Option<ExitStatus> {
         while !self.is_outdated() {
             if let Some(status) = self.process.try_wait().ok()? {
-                if let Some(messages) = messages {
-                    messages.finish();
-                }
-                return Some(relay::check(status));
+                return Some(status);
             }
             thread::sleep(POLL_INTERVAL);
         }
