@@ -51,8 +51,10 @@ impl Client {
 
     /// Returns the bucket and the key of the object that cancels a deploy.
     pub fn cancellation_marker(&self, execution: &str) -> (String, String) {
-        let run = Run::from_execution(execution)
-            .map_or_else(|| execution_name(execution).to_owned(), |run| run.name);
-        (self.bucket("uploads"), cancellation::marker(&run))
+        let run_name = match Run::from_execution(execution) {
+            Some(run) => run.name,
+            None => execution_name(execution).to_owned(),
+        };
+        (self.bucket("uploads"), cancellation::marker(&run_name))
     }
 }

@@ -52,25 +52,23 @@ impl Error {
     /// Adds the errors of the run's other failed stacks, which this error does not mention.
     #[must_use]
     pub fn with_errors_of(mut self, stacks: &[StackResult]) -> Self {
-        let errors = stacks.iter().filter_map(|result| Some((result.summary.key(), result.error.as_ref()?)));
-        // A stack that was rolled back because of an alarm or a cancellation has not failed itself.
-        // If its rollback has failed, its error has the cause in the detail `rollback`, and is reported.
-        let was_only_rolled_back = |error: &Cause| {
-            ["AlarmTriggered", "Cancelled"].contains(&error.code.as_str())
-                && !error.details.contains_key("rollback")
-        };
-        let errors: Vec<_> = errors.filter(|(_, error)| !was_only_rolled_back(error)).collect();
+        let mut failed_stacks = Vec::new();
+        for result in stacks {
+            if let Some(error) = &result.error
+                && !was_only_rolled_back(error)
+            {
+                failed_stacks.push((result.summary.key(), error));
+            }
+        }
 
         // A single failed stack is the one that this error reports, unless an alarm or a cancellation has ended the run.
-        let may_have_unreported_failures =
-            errors.len() > 1 || ["AlarmTriggered", "Cancelled"].contains(&self.code.as_str());
+        if failed_stacks.len() <= 1 && !is_alarm_or_cancellation(&self.0) {
+            return self;
+        }
 
         let mut lines = Vec::new();
-        for (key, error) in errors {
-            let is_about_same_stack =
-                self.details.get("stack").is_none_or(|stack| stack == key.stack.as_str());
-            let is_reported_by_this_error = is_about_same_stack && self.message.contains(&error.message);
-            if !may_have_unreported_failures || is_reported_by_this_error {
+        for (key, error) in failed_stacks {
+            if self.reports_failure(key.stack.as_str(), error) {
                 continue;
             }
 
@@ -85,6 +83,12 @@ impl Error {
             self.0.details.insert(OTHER_FAILURES.to_owned(), lines.into());
         }
         self
+    }
+
+    /// Whether this error already has the message with which a stack has failed.
+    fn reports_failure(&self, failed_stack: &str, failure: &Cause) -> bool {
+        let is_about_same_stack = self.details.get("stack").is_none_or(|stack| stack == failed_stack);
+        is_about_same_stack && self.message.contains(&failure.message)
     }
 
     /// Returns the lines about the other stacks that have failed in the same run.
@@ -133,7 +137,18 @@ impl Error {
     }
 }
 
+/// The key in the details of an error under which [`Error::with_errors_of`] stores its lines.
 const OTHER_FAILURES: &str = "otherFailures";
+
+fn is_alarm_or_cancellation(error: &Cause) -> bool {
+    ["AlarmTriggered", "Cancelled"].contains(&error.code.as_str())
+}
+
+/// Whether a stack has not failed itself, but was rolled back because of an alarm or a cancellation. If that rollback has failed, the error
+/// has the cause in the detail `rollback`, and counts as a failure.
+fn was_only_rolled_back(error: &Cause) -> bool {
+    is_alarm_or_cancellation(error) && !error.details.contains_key("rollback")
+}
 
 /// Returns the diagnosis in the details of an error, or else in those of its first nested error.
 fn diagnosis_of(cause: &Cause) -> impl Iterator<Item = &str> {
@@ -183,8 +198,13 @@ impl Deref for Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.code, self.message)?;
-        self.diagnosis().try_for_each(|line| write!(f, "\n  | {line}"))?;
-        self.0.hint.as_ref().map_or(Ok(()), |hint| write!(f, "\nhint: {hint}"))
+        for line in self.diagnosis() {
+            write!(f, "\n  | {line}")?;
+        }
+        if let Some(hint) = &self.0.hint {
+            write!(f, "\nhint: {hint}")?;
+        }
+        Ok(())
     }
 }
 

@@ -44,10 +44,9 @@ impl Client {
         self.each_record(|_, key, body| {
             let Some(key) = key else { return };
             let record = Record::parse(body, &key);
-            references.push((
-                key.clone(),
-                record.as_ref().map(RecordReferences::from_record).map_err(Clone::clone),
-            ));
+            let references_of_stack =
+                record.as_ref().map(RecordReferences::from_record).map_err(Clone::clone);
+            references.push((key.clone(), references_of_stack));
 
             if let Ok(record) = record
                 && let Some(since) = record.expiry().filter(|end| *end <= now)
@@ -56,11 +55,12 @@ impl Client {
             }
         })
         .await?;
-        let records: Vec<Extract<'_>> = references.iter().map(|(key, found)| (key, found.as_ref())).collect();
+        let all_references: Vec<Extract<'_>> =
+            references.iter().map(|(key, found)| (key, found.as_ref())).collect();
 
         let mut stacks = Vec::new();
         for (key, record, since) in expired {
-            let reason = match obstacle(&key, &record, &records) {
+            let reason = match obstacle(&key, &record, &all_references) {
                 Some(reason) => reason,
                 None => self.progress_of_schedule(&key, since, now).await?,
             };
@@ -70,9 +70,14 @@ impl Client {
     }
 
     /// Says how far the scheduled destroy has got with an expired stack that nothing blocks.
-    async fn progress_of_schedule(&self, key: &RecordKey, end: Timestamp, now: Timestamp) -> Result<String> {
+    async fn progress_of_schedule(
+        &self,
+        key: &RecordKey,
+        expiry: Timestamp,
+        now: Timestamp,
+    ) -> Result<String> {
         // The schedule derives the name of its run from the stack and the time, so the run can be looked up.
-        let (run, _) = destroy_of(&[key.clone()].into(), end, now);
+        let (run, _) = destroy_of(&[key.clone()].into(), expiry, now);
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
             return Ok(match outcome.error {
                 Some(error) => {
@@ -86,8 +91,9 @@ impl Client {
             });
         }
 
+        // No destroy has started. cdkd first sends a warning, and notes that with a marker object in the state bucket.
         let storage = self.state_storage().await?;
-        let markers = self.list_write_times(&storage, &warning_marker(key, &storage.prefix, end)).await?;
+        let markers = self.list_write_times(&storage, &warning_marker(key, &storage.prefix, expiry)).await?;
         Ok(if markers.is_empty() {
             "it is not destroyed yet, because cdkd must first send the expiry warning. No action is \
              needed now; if this persists, check that cdkd may publish to the stack's SNS topics"

@@ -17,6 +17,7 @@ const MAX_DELAY: i64 = 30_000;
 #[derive(Debug)]
 pub struct FunctionLogs {
     began: i64,
+    /// The log groups, by region and name.
     groups: BTreeMap<(Region, String), Group>,
 }
 
@@ -63,31 +64,52 @@ impl FunctionLogs {
     /// # Errors
     /// Fails if CloudWatch Logs refuses a request. The next call goes on where this one has ended.
     pub async fn read(&mut self, client: &Client, now: i64, log: impl Fn(&str, &str)) -> Result<()> {
-        let operation = "Logs_20140328.FilterLogEvents";
         for ((region, name), group) in &mut self.groups {
-            let mut input = json!({ "logGroupName": name, "startTime": group.since });
-            loop {
-                let page = match cdkd_http::json(&client.config, region, "logs", operation, &input).await {
-                    // Lambda creates the group when the function logs for the first time.
-                    Err(failure) if failure.code == "ResourceNotFoundException" => break,
-                    page => page.map_err(|failure| {
-                        Error::from_failure(failure, &format!("read the log group {name}"))
-                    })?,
-                };
-                for event in page["events"].as_array().into_iter().flatten() {
-                    let message = event["message"].as_str().unwrap_or_default();
-                    let id = event["eventId"].as_str().unwrap_or(message).to_owned();
-                    if group.returned.insert((event["timestamp"].as_i64().unwrap_or_default(), id)) {
-                        log(&group.function, message);
-                    }
-                }
-                let Some(token) = page["nextToken"].as_str() else { break };
-                input["nextToken"] = json!(token);
-            }
-            // Advance the start of the next read, and forget the events before it.
-            group.since = group.since.max(now - MAX_DELAY);
-            group.returned = group.returned.split_off(&(group.since, String::new()));
+            group.read_new_events(client, region, name, &log).await?;
+            group.advance_to(now - MAX_DELAY);
         }
         Ok(())
+    }
+}
+
+impl Group {
+    async fn read_new_events(
+        &mut self,
+        client: &Client,
+        region: &Region,
+        name: &str,
+        log: &impl Fn(&str, &str),
+    ) -> Result<()> {
+        let operation = "Logs_20140328.FilterLogEvents";
+        let mut input = json!({ "logGroupName": name, "startTime": self.since });
+        loop {
+            let page = match cdkd_http::json(&client.config, region, "logs", operation, &input).await {
+                Ok(page) => page,
+                // Lambda creates the group when the function logs for the first time.
+                Err(failure) if failure.code == "ResourceNotFoundException" => return Ok(()),
+                Err(failure) => {
+                    return Err(Error::from_failure(failure, &format!("read the log group {name}")));
+                }
+            };
+
+            for event in page["events"].as_array().into_iter().flatten() {
+                let message = event["message"].as_str().unwrap_or_default();
+                let id = event["eventId"].as_str().unwrap_or(message).to_owned();
+                let time = event["timestamp"].as_i64().unwrap_or_default();
+                let is_new = self.returned.insert((time, id));
+                if is_new {
+                    log(&self.function, message);
+                }
+            }
+
+            let Some(token) = page["nextToken"].as_str() else { return Ok(()) };
+            input["nextToken"] = json!(token);
+        }
+    }
+
+    /// Moves the start of the next read forward, and forgets the events before it.
+    fn advance_to(&mut self, time: i64) {
+        self.since = self.since.max(time);
+        self.returned = self.returned.split_off(&(self.since, String::new()));
     }
 }

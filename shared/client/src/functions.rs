@@ -16,6 +16,9 @@ use crate::error::{Error, Result};
 use crate::runs::error_from_cause;
 use crate::session::time_limits;
 
+/// The function that rebuilds cdkd's indexes from the messages of an SQS queue.
+const INDEX_FUNCTION: &str = "cdkd-rebuild-index";
+
 type InvocationResult = std::result::Result<ServiceResponse, Failure>;
 
 /// A stack that imports an export of another one.
@@ -70,6 +73,7 @@ impl Client {
         Box::pin(cdkd_http::lambda::invoke(&config, &self.region, function, payload)).await
     }
 
+    /// Returns the response of a function, or else the error of Lambda or of the function.
     fn response_of(&self, function: &str, sent: InvocationResult) -> Result<Value> {
         let doing = format!("invoke `{function}`");
         let response = sent.map_err(|mut failure| {
@@ -121,7 +125,10 @@ impl Client {
             let document = self.document(key).await?.unwrap_or_default();
             return Ok(String::from_utf8_lossy(&document).into_owned());
         }
-        Ok(response["graph"].as_str().map_or_else(|| format!("{response:#}"), str::to_owned))
+        match response["graph"].as_str() {
+            Some(text) => Ok(text.to_owned()),
+            None => Ok(format!("{response:#}")),
+        }
     }
 
     /// Returns the state records that are missing, damaged, belong to another stack, or are older than cdkd's last write.
@@ -139,35 +146,35 @@ impl Client {
     /// # Errors
     /// Fails if Lambda refuses to tell.
     pub async fn why_index_queue_is_unread(&self) -> Result<Option<String>> {
-        const FUNCTION: &str = "cdkd-rebuild-index";
-
-        let get_from_lambda = async |path: String| {
-            let response = cdkd_http::lambda::get(&self.config, &self.region, path).await;
-            response.map_err(|failure| Error::from_failure(failure, &format!("describe `{FUNCTION}`")))
-        };
-        let listed =
-            get_from_lambda(format!("/2015-03-31/event-source-mappings/?FunctionName={FUNCTION}")).await?;
+        let mappings_path = format!("/2015-03-31/event-source-mappings/?FunctionName={INDEX_FUNCTION}");
+        let listed = self.describe_index_function(mappings_path).await?;
         let mappings = listed["EventSourceMappings"].as_array().map(Vec::as_slice).unwrap_or_default();
-
-        // The prefix covers the states `Disabling` and `Disabled`.
-        let is_disabled =
-            |mapping: &Value| mapping["State"].as_str().is_some_and(|state| state.starts_with("Disabl"));
-        if mappings.iter().all(is_disabled) {
+        if mappings.iter().all(is_mapping_disabled) {
             return Ok(Some(match mappings.first().and_then(|mapping| mapping["UUID"].as_str()) {
                 Some(id) => format!(
                     "its event source mapping is disabled; enable it with `aws lambda update-event-source-mapping --uuid {id} --enabled`"
                 ),
                 None => format!(
-                    "its event source mapping is deleted; create one from the queue to the function `{FUNCTION}`, like \
+                    "its event source mapping is deleted; create one from the queue to the function `{INDEX_FUNCTION}`, like \
                      `RebuildIndexSource` in the CloudFormation stack `cdkd`"
                 ),
             }));
         }
 
-        let concurrency = get_from_lambda(format!("/2019-09-30/functions/{FUNCTION}/concurrency")).await?;
-        Ok((concurrency["ReservedConcurrentExecutions"] == 0).then(|| {
-            format!("`{FUNCTION}` is throttled; `aws lambda delete-function-concurrency --function-name {FUNCTION}` removes its concurrency limit")
-        }))
+        let concurrency_path = format!("/2019-09-30/functions/{INDEX_FUNCTION}/concurrency");
+        let concurrency = self.describe_index_function(concurrency_path).await?;
+        if concurrency["ReservedConcurrentExecutions"] == 0 {
+            return Ok(Some(format!(
+                "`{INDEX_FUNCTION}` is throttled; `aws lambda delete-function-concurrency --function-name {INDEX_FUNCTION}` removes its \
+                 concurrency limit"
+            )));
+        }
+        Ok(None)
+    }
+
+    async fn describe_index_function(&self, api_path: String) -> Result<Value> {
+        let response = cdkd_http::lambda::get(&self.config, &self.region, api_path).await;
+        response.map_err(|failure| Error::from_failure(failure, &format!("describe `{INDEX_FUNCTION}`")))
     }
 
     /// Returns the alarms of the installation that are in the state `ALARM`, with their descriptions.
@@ -185,4 +192,9 @@ impl Client {
             .map(|alarm| (text_field(alarm, "AlarmName"), text_field(alarm, "AlarmDescription")))
             .collect())
     }
+}
+
+/// Whether an event source mapping is in the state `Disabling` or `Disabled`.
+fn is_mapping_disabled(mapping: &Value) -> bool {
+    mapping["State"].as_str().is_some_and(|state| state.starts_with("Disabl"))
 }

@@ -72,6 +72,15 @@ pub struct LiveDeploys {
     pub partial: Vec<PartialDeploy>,
 }
 
+/// An entry of a history as the listing of the state bucket shows it, before its object is read.
+#[derive(Clone, Copy)]
+struct ListedEntry<'l> {
+    stack: &'l RecordKey,
+    key: &'l EntryKey,
+    /// The key of the entry that follows it in the same history.
+    next_key: Option<&'l EntryKey>,
+}
+
 /// Gives the core's searches in the log access to the state bucket.
 struct StoredLog<'a> {
     client: &'a Client,
@@ -88,14 +97,9 @@ impl LogReader for StoredLog<'_> {
     async fn read_entry(&self, stack: &RecordKey, key: &EntryKey) -> Result<StoredEntry> {
         let entry = self.client.stored_entry(self.storage, stack, key).await?;
         entry.ok_or_else(|| {
-            Error::with_code(
-                Code::PlanOutdated,
-                format!(
-                    "another run changed the history of {stack} while this command was reading \
-                it"
-                ),
-            )
-            .hint("run the command again")
+            changed_meanwhile(format!(
+                "another run changed the history of {stack} while this command was reading it"
+            ))
         })
     }
 
@@ -230,19 +234,13 @@ impl Client {
     }
 
     async fn read_run_summary(&self, storage: &StateStorage, run: &LoggedRun) -> Result<DeploySummary> {
-        let body = self.listed_object(storage, &run.object_key).await?;
-        let removed_meanwhile = || {
-            Error::with_code(
-                Code::PlanOutdated,
-                format!(
-                    "the run `{}` was removed from the history while this command was reading \
-                it",
-                    run.name
-                ),
-            )
-            .hint("run the command again")
+        let Some(body) = self.listed_object(storage, &run.object_key).await? else {
+            let name = &run.name;
+            return Err(changed_meanwhile(format!(
+                "the run `{name}` was removed from the history while this command was reading it"
+            )));
         };
-        Ok(DeploySummary::read(run, &body.ok_or_else(removed_meanwhile)?)?)
+        Ok(DeploySummary::read(run, &body)?)
     }
 
     async fn stored_entry(
@@ -256,7 +254,7 @@ impl Client {
         Ok(Some(format::read(&body).map_err(|why| why.into_error(&format!("`{object_key}`"), "delete it"))?))
     }
 
-    /// Returns the most recent runs that changed wanted stacks which have no history any more, newest first. A destroy or a release
+    /// Returns the most recent runs that changed a wanted stack which no longer has a history, newest first. A destroy or a release
     /// removes the history of a stack, but not the log.
     ///
     /// # Errors
@@ -281,16 +279,18 @@ impl Client {
                 summary => summary?,
             };
             let changed = summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key);
-            deploys.extend(changed.filter(|key| is_wanted(key) && !log.histories.contains_key(key)).map(
-                |stack| FormerDeploy {
-                    stack,
-                    run: run.name.clone(),
-                    at: run.at,
-                    kind: run.kind,
-                    app: summary.app.clone(),
-                    claims: summary.claims.clone(),
-                },
-            ));
+            for stack in changed {
+                if is_wanted(&stack) && !log.histories.contains_key(&stack) {
+                    deploys.push(FormerDeploy {
+                        stack,
+                        run: run.name.clone(),
+                        at: run.at,
+                        kind: run.kind,
+                        app: summary.app.clone(),
+                        claims: summary.claims.clone(),
+                    });
+                }
+            }
         }
         deploys.truncate(max_count);
         Ok(deploys)
@@ -307,42 +307,16 @@ impl Client {
     ) -> Result<Vec<HistoryItem>> {
         let storage = &self.state_storage().await?;
         let histories = self.read_log(storage).await?.histories;
+
         let mut entries_to_read = Vec::new();
         for (stack, history) in histories.iter().filter(|(stack, _)| is_wanted(stack)) {
             for (index, key) in history.entries.iter().enumerate() {
-                let next_entry = history.entries.get(index + 1);
-                entries_to_read.push((stack, key, next_entry));
+                entries_to_read.push(ListedEntry { stack, key, next_key: history.entries.get(index + 1) });
             }
         }
-        entries_to_read.sort_by_key(|(_, key, _)| std::cmp::Reverse(key.at));
-        // The key of an entry says which revision the stack had before that run. So the revision after a run is in the key of the next
-        // entry, or for the last entry in the state record.
-        let read_item = async |(stack, key, next_entry): (&RecordKey, &EntryKey, Option<&EntryKey>)| {
-            let Some(StoredEntry { entry, is_rolled_back, .. }) =
-                self.stored_entry(storage, stack, key).await?
-            else {
-                return Ok(None);
-            };
-            let (revision_after, status) = match next_entry {
-                Some(next_entry) => (Some(next_entry.before.clone()), EntryStatus::Earlier),
-                None => (
-                    self.record(stack)
-                        .await
-                        .ok()
-                        .and_then(|record| record.deploy()?.revision)
-                        .map(Before::Revision),
-                    EntryStatus::Current,
-                ),
-            };
-            // A run has published its revision if the stack had that revision afterwards. `Before::New` means that the stack was not
-            // deployed, which matches an entry without a revision. `Before::Other` means that it had no revision, as after a deploy by
-            // another tool. Then nothing can be checked, and the revision counts as published.
-            let is_published = revision_after.clone().filter(|revision| *revision != Before::New)
-                == entry.revision.clone().map(Before::Revision)
-                || revision_after == Some(Before::Other);
-            let status = if is_published && !is_rolled_back { status } else { EntryStatus::Unpublished };
-            Result::Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate: status }))
-        };
+        entries_to_read.sort_by_key(|listed| std::cmp::Reverse(listed.key.at));
+
+        let read_item = async |listed: ListedEntry<'_>| self.read_history_item(storage, listed).await;
         let items: Vec<_> = stream::iter(entries_to_read)
             .take(max_count)
             .map(read_item)
@@ -350,13 +324,67 @@ impl Client {
             .try_collect()
             .await?;
         let mut items: Vec<HistoryItem> = items.into_iter().flatten().collect();
-        // An unpublished run leaves the stack with the previous revision, so the newest published entry is the current one.
-        let mut stacks_with_current = BTreeSet::new();
-        for item in items.iter_mut().filter(|item| item.fate != EntryStatus::Unpublished) {
-            if stacks_with_current.insert(item.stack.clone()) {
-                item.fate = EntryStatus::Current;
-            }
-        }
+        mark_current_items(&mut items);
         Ok(items)
     }
+
+    /// Reads an entry, and finds out what has become of its revision. Returns `None` if the entry was deleted since the listing.
+    async fn read_history_item(
+        &self,
+        storage: &StateStorage,
+        listed: ListedEntry<'_>,
+    ) -> Result<Option<HistoryItem>> {
+        let ListedEntry { stack, key, next_key } = listed;
+        let Some(StoredEntry { entry, is_rolled_back, .. }) = self.stored_entry(storage, stack, key).await?
+        else {
+            return Ok(None);
+        };
+
+        // The key of an entry says which revision the stack had before that run. So the revision after a run is in the key of the next
+        // entry, or for the last entry in the state record.
+        let revision_after = match next_key {
+            Some(next_key) => Some(next_key.before.clone()),
+            None => self.revision_in_record(stack).await,
+        };
+        let status = if is_rolled_back || !has_published(&entry, revision_after.as_ref()) {
+            EntryStatus::Unpublished
+        } else if next_key.is_some() {
+            EntryStatus::Earlier
+        } else {
+            EntryStatus::Current
+        };
+        Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate: status }))
+    }
+
+    /// Returns the revision that a stack has now, or `None` if its record names none or cannot be read.
+    async fn revision_in_record(&self, stack: &RecordKey) -> Option<Before> {
+        let record = self.record(stack).await.ok()?;
+        record.deploy()?.revision.map(Before::Revision)
+    }
+}
+
+/// Whether the run of an entry has published its revision, which is the case if the stack had that revision afterwards.
+fn has_published(entry: &Entry, revision_after: Option<&Before>) -> bool {
+    match revision_after {
+        Some(Before::Revision(revision)) => entry.revision.as_ref() == Some(revision),
+        // The stack was not deployed afterwards, which matches an entry without a revision.
+        Some(Before::New) | None => entry.revision.is_none(),
+        // The stack had no revision, as after a deploy by another tool, so nothing can be checked.
+        Some(Before::Other) => true,
+    }
+}
+
+/// Marks the newest published item of each stack as current, because a later, unpublished run leaves the stack with that revision.
+fn mark_current_items(newest_first: &mut [HistoryItem]) {
+    let mut stacks_with_current = BTreeSet::new();
+    for item in newest_first.iter_mut().filter(|item| item.fate != EntryStatus::Unpublished) {
+        if stacks_with_current.insert(item.stack.clone()) {
+            item.fate = EntryStatus::Current;
+        }
+    }
+}
+
+/// Returns the error for an object that another run has deleted between the listing and the read.
+fn changed_meanwhile(message: String) -> Error {
+    Error::with_code(Code::PlanOutdated, message).hint("run the command again")
 }

@@ -8,6 +8,7 @@ use std::fs;
 use std::time::Duration;
 
 use aws_sdk_cloudformation::types::{Stack, StackEvent};
+use aws_sdk_s3::operation::list_object_versions::ListObjectVersionsOutput;
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{BucketLocationConstraint, CreateBucketConfiguration, Delete, ObjectIdentifier};
 use cdkd_core::Code;
@@ -23,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::Client;
 use crate::error::{Error, Result};
-use crate::package::{DESCRIPTION, Package, defaults, unusable};
+use crate::package::{DESCRIPTION, Package, parameter_defaults, unusable};
 use crate::session::time_limits::for_upload;
 use crate::stack_events::failure_reasons;
 
@@ -75,8 +76,19 @@ impl InstallOptions {
         for (name, value) in earlier.parameters.iter().filter(|(name, _)| package.has_parameter(name)) {
             self.parameters.entry(name.clone()).or_insert_with(|| value.clone());
         }
-        self.tags = earlier.tags.clone().into_iter().chain(self.tags.clone()).collect();
-        self.role = self.role.take().or_else(|| earlier.role.clone());
+        for (key, value) in &earlier.tags {
+            self.tags.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+        if self.role.is_none() {
+            self.role.clone_from(&earlier.role);
+        }
+    }
+
+    /// Whether an installation already has these settings. One parameter has the fingerprint of the package, so it then has the same code.
+    fn are_applied_to(&self, installation: &Installation) -> bool {
+        self.parameters == installation.parameters
+            && self.role == installation.role
+            && self.tags == installation.tags
     }
 }
 
@@ -109,6 +121,14 @@ impl Installation {
         is_busy(&self.status)
     }
 
+    fn is_deleted(&self) -> bool {
+        self.status == "DELETE_COMPLETE"
+    }
+
+    fn has_last_operation_succeeded(&self) -> bool {
+        ["CREATE_COMPLETE", "UPDATE_COMPLETE"].contains(&self.status.as_str())
+    }
+
     /// Whether CloudFormation has never created all of the stack, or has begun to delete it. It cannot update such a stack.
     pub fn is_fragment(&self) -> bool {
         ["CREATE_FAILED", "DELETE_FAILED", "REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE", "ROLLBACK_FAILED"]
@@ -130,7 +150,8 @@ impl Client {
         match self.cloudformation().describe_stacks().stack_name(stack).send().await {
             Ok(found) => {
                 let found = found.stacks().first().map(Installation::from_stack);
-                Ok(found.filter(|found| stack != CDKD_STACK_NAME || found.status != "DELETE_COMPLETE"))
+                let is_asked_by_id = stack != CDKD_STACK_NAME;
+                Ok(found.filter(|found| is_asked_by_id || !found.is_deleted()))
             }
             Err(error) => match Failure::from_sdk(&error) {
                 // This is how CloudFormation says that the stack does not exist.
@@ -148,7 +169,7 @@ impl Client {
 
         let template = self.cloudformation().get_template().stack_name(CDKD_STACK_NAME).send().await;
         let template = template.ok().and_then(|found| found.template_body).unwrap_or_default();
-        let defaults = defaults(&template);
+        let defaults = parameter_defaults(&template);
 
         let mut chosen = installation.parameters.clone();
         chosen.retain(|name, value| {
@@ -208,16 +229,9 @@ impl Client {
     ) -> Result<Installation> {
         package.check_parameters(options.parameters.keys())?;
         options.parameters.extend(self.parameters_of(package));
-        let existing = match self.installation().await? {
-            Some(existing) if existing.is_in_progress() => {
-                log("waiting for CloudFormation, which is still working on the stack `cdkd`");
-                let existing = self.wait_for_stack(&existing.stack_id, &BTreeSet::new(), log).await?;
-                existing.filter(|existing| existing.status != "DELETE_COMPLETE")
-            }
-            existing => existing,
-        };
+
         // Bring the stack into a state that CloudFormation can update, or else delete it and start anew.
-        let existing = match existing {
+        let existing = match self.idle_installation(log).await? {
             Some(existing) if existing.is_fragment() => {
                 self.empty_buckets(log).await?;
                 self.delete_stack(&existing, log).await?;
@@ -225,34 +239,47 @@ impl Client {
                 None
             }
             Some(existing) if existing.status == "UPDATE_ROLLBACK_FAILED" => {
-                log("CloudFormation is continuing the rollback of the last upgrade");
-                let earlier_event_ids = self.event_ids(&existing.stack_id).await?;
-                let rollback = self.driver(&existing.stack_id).continue_rollback().await;
-                rollback.map_err(|failure| Error::from_failure(failure, "roll back the stack `cdkd`"))?;
-                let rolled_back = self.wait_for_stack(&existing.stack_id, &earlier_event_ids, log).await?;
-                if !rolled_back.as_ref().is_some_and(Installation::is_complete) {
-                    return Err(self
-                        .stack_failure(&existing.stack_id, &earlier_event_ids, "roll back")
-                        .await);
-                }
-                rolled_back
+                Some(self.continue_rollback_of_upgrade(&existing.stack_id, log).await?)
             }
             existing => existing,
         };
+
         if let Some(existing) = &existing {
             options.inherit(existing, package);
-            // One parameter has the fingerprint of the package, so equal settings mean that there is nothing to upgrade.
-            if (&options.parameters, &options.role, &options.tags)
-                == (&existing.parameters, &existing.role, &existing.tags)
-            {
+            if options.are_applied_to(existing) {
                 return Ok(existing.clone());
             }
         } else {
             options.parameters.extend(Self::parameters_of_new(package, &options.parameters));
         }
+
         let storage = self.artifact_storage(package);
         self.upload_package(package, &storage, log).await?;
         self.deploy_stack(existing, &storage, options, log).await
+    }
+
+    /// Like [`Client::installation`], but waits if CloudFormation is still working on the stack.
+    async fn idle_installation(&self, log: &dyn Fn(&str)) -> Result<Option<Installation>> {
+        let Some(installation) = self.installation().await? else { return Ok(None) };
+        if !installation.is_in_progress() {
+            return Ok(Some(installation));
+        }
+
+        log("waiting for CloudFormation, which is still working on the stack `cdkd`");
+        let idle = self.wait_for_stack(&installation.stack_id, &BTreeSet::new(), log).await?;
+        Ok(idle.filter(|stack| !stack.is_deleted()))
+    }
+
+    async fn continue_rollback_of_upgrade(&self, stack_id: &str, log: &dyn Fn(&str)) -> Result<Installation> {
+        log("CloudFormation is continuing the rollback of the last upgrade");
+        let earlier_event_ids = self.event_ids(stack_id).await?;
+        let rollback = self.driver(stack_id).continue_rollback().await;
+        rollback.map_err(|failure| Error::from_failure(failure, "roll back the stack `cdkd`"))?;
+
+        match self.wait_for_stack(stack_id, &earlier_event_ids, log).await? {
+            Some(rolled_back) if rolled_back.is_complete() => Ok(rolled_back),
+            _ => Err(self.stack_failure(stack_id, &earlier_event_ids, "roll back").await),
+        }
     }
 
     /// Returns `WriteBucketDefaults=off` for a first installation, unless the user has `given` that parameter. Service control policies
@@ -262,8 +289,11 @@ impl Client {
         package: &Package,
         given: &BTreeMap<String, String>,
     ) -> Option<(String, String)> {
-        (package.has_parameter(BUCKET_DEFAULTS_PARAMETER) && !given.contains_key(BUCKET_DEFAULTS_PARAMETER))
-            .then(|| (BUCKET_DEFAULTS_PARAMETER.to_owned(), "off".to_owned()))
+        if !package.has_parameter(BUCKET_DEFAULTS_PARAMETER) || given.contains_key(BUCKET_DEFAULTS_PARAMETER)
+        {
+            return None;
+        }
+        Some((BUCKET_DEFAULTS_PARAMETER.to_owned(), "off".to_owned()))
     }
 
     /// Notes that [`Client::finish_installation`] has to create asset storage. A first installation calls this before it creates the stack.
@@ -286,22 +316,14 @@ impl Client {
     /// Returns the error of that function, or of S3.
     pub async fn finish_installation(&self, declined: bool) -> Result<Value> {
         let bucket = self.bucket("artifacts");
-        let head = self
-            .s3
-            .head_object()
-            .bucket(&bucket)
-            .key(ASSETS_PENDING_KEY)
-            .expected_bucket_owner(&self.account);
-        let is_pending = match head.send().await.map_err(|error| Failure::from_sdk(&error)) {
-            Ok(_) => true,
-            Err(failure) if failure.status == Some(404) => false,
-            Err(failure) => return Err(Error::from_failure(failure, &format!("read `{bucket}`"))),
-        };
+        let is_pending = self.is_asset_storage_pending(&bucket).await?;
+
         let mut payload = json!({ "assets": is_pending && !declined });
         if declined {
             payload["useCdkBootstrapAssets"] = json!(true);
         }
         let response = self.invoke("cdkd-bootstrap", &payload).await?;
+
         if is_pending {
             let delete = self
                 .s3
@@ -312,6 +334,16 @@ impl Client {
             delete.send().await.map_err(|error| Error::from_sdk(&error, &format!("write to `{bucket}`")))?;
         }
         Ok(response)
+    }
+
+    async fn is_asset_storage_pending(&self, bucket: &str) -> Result<bool> {
+        let head = self.s3.head_object().bucket(bucket).key(ASSETS_PENDING_KEY);
+        let response = head.expected_bucket_owner(&self.account).send().await;
+        match response.map_err(|error| Failure::from_sdk(&error)) {
+            Ok(_) => Ok(true),
+            Err(failure) if failure.status == Some(404) => Ok(false),
+            Err(failure) => Err(Error::from_failure(failure, &format!("read `{bucket}`"))),
+        }
     }
 
     /// Uploads the files of a package, unless an earlier upload of the same package was completed.
@@ -329,19 +361,32 @@ impl Client {
             )),
             required => required?,
         }
+
+        // The description is uploaded last, so the upload is complete if it is there.
         let head = self.s3.head_object().bucket(bucket).key(format!("{prefix}{DESCRIPTION}"));
         if head.expected_bucket_owner(&self.account).send().await.is_ok() {
             return Ok(());
         }
+        self.upload_package_files(package, bucket, prefix, log).await
+    }
+
+    async fn upload_package_files(
+        &self,
+        package: &Package,
+        bucket: &str,
+        prefix: &str,
+        log: &dyn Fn(&str),
+    ) -> Result<()> {
         let doing = format!("upload cdkd's functions and template to the bucket `{bucket}`");
         let mut last_upload: Option<(String, Vec<u8>)> = None;
         log(&format!("uploading the package to `{bucket}`"));
         for (name, path) in package.files()? {
             let content = fs::read(&path).map_err(|error| unusable(&path, &error))?;
             let key = format!("{prefix}{name}");
-            // A package for tests has the same archive for all functions.
-            if let Some((earlier_key, _)) =
-                last_upload.as_ref().filter(|(_, earlier_content)| *earlier_content == content)
+
+            // A package for tests has the same archive for all functions. S3 copies it, so that it is sent only once.
+            if let Some((earlier_key, earlier_content)) = &last_upload
+                && *earlier_content == content
             {
                 let copy = self
                     .s3
@@ -352,6 +397,7 @@ impl Client {
                 copy.send().await.map_err(|error| Error::from_sdk(&error, &doing))?;
                 continue;
             }
+
             let put = self.s3.put_object().bucket(bucket).key(&key).expected_bucket_owner(&self.account);
             let sent = put
                 .body(ByteStream::from(content.clone()))
@@ -371,10 +417,12 @@ impl Client {
             return Ok(());
         }
         // A bucket in us-east-1 has no location.
-        let location = (self.region.as_str() != "us-east-1").then(|| {
-            let location = BucketLocationConstraint::from(self.region.as_str());
-            CreateBucketConfiguration::builder().location_constraint(location).build()
-        });
+        let location = if self.region.as_str() == "us-east-1" {
+            None
+        } else {
+            let constraint = BucketLocationConstraint::from(self.region.as_str());
+            Some(CreateBucketConfiguration::builder().location_constraint(constraint).build())
+        };
         let created =
             self.s3.create_bucket().bucket(bucket).set_create_bucket_configuration(location).send().await;
         created.map(drop).map_err(|error| Error::from_sdk(&error, &format!("create the bucket `{bucket}`")))
@@ -390,20 +438,19 @@ impl Client {
             existing_policy => existing_policy.map_err(|error| Error::from_sdk(&error, &doing))?.policy,
         };
         let existing_policy = existing_policy.and_then(|text| text.parse().ok()).unwrap_or_default();
-        let Some(policy) =
-            with_tls_only(&existing_policy, &format!("arn:{}:s3:::{bucket}", self.region.partition().name))
-        else {
-            return Ok(());
-        };
+
+        let bucket_arn = format!("arn:{}:s3:::{bucket}", self.region.partition().name);
+        let Some(policy) = with_tls_only(&existing_policy, &bucket_arn) else { return Ok(()) };
         let written = self.s3.put_bucket_policy().bucket(bucket).policy(policy.to_string()).send().await;
         written.map(drop).map_err(|error| Error::from_sdk(&error, &doing))
     }
 
     /// Returns the address of an object, as CloudFormation reads it.
     pub(crate) fn object_url(&self, bucket: &str, key: &str) -> String {
-        let host = format!("https://{bucket}.s3.{}.{}", self.region, self.region.partition().url_suffix);
-        let host = self.config.endpoint_url().map_or(host, |endpoint| format!("{endpoint}/{bucket}"));
-        format!("{host}/{key}")
+        if let Some(endpoint) = self.config.endpoint_url() {
+            return format!("{endpoint}/{bucket}/{key}");
+        }
+        format!("https://{bucket}.s3.{}.{}/{key}", self.region, self.region.partition().url_suffix)
     }
 
     /// Returns a driver for one operation on a stack. Its client token reveals whether a request arrived if the response was lost.
@@ -428,7 +475,7 @@ impl Client {
         let template = TemplateSource::Url(self.object_url(bucket, &format!("{prefix}template.yaml")));
         let settings = StackSettings {
             parameters: parameters.into_iter().map(|(name, value)| (name, Some(value))).collect(),
-            tags: Some(tags).filter(|tags| !tags.is_empty()),
+            tags: if tags.is_empty() { None } else { Some(tags) },
             topics: Vec::new(),
         };
 
@@ -441,19 +488,13 @@ impl Client {
             }
         } else {
             let created = driver.create(template, &settings, OnFailure::Delete).await;
-            (
-                created.map_err(|failure| Error::from_failure(failure, "create the stack `cdkd`"))?,
-                BTreeSet::new(),
-            )
+            let stack_id =
+                created.map_err(|failure| Error::from_failure(failure, "create the stack `cdkd`"))?;
+            (stack_id, BTreeSet::new())
         };
 
-        let final_stack = self.wait_for_stack(&stack_id, &earlier_event_ids, log).await?;
-        match final_stack {
-            Some(final_stack)
-                if ["CREATE_COMPLETE", "UPDATE_COMPLETE"].contains(&final_stack.status.as_str()) =>
-            {
-                Ok(final_stack)
-            }
+        match self.wait_for_stack(&stack_id, &earlier_event_ids, log).await? {
+            Some(final_stack) if final_stack.has_last_operation_succeeded() => Ok(final_stack),
             _ => Err(self.stack_failure(&stack_id, &earlier_event_ids, "create or update").await),
         }
     }
@@ -469,19 +510,14 @@ impl Client {
         let mut logged_count = 0;
         loop {
             let found = self.describe_stack(stack_id).await?;
-            if found.as_ref().is_none_or(|found| !found.is_in_progress()) {
+            let is_in_progress = found.as_ref().is_some_and(Installation::is_in_progress);
+            if !is_in_progress {
                 return Ok(found);
             }
             // Events cost a request of their own, so they are read only during a long wait.
             if poll_interval > Duration::from_secs(1) {
                 let events = self.events(stack_id).await?;
-                let completed_events = events
-                    .iter()
-                    .filter(|event| is_new_event(event, earlier_event_ids) && is_complete_event(event));
-                let completed_count = completed_events
-                    .filter_map(StackEvent::logical_resource_id)
-                    .collect::<BTreeSet<_>>()
-                    .len();
+                let completed_count = count_completed_resources(&events, earlier_event_ids);
                 if completed_count > logged_count {
                     logged_count = completed_count;
                     log(&format!("CloudFormation has finished {}", several(completed_count, "resource")));
@@ -552,7 +588,7 @@ impl Client {
         let deleted = self.driver(&installation.stack_id).delete().await;
         deleted.map_err(|failure| Error::from_failure(failure, "delete the stack `cdkd`"))?;
         match self.wait_for_stack(&installation.stack_id, &earlier_event_ids, log).await? {
-            Some(remaining_stack) if remaining_stack.status != "DELETE_COMPLETE" => {
+            Some(remaining_stack) if !remaining_stack.is_deleted() => {
                 Err(self.stack_failure(&installation.stack_id, &earlier_event_ids, "delete").await)
             }
             _ => Ok(()),
@@ -581,18 +617,11 @@ impl Client {
                     failure => return Err(Error::from_failure(failure, &doing)),
                 },
             };
-            let versions = page.versions().iter().map(|version| (version.key(), version.version_id()));
-            let markers = page.delete_markers().iter().map(|marker| (marker.key(), marker.version_id()));
-            let objects: Vec<ObjectIdentifier> = versions
-                .chain(markers)
-                .filter_map(|(key, version)| {
-                    let object = ObjectIdentifier::builder().key(key?);
-                    object.set_version_id(version.map(str::to_owned)).build().ok()
-                })
-                .collect();
+            let objects = versions_and_delete_markers(&page);
             if objects.is_empty() {
                 return Ok(());
             }
+
             let objects = Delete::builder().set_objects(Some(objects)).quiet(true).build();
             let objects =
                 objects.map_err(|error| Error::with_code(Code::InternalError, error.to_string()))?;
@@ -605,6 +634,28 @@ impl Client {
             }
         }
     }
+}
+
+fn versions_and_delete_markers(page: &ListObjectVersionsOutput) -> Vec<ObjectIdentifier> {
+    let versions =
+        page.versions().iter().filter_map(|version| object_identifier(version.key(), version.version_id()));
+    let markers = page
+        .delete_markers()
+        .iter()
+        .filter_map(|marker| object_identifier(marker.key(), marker.version_id()));
+    versions.chain(markers).collect()
+}
+
+fn object_identifier(key: Option<&str>, version_id: Option<&str>) -> Option<ObjectIdentifier> {
+    ObjectIdentifier::builder().key(key?).set_version_id(version_id.map(str::to_owned)).build().ok()
+}
+
+/// Counts the resources that CloudFormation has finished in the current operation.
+fn count_completed_resources(events: &[StackEvent], earlier_event_ids: &BTreeSet<String>) -> usize {
+    let completions =
+        events.iter().filter(|event| is_new_event(event, earlier_event_ids) && is_complete_event(event));
+    let logical_ids: BTreeSet<&str> = completions.filter_map(StackEvent::logical_resource_id).collect();
+    logical_ids.len()
 }
 
 fn is_new_event(event: &StackEvent, earlier_event_ids: &BTreeSet<String>) -> bool {

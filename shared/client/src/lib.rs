@@ -94,20 +94,7 @@ impl Client {
         let region: Region =
             region.parse().map_err(|error| session::profile::with_origin_of_region(error, &region))?;
 
-        for (is_on, setting) in
-            [(config.use_fips(), "use_fips_endpoint"), (config.use_dual_stack(), "use_dualstack_endpoint")]
-        {
-            if is_on == Some(true) {
-                let message = format!(
-                    "`{setting}` is on in your AWS configuration, but cdkd and its functions use only the standard endpoints of AWS"
-                );
-                return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
-                    "if your organization allows the standard endpoints, run the command again with \
-                     `AWS_{}=false`",
-                    setting.to_uppercase()
-                )));
-            }
-        }
+        refuse_special_endpoints(config)?;
 
         let caller = aws_sdk_sts::Client::new(config).get_caller_identity().send().await;
         let caller = caller.map_err(|error| Error::from_sdk(&error, "identify the AWS credentials"))?;
@@ -159,21 +146,18 @@ impl Client {
     /// Reads an object. `s3` is a client for the region of the bucket.
     async fn object_of(&self, s3: &aws_sdk_s3::Client, bucket: &str, key: &str) -> Result<Option<Vec<u8>>> {
         let get = s3.get_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
-        match get.send().await {
-            Ok(object) => match object.body.collect().await {
-                Ok(body) => Ok(Some(body.into_bytes().to_vec())),
-                Err(error) => {
-                    let message = format!(
-                        "the download of `{key}` from the bucket `{bucket}` was interrupted: {error}"
-                    );
-                    Err(Error::with_code(Code::ServiceUnavailable, message))
-                }
-            },
-            Err(error) => match Failure::from_sdk(&error) {
-                failure if failure.code == "NoSuchKey" => Ok(None),
-                failure => Err(self.explain(failure, &format!("read `{key}` in `{bucket}`"))),
-            },
-        }
+        let object = match get.send().await.map_err(|error| Failure::from_sdk(&error)) {
+            Ok(object) => object,
+            Err(failure) if failure.code == "NoSuchKey" => return Ok(None),
+            Err(failure) => return Err(self.explain(failure, &format!("read `{key}` in `{bucket}`"))),
+        };
+
+        let body = object.body.collect().await.map_err(|error| {
+            let message =
+                format!("the download of `{key}` from the bucket `{bucket}` was interrupted: {error}");
+            Error::with_code(Code::ServiceUnavailable, message)
+        })?;
+        Ok(Some(body.into_bytes().to_vec()))
     }
 
     /// Turns a failed call to one of cdkd's own resources into an error. If the resource does not exist, the error is `NotInstalled`.
@@ -193,4 +177,23 @@ impl Client {
             NextCommand::install()
         ))
     }
+}
+
+/// Fails if the configuration asks for FIPS or dual-stack endpoints.
+fn refuse_special_endpoints(config: &SdkConfig) -> Result<()> {
+    for (is_on, setting) in
+        [(config.use_fips(), "use_fips_endpoint"), (config.use_dual_stack(), "use_dualstack_endpoint")]
+    {
+        if is_on == Some(true) {
+            let message = format!(
+                "`{setting}` is on in your AWS configuration, but cdkd and its functions use only the standard endpoints of AWS"
+            );
+            return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
+                "if your organization allows the standard endpoints, run the command again with \
+                 `AWS_{}=false`",
+                setting.to_uppercase()
+            )));
+        }
+    }
+    Ok(())
 }

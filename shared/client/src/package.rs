@@ -42,15 +42,13 @@ impl Package {
     /// Fails with `FileUnusable` if the folder is no package.
     pub fn open(folder: &Path) -> Result<Self> {
         let path = folder.join(DESCRIPTION);
-        let description = fs::read(&path)
-            .map_err(|error| error.to_string())
-            .and_then(|text| serde_json::from_slice(&text).map_err(|error| error.to_string()));
-        let description = description.map_err(|error| {
+        let description = read_description(&path).map_err(|error| {
             unusable(&path, &error).hint(
                 "build the package with `cargo xtask package` in cdkd's repository, and name the \
                 folder that it writes",
             )
         })?;
+
         let path = folder.join("template.yaml");
         let template = fs::read_to_string(&path).map_err(|error| unusable(&path, &error))?;
         Ok(Self { folder: folder.to_path_buf(), description, parameters: parameter_names(&template) })
@@ -66,11 +64,11 @@ impl Package {
     /// Fails with `UnknownParameter`.
     pub fn check_parameters<'n>(&self, names: impl IntoIterator<Item = &'n String>) -> Result<()> {
         let Some(unknown) = names.into_iter().find(|name| !self.has_parameter(name)) else { return Ok(()) };
-        let known: Vec<&str> = self.parameters.iter().map(String::as_str).collect();
-        let hint = nearest(unknown, known.iter().copied()).map_or_else(
-            || format!("the parameters are {}", known.join(", ")),
-            |near| format!("did you mean `{near}`?"),
-        );
+        let parameters: Vec<&str> = self.parameters.iter().map(String::as_str).collect();
+        let hint = match nearest(unknown, parameters.iter().copied()) {
+            Some(similar) => format!("did you mean `{similar}`?"),
+            None => format!("the parameters are {}", parameters.join(", ")),
+        };
         let message = format!("the installation of cdkd has no parameter `{unknown}`");
         Err(Error::with_code(Code::UnknownParameter, message).hint(hint))
     }
@@ -97,30 +95,43 @@ impl Package {
     }
 }
 
-/// Returns the names in the section `Parameters` of cdkd's own template.
+fn read_description(path: &Path) -> std::result::Result<Description, String> {
+    let content = fs::read(path).map_err(|error| error.to_string())?;
+    serde_json::from_slice(&content).map_err(|error| error.to_string())
+}
+
+/// Returns the lines of the section `Parameters` of cdkd's own template. It ends at the next top-level key.
+fn parameters_section(template: &str) -> impl Iterator<Item = &str> {
+    let after_heading = template.lines().skip_while(|line| *line != "Parameters:").skip(1);
+    after_heading.take_while(|line| !line.starts_with(char::is_alphabetic))
+}
+
+/// Returns `Name` for a line such as `  Name:`.
+fn declared_name(line: &str) -> Option<&str> {
+    line.strip_prefix("  ")?.strip_suffix(':')
+}
+
 fn parameter_names(template: &str) -> BTreeSet<String> {
-    let section = template.lines().skip_while(|line| *line != "Parameters:").skip(1);
-    let section = section.take_while(|line| !line.starts_with(char::is_alphabetic));
-    let names = section.filter_map(|line| line.strip_prefix("  ")?.strip_suffix(':'));
+    let names = parameters_section(template).filter_map(declared_name);
     names.filter(|name| name.chars().all(char::is_alphanumeric)).map(str::to_owned).collect()
 }
 
 /// Returns the defaults of the parameters of cdkd's own template.
-pub(crate) fn defaults(template: &str) -> BTreeMap<&str, &str> {
-    let section = template.lines().skip_while(|line| *line != "Parameters:").skip(1);
+pub(crate) fn parameter_defaults(template: &str) -> BTreeMap<&str, &str> {
     let mut defaults = BTreeMap::new();
     let mut current_parameter = "";
 
-    for line in section.take_while(|line| !line.starts_with(char::is_alphabetic)) {
+    for line in parameters_section(template) {
         if let Some(value) = line.strip_prefix("    Default: ") {
             defaults.insert(current_parameter, value.trim_matches('"'));
-        } else if let Some(name) = line.strip_prefix("  ").and_then(|rest| rest.strip_suffix(':')) {
+        } else if let Some(name) = declared_name(line) {
             current_parameter = name;
         }
     }
     defaults
 }
 
+/// Returns the error for a file or folder that cannot be read or written.
 pub(crate) fn unusable(path: &Path, error: &dyn std::fmt::Display) -> Error {
     Error::with_code(Code::FileUnusable, format!("{}: {error}", path.display()))
 }

@@ -1,12 +1,16 @@
 //! The calls with which `cdkdctl release` returns stacks to CloudFormation. CloudFormation works with the caller's permissions, as with
 //! `cdk deploy`.
 //!
-//! A release is planned first, as one [`HandBack`] for each stack or nested stack, and checked for *obstacles*. Then CloudFormation imports
-//! the resources, cdkd *forgets* the stack by deleting its state record, and CloudFormation gets the app's template.
+//! A release has these steps:
 //!
-//! The methods for these steps are `draft_release`, `obstacles_of_release`, `import_stacks` and `finish_release`. Before the last, the
-//! caller starts the destroy that forgets the stack. The *import template* carries the app's template and settings as metadata
-//! (`Deployed`). So `stack.deployed()` is `Some` from the import until the final update, and a repeated release can continue from there.
+//! 1. `draft_release` makes one plan, a [`HandBack`], for each stack or nested stack.
+//! 2. `obstacles_of_release` finds the remaining reasons to refuse the release.
+//! 3. `import_stacks` makes CloudFormation import the resources, with an *import template*.
+//! 4. The caller starts a destroy in which cdkd *forgets* the stack: it deletes only the state record.
+//! 5. `finish_release` updates the CloudFormation stack to the app's template.
+//!
+//! The import template carries the app's template and settings as metadata ([`Deployed`]), so that a repeated release can continue after
+//! step 3 or 4.
 //!
 //! [`release::draft`] decides what CloudFormation can import. Until cdkd has forgotten a stack, CloudFormation may not change
 //! its resources, and it would retain all of them if its stack were deleted.
@@ -29,6 +33,7 @@ mod twin;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_cloudformation::Client as CloudFormation;
+use aws_sdk_cloudformation::types::Export;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::proxy;
 use cdkd_core::references::unadopted::UnadoptedResources;
@@ -56,8 +61,11 @@ fn refused(message: String) -> Error {
 /// # Errors
 /// Fails with the code of the first obstacle, if there is one.
 pub fn refuse_release(mut obstacles: Vec<Error>) -> Result<()> {
-    // A single obstacle is returned as it is.
-    let [first, _, ..] = &obstacles[..] else { return obstacles.pop().map_or(Ok(()), Err) };
+    let first = match obstacles.len() {
+        0 => return Ok(()),
+        1 => return Err(obstacles.remove(0)),
+        _ => &obstacles[0],
+    };
 
     let mut lines = vec![format!(
         "the stacks cannot go back to CloudFormation because of {} obstacles:",
@@ -73,6 +81,29 @@ pub fn refuse_release(mut obstacles: Vec<Error>) -> Result<()> {
 fn unknown_stack_error(key: &RecordKey) -> Error {
     Error::with_code(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"))
         .hint(format!("{} lists all stacks with their regions", NextCommand::status()))
+}
+
+/// Whether an earlier release has already made cdkd forget a stack. Fails if neither cdkd nor CloudFormation has the stack.
+async fn is_stack_forgotten(
+    key: &RecordKey,
+    record: Option<&Record>,
+    stack: &ReleasedStack<'_>,
+) -> Result<bool> {
+    let Some(record) = record else {
+        let is_in_cloudformation = stack.wait_until_idle().await?.is_some();
+        return if is_in_cloudformation { Ok(true) } else { Err(unknown_stack_error(key)) };
+    };
+    // The destroy that forgets the stack may have emptied the record, and been stopped before it could delete it.
+    Ok(record.is_empty() && stack.has_import_template().await?)
+}
+
+fn is_part_of_release(stack_name: &str, plans: &[&HandBack]) -> bool {
+    plans.iter().any(|plan| plan.name == stack_name)
+}
+
+/// Returns the name in a stack id, which is an ARN that ends with `stack/NAME/UUID`.
+fn name_in_stack_id(stack_id: &str) -> Option<&str> {
+    stack_id.split('/').nth(1)
 }
 
 impl Client {
@@ -97,23 +128,13 @@ impl Client {
         if stack.is_being_adopted().await? {
             return stack.check_adoption_rollback(root, &records).await.map(|()| Vec::new());
         }
-        // The root stack has the empty path. `wait_until_idle` returns `None` if CloudFormation has no such stack.
-        let is_forgotten = match records.get("") {
-            // The destroy that forgets the stack has emptied the record, but was stopped before it could delete it.
-            Some(record) if record.is_empty() && stack.wait_until_idle().await?.is_some() => {
-                stack.deployed().await?.is_some()
-            }
-            None if stack.wait_until_idle().await?.is_none() => return Err(unknown_stack_error(root)),
-            record => record.is_none(),
-        };
-        if is_forgotten {
+        // The root stack has the empty path.
+        if is_stack_forgotten(root, records.get(""), &stack).await? {
             return Ok(Vec::new());
         }
         // A journal means that a run is unfinished. If CloudFormation has already imported the stack, that run may be a stopped release,
         // which has to continue.
-        if self.has_journal(root).await?
-            && (stack.wait_until_idle().await?.is_none() || stack.deployed().await?.is_none())
-        {
+        if self.has_journal(root).await? && !stack.has_import_template().await? {
             return Err(refused(format!(
                 "{root} cannot go back to CloudFormation, because its last deploy has not finished"
             ))
@@ -129,7 +150,8 @@ impl Client {
             self.reconcile_unadopted_resources(&root.region, record).await?;
             observed_by_path.insert(path.clone(), self.observe(&path.record_key(root), record).await?);
         }
-        if !observed_by_path.get("").is_some_and(|of_root| of_root.keeps_stack_id) {
+        let keeps_stack_id = observed_by_path.get("").is_some_and(|of_root| of_root.keeps_stack_id);
+        if !keeps_stack_id {
             core_obstacles.extend(release::check_new_stack_id(root, &revision).err());
         }
         let plans = release::draft(
@@ -140,13 +162,10 @@ impl Client {
             &observed_by_path,
             &mut core_obstacles,
         );
+
         // Check the values that the stacks have imported against the current exports.
         for (path, record) in &records {
-            let imports = record.reads::<Import>().unwrap_or_default();
-            let producers = imports
-                .iter()
-                .filter_map(|import| RecordKey::parse(&import.source_stack, &import.source_region).ok());
-            let exports = self.exports_of(&producers.collect::<BTreeSet<_>>()).await?;
+            let exports = self.exports_of_producers(record).await?;
             core_obstacles
                 .extend(release::check_current_imports(&path.record_key(root), record, &exports).err());
         }
@@ -158,8 +177,7 @@ impl Client {
     /// record that expect a resource there that is gone. It fails if that stack has such a resource that the record no longer lists.
     async fn reconcile_unadopted_resources(&self, region: &Region, record: &mut Record) -> Result<()> {
         let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
-        // A stack id is an ARN that ends with `stack/NAME/UUID`.
-        let Some(name) = stack_id.split('/').nth(1) else { return Ok(()) };
+        let Some(name) = name_in_stack_id(&stack_id) else { return Ok(()) };
         let stack = self.released_stack(region, name);
         let exists =
             stack.wait_until_idle().await?.is_some_and(|found| status(&found) != "REVIEW_IN_PROGRESS");
@@ -167,6 +185,16 @@ impl Client {
         let unadopted = template.as_ref().map(UnadoptedResources::from_template).unwrap_or_default();
         unadopted.correct(name, record);
         Ok(unadopted.check_release(name, record)?)
+    }
+
+    /// Returns the current exports of the stacks from which a stack imports.
+    async fn exports_of_producers(&self, consumer: &Record) -> Result<Map<String, Value>> {
+        let imports = consumer.reads::<Import>().unwrap_or_default();
+        let producers: BTreeSet<RecordKey> = imports
+            .iter()
+            .filter_map(|import| RecordKey::parse(&import.source_stack, &import.source_region).ok())
+            .collect();
+        self.exports_of(&producers).await
     }
 
     /// Returns the exports of these stacks. Stacks without a state record are skipped.
@@ -205,23 +233,24 @@ impl Client {
         refuse_release(self.obstacles_of_release(plans, may_recreate).await?)?;
         for (position, plan) in plans.iter().enumerate() {
             before_import(plan);
-            let imported = Box::pin(self.import_stack(plan)).await;
-            // After a failure, undo this import and all earlier ones.
-            if imported.is_err() {
-                for plan in plans.iter().take(position + 1) {
-                    let stack = self.released_stack(&plan.key.region, &plan.name);
-                    // Undoing the import deletes nothing, because all resources are retained. But it is skipped if a concurrent attempt has
-                    // made cdkd forget the stack.
-                    let is_on_record = self.record(&plan.key).await.is_ok();
-                    if is_on_record
-                        && stack.wait_until_idle().await?.is_some()
-                        && stack.deployed().await?.is_some()
-                    {
-                        stack.roll_back_import().await?;
-                    }
+            if let Err(error) = Box::pin(self.import_stack(plan)).await {
+                // Undo this import and all earlier ones.
+                for attempted in &plans[..=position] {
+                    self.undo_stack_import(attempted).await?;
                 }
-                return imported;
+                return Err(error);
             }
+        }
+        Ok(())
+    }
+
+    /// Undoes an import, which deletes nothing because all resources are retained. Does nothing if a concurrent release has made cdkd
+    /// forget the stack.
+    async fn undo_stack_import(&self, plan: &HandBack) -> Result<()> {
+        let stack = self.released_stack(&plan.key.region, &plan.name);
+        let is_on_record = self.record(&plan.key).await.is_ok();
+        if is_on_record && stack.has_import_template().await? {
+            stack.roll_back_import().await?;
         }
         Ok(())
     }
@@ -285,20 +314,13 @@ impl Client {
             if own_exports.is_empty() {
                 continue;
             }
+
             let stack = self.released_stack(&plan.key.region, &plan.name);
-            let listed = stack.api.list_exports().into_paginator().items().send().try_collect().await;
-            let exports = match listed.map_err(|error| Failure::from_sdk(&error)) {
-                Ok(exports) => exports,
-                Err(failure) if failure.denied() => return Ok(()),
-                Err(failure) => {
-                    return Err(Error::from_failure(failure, "list the exports of CloudFormation"));
-                }
-            };
+            let Some(exports) = stack.exports_in_region().await? else { return Ok(()) };
             for export in exports {
                 let name = export.name().unwrap_or_default();
-                let owner =
-                    export.exporting_stack_id().and_then(|id| id.split('/').nth(1)).unwrap_or_default();
-                if own_exports.contains_key(name) && plans.iter().all(|plan| plan.name != owner) {
+                let owner = export.exporting_stack_id().and_then(name_in_stack_id).unwrap_or_default();
+                if own_exports.contains_key(name) && !is_part_of_release(owner, plans) {
                     let message = format!(
                         "{} cannot go back to CloudFormation: it exports `{name}`, and so does the CloudFormation stack `{owner}`",
                         plan.key
@@ -355,6 +377,7 @@ impl Client {
         if template.as_ref().is_some_and(is_being_adopted) {
             return Box::pin(stack.roll_back_adoption()).await.map(|()| Vec::new());
         }
+
         // The import template carries the app's template as metadata. A stack without that metadata is already updated.
         let deployed = template.as_ref().and_then(Deployed::from_template).unwrap_or_default();
         let awaited_producers: Vec<RecordKey> =
@@ -362,6 +385,7 @@ impl Client {
         if !awaited_producers.is_empty() {
             return Ok(awaited_producers);
         }
+
         for nested in deployed.nested() {
             self.released_stack(&key.region, nested).finish().await?;
         }
@@ -390,6 +414,23 @@ struct ReleasedStack<'c> {
     api: CloudFormation,
     region: Region,
     name: String,
+}
+
+impl ReleasedStack<'_> {
+    /// Waits until the stack is idle, and tells whether it exists and has an import template.
+    async fn has_import_template(&self) -> Result<bool> {
+        Ok(self.wait_until_idle().await?.is_some() && self.deployed().await?.is_some())
+    }
+
+    /// Returns the exports of all CloudFormation stacks in the region, or `None` if the caller may not list them.
+    async fn exports_in_region(&self) -> Result<Option<Vec<Export>>> {
+        let listed = self.api.list_exports().into_paginator().items().send().try_collect().await;
+        match listed.map_err(|error| Failure::from_sdk(&error)) {
+            Ok(exports) => Ok(Some(exports)),
+            Err(failure) if failure.denied() => Ok(None),
+            Err(failure) => Err(Error::from_failure(failure, "list the exports of CloudFormation")),
+        }
+    }
 }
 
 impl std::fmt::Display for ReleasedStack<'_> {

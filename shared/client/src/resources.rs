@@ -55,21 +55,34 @@ impl DeployedResource {
         let Some(Arn { service, region, resource, .. }) = Arn::parse(arn) else {
             return false;
         };
+        // The service in a type name, such as `DynamoDB` in `AWS::DynamoDB::Table`.
         let own_service = self.state.type_name().split("::").nth(1).unwrap_or_default().to_ascii_lowercase();
+        if !own_service.starts_with(service) {
+            return false;
+        }
+        // A global ARN has no region.
+        if !region.is_empty() && region != self.stack.region.as_str() {
+            return false;
+        }
+        // For example, `arn:aws:dynamodb:…:table/NAME`.
         let id = self.state.id().trim_start_matches('/');
-        // For example, `arn:aws:dynamodb:…:table/NAME`. A global ARN has no region.
-        own_service.starts_with(service)
-            && ["", self.stack.region.as_str()].contains(&region)
-            && resource.strip_suffix(id).is_some_and(|kind| kind.ends_with(['/', ':']))
+        resource.strip_suffix(id).is_some_and(|kind| kind.ends_with(['/', ':']))
     }
 
     fn has_id_or_arn(&self, id_or_arn: &str) -> bool {
         let physical_id = self.state.id();
-        // The ARN of a log group is written both with and without `:*` at its end.
-        let is_same_arn = |arn: &str| arn.trim_end_matches(":*") == id_or_arn.trim_end_matches(":*");
-        physical_id == id_or_arn
-            || physical_id.starts_with("https://") && physical_id.rsplit('/').next() == Some(id_or_arn)
-            || self.arn().map_or_else(|| self.matches_arn_by_id(id_or_arn), is_same_arn)
+        if physical_id == id_or_arn {
+            return true;
+        }
+        // The physical id of an SQS queue, for example, is a URL that ends with its name.
+        if physical_id.starts_with("https://") && physical_id.rsplit('/').next() == Some(id_or_arn) {
+            return true;
+        }
+        match self.arn() {
+            // The ARN of a log group is written both with and without `:*` at its end.
+            Some(arn) => arn.trim_end_matches(":*") == id_or_arn.trim_end_matches(":*"),
+            None => self.matches_arn_by_id(id_or_arn),
+        }
     }
 }
 
@@ -84,15 +97,18 @@ impl Client {
             return Err(Error::with_code(Code::StackNotFound, format!("{root} is not deployed"))
                 .hint(format!("{} lists all stacks", NextCommand::status())));
         }
+
         // Construct paths come from the deployed templates, and are left out if those cannot be read.
-        let revision = self.revision_of(root, &records).await.ok().and_then(std::result::Result::ok);
-        let construct_paths = revision.map(|revision| revision.construct_paths()).unwrap_or_default();
-        Ok(records
-            .iter()
-            .flat_map(|(nested_path, record)| {
-                resources_in_record(root, nested_path, record, &construct_paths)
-            })
-            .collect())
+        let construct_paths = match self.revision_of(root, &records).await {
+            Ok(Ok(revision)) => revision.construct_paths(),
+            _ => BTreeMap::new(),
+        };
+
+        let mut resources = Vec::new();
+        for (nested_path, record) in &records {
+            resources.extend(resources_in_record(root, nested_path, record, &construct_paths));
+        }
+        Ok(resources)
     }
 
     /// Finds the resources in all stacks whose physical id or ARN is `id_or_arn`.
@@ -102,21 +118,17 @@ impl Client {
     pub async fn find_resources(&self, id_or_arn: &str) -> Result<Vec<DeployedResource>> {
         let mut found = Vec::new();
         self.each_record(|_, key, body| {
-            let Some((record, key)) = key.and_then(|key| Some((Record::parse_other(body, &key).ok()?, key)))
-            else {
-                return;
-            };
+            let Some(key) = key else { return };
+            let Ok(record) = Record::parse_other(body, &key) else { return };
+
             let root = root_stack_of(&key);
-            let resources_of_record = resources_in_record(
-                &root,
-                &StackPath::below(&root, &key).unwrap_or_default(),
-                &record,
-                &BTreeMap::new(),
-            );
-            found
-                .extend(resources_of_record.into_iter().filter(|resource| resource.has_id_or_arn(id_or_arn)));
+            let nested_path = StackPath::below(&root, &key).unwrap_or_default();
+            let no_construct_paths = BTreeMap::new();
+            let resources = resources_in_record(&root, &nested_path, &record, &no_construct_paths);
+            found.extend(resources.into_iter().filter(|resource| resource.has_id_or_arn(id_or_arn)));
         })
         .await?;
+
         // Construct paths need the templates, so they are read only for the stacks with a match.
         for resource in &mut found {
             let resources_with_paths = self.resources(&resource.stack).await.unwrap_or_default();

@@ -95,7 +95,10 @@ impl Outcome {
     /// # Errors
     /// Returns the error of the run.
     pub fn output(self) -> Result<Value> {
-        self.error.map_or(Ok(self.output), Err)
+        match self.error {
+            Some(error) => Err(error),
+            None => Ok(self.output),
+        }
     }
 }
 
@@ -113,7 +116,7 @@ impl Client {
 
     /// Returns the ARN that an execution with this name has.
     pub fn execution(&self, machine: Machine, name: &str) -> String {
-        format!("{}:{name}", self.machine(machine).replace(":stateMachine:", ":execution:"))
+        execution_arn(&self.machine(machine), name)
     }
 
     /// Returns the most recent executions of a state machine, newest first.
@@ -202,13 +205,12 @@ impl Client {
         match start.input(input.to_string()).send().await.map_err(|error| Failure::from_sdk(&error)) {
             Ok(started) => Ok(started.execution_arn),
             // This was a retry, and the run that the first request started has already ended.
-            Err(failure) if failure.code == "ExecutionAlreadyExists" => {
-                Ok(format!("{}:{run_name}", arn.replace(":stateMachine:", ":execution:")))
-            }
+            Err(failure) if failure.code == "ExecutionAlreadyExists" => Ok(execution_arn(&arn, &run_name)),
             Err(failure) => Err(self.explain(failure, &format!("start `{machine_name}`"))),
         }
     }
 
+    /// Returns the JSON definition of the state machine with this name.
     pub(crate) async fn definition(&self, machine: &str) -> Result<String> {
         let described =
             self.states.describe_state_machine().state_machine_arn(self.machine_arn(machine)).send().await;
@@ -258,13 +260,14 @@ impl Client {
         if last_response.elapsed() < tolerated_outage {
             return Ok(None);
         }
+
         let name = execution_name(execution);
         let how_to_follow =
             format!("the run may still be in progress, and {} follows it again", NextCommand::logs(name));
-        let hint = error
-            .hint
-            .as_ref()
-            .map_or_else(|| how_to_follow.clone(), |hint| format!("{hint}; {how_to_follow}"));
+        let hint = match &error.hint {
+            Some(hint) => format!("{hint}; {how_to_follow}"),
+            None => how_to_follow,
+        };
         Err(error.hint(hint))
     }
 
@@ -274,7 +277,8 @@ impl Client {
     /// Fails if Step Functions does not return the status.
     pub async fn poll(&self, execution: &str) -> Result<Option<Outcome>> {
         let outcome = self.describe(execution).await?;
-        Ok(Some(outcome).filter(|outcome| outcome.status != "RUNNING" && outcome.status != "PENDING_REDRIVE"))
+        let is_running = ["RUNNING", "PENDING_REDRIVE"].contains(&outcome.status.as_str());
+        Ok(if is_running { None } else { Some(outcome) })
     }
 
     /// Returns the status of an execution with its input, and its output or error if it has ended.
@@ -285,24 +289,12 @@ impl Client {
         let described = self.states.describe_execution().execution_arn(execution).send().await;
         let described = described
             .map_err(|error| Error::from_sdk(&error, &format!("describe the execution `{execution}`")))?;
+
         let status = described.status.as_str().to_owned();
-        let parse = |text: Option<String>| {
-            text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or(Value::Null)
-        };
-        let has_failed = ["FAILED", "TIMED_OUT", "ABORTED"].contains(&status.as_str());
-        let error = has_failed.then(|| {
-            let code = described.error.unwrap_or_else(|| status.clone());
-            match described.cause.filter(|cause| !cause.is_empty()) {
-                None if status != "FAILED" => {
-                    Error::new(&code, "the run was stopped before it finished").hint(HINT_AFTER_STOP)
-                }
-                Some(cause) if cause.starts_with(STOPPED_BY) => {
-                    Error::new(&code, cause).hint(HINT_AFTER_STOP)
-                }
-                cause => error_from_cause(code, cause.unwrap_or_default()),
-            }
-        });
-        Ok(Outcome { status, input: parse(described.input), output: parse(described.output), error })
+        let error = error_of_execution(&status, described.error, described.cause);
+        let input = json_or_null(described.input.as_deref());
+        let output = json_or_null(described.output.as_deref());
+        Ok(Outcome { status, input, output, error })
     }
 
     /// Returns the state that an execution has entered last.
@@ -325,13 +317,39 @@ impl Client {
     pub async fn stop(&self, execution: &str) -> Result<()> {
         let cause = format!("{STOPPED_BY}{} before it finished", self.caller);
         let stopped = self.states.stop_execution().execution_arn(execution).cause(cause).send().await;
-        match stopped {
-            Err(error) if !matches!(self.poll(execution).await, Ok(Some(_))) => {
-                Err(Error::from_sdk(&error, &format!("stop the execution `{execution}`")))
-            }
-            _ => Ok(()),
+        let Err(error) = stopped else { return Ok(()) };
+
+        let has_ended = matches!(self.poll(execution).await, Ok(Some(_)));
+        if has_ended {
+            return Ok(());
         }
+        Err(Error::from_sdk(&error, &format!("stop the execution `{execution}`")))
     }
+}
+
+fn execution_arn(machine_arn: &str, name: &str) -> String {
+    format!("{}:{name}", machine_arn.replace(":stateMachine:", ":execution:"))
+}
+
+fn json_or_null(text: Option<&str>) -> Value {
+    text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or(Value::Null)
+}
+
+/// Builds an error from the fields `status`, `error` and `cause` of an execution. Returns `None` if it still runs or has succeeded.
+fn error_of_execution(status: &str, code: Option<String>, cause: Option<String>) -> Option<Error> {
+    if !["FAILED", "TIMED_OUT", "ABORTED"].contains(&status) {
+        return None;
+    }
+
+    let code = code.unwrap_or_else(|| status.to_owned());
+    let cause = cause.unwrap_or_default();
+    if cause.is_empty() && status != "FAILED" {
+        return Some(Error::new(&code, "the run was stopped before it finished").hint(HINT_AFTER_STOP));
+    }
+    if cause.starts_with(STOPPED_BY) {
+        return Some(Error::new(&code, cause).hint(HINT_AFTER_STOP));
+    }
+    Some(error_from_cause(code, cause))
 }
 
 /// Reads the cause with which an execution or a function of cdkd has failed. If something else has failed, the cause is

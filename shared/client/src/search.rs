@@ -3,6 +3,8 @@
 //! All data is downloaded and searched locally. The text is never sent to AWS, so it may be a secret.
 
 use aws_sdk_s3::error::SdkError;
+use aws_sdk_s3::operation::get_object::builders::GetObjectFluentBuilder;
+use cdkd_core::Code;
 use cdkd_core::secrets::search::SecretSearch;
 use serde_json::{Value, json};
 
@@ -19,6 +21,7 @@ struct Search<'s> {
     secret: SecretSearch,
     /// What was written before this time, in seconds since 1970, is left out.
     since: i64,
+    /// Where the text was found so far.
     locations: Vec<String>,
 }
 
@@ -60,24 +63,7 @@ impl Search<'_> {
                 }
                 let key = version.key().unwrap_or_default();
                 let get = s3.get_object().bucket(bucket).key(key).set_version_id(version.version_id.clone());
-                let mut response = get.clone().send().await;
-                // In the first minutes after versioning is enabled, S3 may not find an object that it has listed.
-                if response.as_ref().is_err_and(is_missing) {
-                    response = get.send().await;
-                }
-                let body = match response {
-                    Ok(object) => object.body.collect().await,
-                    // A run has deleted the object since it was listed.
-                    Err(error) if is_missing(&error) => continue,
-                    Err(error) => return Err(Error::from_sdk(&error, &doing)),
-                };
-                let body = body.map_err(|error| {
-                    Error::with_code(
-                        cdkd_core::Code::ServiceUnavailable,
-                        format!("could not {doing}: {error}"),
-                    )
-                })?;
-                if self.secret.is_in(body.into_bytes()) {
+                if self.is_in_object(get, &doing).await? {
                     self.locations.push(format!("s3://{bucket}/{key}"));
                 }
             }
@@ -87,6 +73,26 @@ impl Search<'_> {
             list =
                 list.set_key_marker(page.next_key_marker).set_version_id_marker(page.next_version_id_marker);
         }
+    }
+
+    /// Downloads an object, and tells whether it contains the text. `doing` completes the sentence "could not …" in an error.
+    async fn is_in_object(&self, get: GetObjectFluentBuilder, doing: &str) -> Result<bool> {
+        let mut response = get.clone().send().await;
+        // In the first minutes after versioning is enabled, S3 may not find an object that it has listed.
+        if response.as_ref().is_err_and(is_missing) {
+            response = get.send().await;
+        }
+        let object = match response {
+            Ok(object) => object,
+            // A run has deleted the object since it was listed.
+            Err(error) if is_missing(&error) => return Ok(false),
+            Err(error) => return Err(Error::from_sdk(&error, doing)),
+        };
+
+        let body = object.body.collect().await.map_err(|error| {
+            Error::with_code(Code::ServiceUnavailable, format!("could not {doing}: {error}"))
+        })?;
+        Ok(self.secret.is_in(body.into_bytes()))
     }
 
     async fn in_history(&mut self, execution: &str) -> Result<()> {

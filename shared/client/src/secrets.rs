@@ -37,43 +37,22 @@ impl Client {
             not_found("is masked, so its value cannot be read; give the code the ARN of a secret instead")
         })?;
         let reference = reference::parse(token)?;
+
         // A reference with an ARN names the region and the account of its secret.
-        let location_in_arn = reference.home();
-        if location_in_arn.is_none()
-            && secret.account.as_ref().is_some_and(|account| *account != self.account)
-        {
-            return Err(
-                not_found("belongs to another account").hint("refer to the secret by its ARN in the app")
-            );
-        }
-        let region = location_in_arn
-            .map(|location| location.region)
-            .or(secret.region.as_deref())
-            .unwrap_or(region.as_str())
-            .parse()?;
-        let call_service = async |service: &'static str, action: &str, mut input: Value| {
-            if let Some(fields) = input.as_object_mut() {
-                fields.retain(|_, value| !value.is_null());
+        let region_name = match reference.home() {
+            Some(location_in_arn) => location_in_arn.region,
+            None if self.is_secret_of_other_account(secret) => {
+                return Err(
+                    not_found("belongs to another account").hint("refer to the secret by its ARN in the app")
+                );
             }
-            let response = cdkd_http::json(&self.config, &region, service, action, &input).await;
-            response.map_err(|failure| Error::from_failure(failure, &format!("read `{}`", secret.token)))
+            None => secret.region.as_deref().unwrap_or(region.as_str()),
         };
-        let value = match reference {
-            Reference::SecretsManager { id, key, stage, version } => {
-                let input = json!({ "SecretId": id, "VersionStage": stage, "VersionId": version });
-                let secret_string = call_service("secretsmanager", "secretsmanager.GetSecretValue", input)
-                    .await?["SecretString"]
-                    .take();
-                let parsed =
-                    || secret_string.as_str().and_then(|text| text.parse::<Value>().ok()).unwrap_or_default();
-                key.map_or_else(|| secret_string.clone(), |key| parsed()[key].clone())
-            }
-            Reference::Parameter { name, version } => {
-                let name = version.map_or_else(|| name.to_owned(), |version| format!("{name}:{version}"));
-                let input = json!({ "Name": name, "WithDecryption": true });
-                call_service("ssm", "AmazonSSM.GetParameter", input).await?["Parameter"]["Value"].take()
-            }
-        };
+        let region: Region = region_name.parse()?;
+
+        let response = self.read_referenced_value(reference, &region).await;
+        let value =
+            response.map_err(|failure| Error::from_failure(failure, &format!("read `{}`", secret.token)))?;
         match value {
             Value::String(text) => Ok(text),
             Value::Null => Err(not_found("has no text value").hint(
@@ -81,6 +60,48 @@ impl Client {
                 that the reference names",
             )),
             other => Ok(other.to_string()),
+        }
+    }
+
+    fn is_secret_of_other_account(&self, secret: &Secret) -> bool {
+        secret.account.as_ref().is_some_and(|account| *account != self.account)
+    }
+
+    /// Reads a value from Secrets Manager or from the SSM Parameter Store. It is null if the response does not have it.
+    async fn read_referenced_value(
+        &self,
+        reference: Reference<'_>,
+        region: &Region,
+    ) -> std::result::Result<Value, Failure> {
+        match reference {
+            Reference::SecretsManager { id, key, stage, version } => {
+                let mut input = json!({ "SecretId": id });
+                if let Some(stage) = stage {
+                    input["VersionStage"] = json!(stage);
+                }
+                if let Some(version) = version {
+                    input["VersionId"] = json!(version);
+                }
+                let operation = "secretsmanager.GetSecretValue";
+                let mut response =
+                    cdkd_http::json(&self.config, region, "secretsmanager", operation, &input).await?;
+
+                let secret_string = response["SecretString"].take();
+                match key {
+                    Some(key) => Ok(value_of_json_key(&secret_string, key)),
+                    None => Ok(secret_string),
+                }
+            }
+            Reference::Parameter { name, version } => {
+                let name = match version {
+                    Some(version) => format!("{name}:{version}"),
+                    None => name.to_owned(),
+                };
+                let input = json!({ "Name": name, "WithDecryption": true });
+                let mut response =
+                    cdkd_http::json(&self.config, region, "ssm", "AmazonSSM.GetParameter", &input).await?;
+                Ok(response["Parameter"]["Value"].take())
+            }
         }
     }
 
@@ -99,7 +120,7 @@ impl Client {
             return Err(not_found("that a custom resource returned is masked, and cannot be read again")
                 .hint(STORE_SECRET_HINT));
         };
-        if secret.account.as_ref().is_some_and(|account| *account != self.account) {
+        if self.is_secret_of_other_account(secret) {
             return Err(not_found("that AWS generated for a resource belongs to another account")
                 .hint(STORE_SECRET_HINT));
         }
@@ -148,12 +169,11 @@ impl Client {
         loop {
             let page = self.cloud_control("ListResources", &input, region).await?;
             for description in page["ResourceDescriptions"].as_array().into_iter().flatten() {
-                let listed = SecretIdentifier::parse(
-                    type_name,
-                    description["Identifier"].as_str().unwrap_or_default(),
-                );
-                if let Some(found) = listed.filter(|listed| listed.is(wanted)) {
-                    return Ok(found.plain());
+                let identifier = description["Identifier"].as_str().unwrap_or_default();
+                if let Some(listed) = SecretIdentifier::parse(type_name, identifier)
+                    && listed.is(wanted)
+                {
+                    return Ok(listed.plain());
                 }
             }
 
@@ -201,17 +221,18 @@ impl Client {
     /// # Errors
     /// Fails with `NoCredentials`.
     pub async fn credentials(&self) -> Result<Credentials> {
-        let credentials_error = || {
-            Error::with_code(Code::NoCredentials, "your AWS credentials are no longer available").hint(
-                "sign in again, \
-            and repeat the command",
-            )
-        };
-        self.config
-            .credentials_provider()
-            .ok_or_else(credentials_error)?
-            .provide_credentials()
-            .await
-            .map_err(|_| credentials_error())
+        let provider = self.config.credentials_provider().ok_or_else(credentials_unavailable)?;
+        provider.provide_credentials().await.map_err(|_| credentials_unavailable())
     }
+}
+
+/// Returns a field of a secret whose text is a JSON object, or null if there is no such field.
+fn value_of_json_key(secret_string: &Value, key: &str) -> Value {
+    let object: Value = secret_string.as_str().and_then(|text| text.parse().ok()).unwrap_or_default();
+    object[key].clone()
+}
+
+fn credentials_unavailable() -> Error {
+    Error::with_code(Code::NoCredentials, "your AWS credentials are no longer available")
+        .hint("sign in again, and repeat the command")
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_core::address::StackPath;
+use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::own_storage;
 use cdkd_core::name::{RecordKey, Region};
@@ -63,6 +63,52 @@ pub struct Endings {
     pub pending_deletes: BTreeMap<RecordKey, BTreeSet<String>>,
 }
 
+/// Collects the [`Endings`] record by record. It names a resource by its root stack and its address in that stack.
+#[derive(Default)]
+struct EndingsCollector {
+    endings: Endings,
+    on_record: BTreeSet<(RecordKey, ResourceAddress)>,
+    /// The resources that the deployed templates no longer have. A record's list of them may be out of date.
+    dropped_from_templates: BTreeSet<(RecordKey, ResourceAddress)>,
+    pending_deletes: Vec<(RecordKey, ResourceAddress)>,
+}
+
+impl EndingsCollector {
+    fn add_record(&mut self, key: &RecordKey, record: &Record) {
+        if let Some(milliseconds) = record.deploy().and_then(|deploy| deploy.expires_at) {
+            self.endings.expiring.insert(key.clone(), milliseconds / 1000);
+        }
+        if record.is_being_destroyed() {
+            self.endings.partly_destroyed.insert(key.clone());
+        }
+
+        let root = root_stack_of(key);
+        let nested_path = StackPath::below(&root, key).unwrap_or_default();
+        for address in record.addresses() {
+            self.on_record.insert((root.clone(), nested_path.join(address)));
+        }
+        for address in &record.deploy().unwrap_or_default().left_over {
+            self.dropped_from_templates.insert((root.clone(), nested_path.join(address)));
+        }
+
+        // A resource that has moved to another stack is only removed from the record, and is not deleted.
+        let pending = record.pending_resources().filter(|(_, state)| state.destination().is_none());
+        let failed_deletes = record.resource_states().filter(|(_, state)| state.failed_delete().is_some());
+        for (address, _) in pending.chain(failed_deletes) {
+            self.pending_deletes.push((root.clone(), nested_path.join(address)));
+        }
+    }
+
+    fn into_endings(self) -> Endings {
+        let mut endings = self.endings;
+        let dropped_but_on_record = self.dropped_from_templates.intersection(&self.on_record).cloned();
+        for (root, address) in dropped_but_on_record.chain(self.pending_deletes) {
+            endings.pending_deletes.entry(root).or_default().insert(address.into());
+        }
+        endings
+    }
+}
+
 /// The bucket and the prefix of the state records, with a client for the bucket's region.
 pub(crate) struct StateStorage {
     pub s3: aws_sdk_s3::Client,
@@ -108,8 +154,8 @@ impl Client {
         Ok(keys.filter(|key| !objects_at_location.contains_key(&key.state(prefix))).collect())
     }
 
-    /// Takes stacks that [`Client::stacks`] does not list, and returns those that really do not exist. Two kinds are left out: a stack
-    /// with stored templates, which has only lost its record, and one whose record is at `PREFIX/STACK/state.json`, as in schema version 1.
+    /// Takes stacks that [`Client::stacks`] does not list, and returns those that really do not exist. An unlisted stack does exist if it
+    /// has stored templates and has only lost its record, or if its record is at `PREFIX/STACK/state.json`, as in schema version 1.
     ///
     /// # Errors
     /// Fails as [`Client::stacks`].
@@ -171,7 +217,8 @@ impl Client {
     pub async fn asset_storage(&self, region: &Region) -> Result<Option<cdkd_core::assets::table::Storage>> {
         let storage = self.state_storage().await?;
         let body = self.object_of(&storage.s3, &storage.bucket, &marker::key(region)).await?;
-        Ok(body.map(|body| Marker::parse(&body, region)).transpose()?.map(|marker| marker.storage))
+        let Some(body) = body else { return Ok(None) };
+        Ok(Some(Marker::parse(&body, region)?.storage))
     }
 
     /// Reads the record of a stack.
@@ -195,11 +242,10 @@ impl Client {
             Err(error) if error.is(Code::UnsupportedStateVersion) => return Ok(None),
             records => records?,
         };
-        let revision = self.revision_of(&root, &records).await?.ok();
-        let template = revision.and_then(|mut revision| {
-            revision.templates.remove(&StackPath::below(&root, key).unwrap_or_default())
-        });
-        Ok(template.map(|template| format!("{template:#}").into_bytes()))
+        let Ok(mut revision) = self.revision_of(&root, &records).await? else { return Ok(None) };
+
+        let nested_path = StackPath::below(&root, key).unwrap_or_default();
+        Ok(revision.templates.remove(&nested_path).map(|template| format!("{template:#}").into_bytes()))
     }
 
     /// Reads the records of a stack and its nested stacks, by path. There are none if the stack is not deployed.
@@ -237,7 +283,9 @@ impl Client {
         let mut objects = BTreeMap::new();
         let source = RevisionSource::from_records(root, &storage.prefix, records.iter());
         for object_key in source.object_keys() {
-            objects.extend(self.listed_object(&storage, &object_key).await?.map(|body| (object_key, body)));
+            if let Some(body) = self.listed_object(&storage, &object_key).await? {
+                objects.insert(object_key, body);
+            }
         }
         Ok(source.read(&objects))
     }
@@ -275,39 +323,16 @@ impl Client {
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn endings(&self) -> Result<Endings> {
-        let mut endings = Endings::default();
-        let mut on_record = BTreeSet::new();
-        let mut dropped_from_templates = BTreeSet::new();
-        let mut pending_deletes = Vec::new();
+        let mut collector = EndingsCollector::default();
         self.each_record(|_, key, body| {
-            let Some((record, key)) = key.and_then(|key| Some((Record::parse(body, &key).ok()?, key))) else {
-                return;
-            };
-            endings.expiring.extend(
-                record.deploy().and_then(|deploy| deploy.expires_at).map(|at| (key.clone(), at / 1000)),
-            );
-            let root = root_stack_of(&key);
-            let root_and_address = |logical_id: &str| {
-                (root.clone(), StackPath::below(&root, &key).unwrap_or_default().join(logical_id))
-            };
-            on_record.extend(record.addresses().map(|address| root_and_address(address)));
-            // A resource that has moved to another stack is only removed from the record, and is not deleted.
-            let pending = record.pending_resources().filter(|(_, state)| state.destination().is_none());
-            let failed_deletes =
-                record.resource_states().filter(|(_, state)| state.failed_delete().is_some());
-            pending_deletes
-                .extend(pending.chain(failed_deletes).map(|(logical_id, _)| root_and_address(logical_id)));
-            dropped_from_templates
-                .extend(record.deploy().unwrap_or_default().left_over.iter().map(|id| root_and_address(id)));
-            endings.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
+            if let Some(key) = key
+                && let Ok(record) = Record::parse(body, &key)
+            {
+                collector.add_record(&key, &record);
+            }
         })
         .await?;
-        // `dropped_from_templates` has the resources that the deployed templates no longer have. That list may be out of date, so such a
-        // resource counts only while a record still has it (`on_record`).
-        for (key, id) in dropped_from_templates.intersection(&on_record).cloned().chain(pending_deletes) {
-            endings.pending_deletes.entry(key).or_default().insert(id.into());
-        }
-        Ok(endings)
+        Ok(collector.into_endings())
     }
 
     /// Reads all state records. `visit` gets the object key, the stack if the key is well-formed, and the body.
@@ -350,19 +375,19 @@ impl Client {
         while let Some(page) = pages.next().await {
             let page =
                 page.map_err(|error| Error::from_sdk(&error, &format!("list `{}`", storage.bucket)))?;
-            times.extend(page.contents.unwrap_or_default().into_iter().filter_map(|object| {
-                Some((object.key?, object.last_modified.map_or(0, |time| time.secs())))
-            }));
+            for object in page.contents.unwrap_or_default() {
+                let Some(key) = object.key else { continue };
+                times.insert(key, object.last_modified.map_or(0, |time| time.secs()));
+            }
         }
         Ok(times)
     }
 
     pub(crate) async fn state_storage(&self) -> Result<StateStorage> {
         let installation = self.installation().await?.ok_or_else(|| self.not_installed())?;
-        let value_or_empty =
-            |from: &BTreeMap<String, String>, name: &str| from.get(name).cloned().unwrap_or_default();
-        let bucket = value_or_empty(&installation.outputs, "StateBucket");
-        self.storage_at(bucket, value_or_empty(&installation.parameters, "StatePrefix")).await
+        let bucket = installation.outputs.get("StateBucket").cloned().unwrap_or_default();
+        let prefix = installation.parameters.get("StatePrefix").cloned().unwrap_or_default();
+        self.storage_at(bucket, prefix).await
     }
 
     async fn storage_at(&self, bucket: String, prefix: String) -> Result<StateStorage> {
@@ -382,20 +407,17 @@ impl Client {
                 headers.and_then(|headers| headers.get("x-amz-bucket-region")).map(str::to_owned)
             }
         };
-        match (reported.and_then(|region| region.parse().ok()), head) {
-            (Some(region), _) => Ok(region),
-            (None, Ok(_)) => Ok(self.region.clone()),
-            (None, Err(error)) => {
-                let doing = format!("look for the state bucket `{bucket}`");
-                Err(match Failure::from_sdk(&error) {
-                    Failure { status: Some(404), code, .. } => {
-                        Error::new(&code, format!("the state bucket `{bucket}` does not exist"))
-                            .hint(without_state_bucket())
-                    }
-                    _ => Error::from_sdk(&error, &doing),
-                })
-            }
+        if let Some(region) = reported.and_then(|region| region.parse::<Region>().ok()) {
+            return Ok(region);
         }
+        let Err(error) = head else { return Ok(self.region.clone()) };
+
+        let failure = Failure::from_sdk(&error);
+        if failure.status == Some(404) {
+            let message = format!("the state bucket `{bucket}` does not exist");
+            return Err(Error::new(&failure.code, message).hint(without_state_bucket()));
+        }
+        Err(Error::from_sdk(&error, &format!("look for the state bucket `{bucket}`")))
     }
 }
 
@@ -405,7 +427,9 @@ fn not_found(message: String) -> Error {
 
 /// Returns the stack to which the object key of a record or a lock belongs. During its first deploy, a stack may have only a lock.
 fn stack_of(prefix: &str, object_key: &str) -> Option<RecordKey> {
-    match object_key.strip_prefix(prefix)?.strip_prefix('/')?.split('/').collect::<Vec<_>>().as_slice() {
+    let below_prefix = object_key.strip_prefix(prefix)?.strip_prefix('/')?;
+    let segments: Vec<&str> = below_prefix.split('/').collect();
+    match segments.as_slice() {
         [stack, region, "state.json" | "lock.json"] => RecordKey::parse(stack, region).ok(),
         _ => None,
     }
@@ -418,12 +442,15 @@ fn stacks_from_object_keys(
     template_write_times: &BTreeMap<String, i64>,
 ) -> Vec<DeployedStack> {
     let keys = record_write_times.keys().filter_map(|object_key| stack_of(prefix, object_key));
-    let keys: BTreeSet<RecordKey> = keys.filter(|key| key.stack.parent().is_none()).collect();
+    let root_stacks: BTreeSet<RecordKey> = keys.filter(|key| key.stack.parent().is_none()).collect();
     let histories = history::from_object_keys(template_write_times.keys().map(String::as_str), prefix);
-    let stacks = keys.into_iter().map(|key| {
+
+    let mut stacks = Vec::new();
+    for key in root_stacks {
         let record_written_at = record_write_times.get(&key.state(prefix));
         let lock_written_at = record_write_times.get(&key.lock(prefix));
         let changed = record_written_at.or(lock_written_at).copied().unwrap_or_default();
+
         // A failed deploy writes a failure marker, which the next successful one deletes. Earlier versions of cdkd write neither that nor
         // a history, but store the template of a failed deploy as `attempted.json`. It counts unless it is older than the record.
         let attempted_at = if histories.contains_key(&key) {
@@ -433,6 +460,7 @@ fn stacks_from_object_keys(
         };
         let has_failed = template_write_times.contains_key(&history::failure_marker(&key, prefix))
             || attempted_at.is_some_and(|attempted_at| *attempted_at >= changed);
+
         let state = if lock_written_at.is_some() {
             StackState::Locked
         } else if has_failed {
@@ -440,9 +468,9 @@ fn stacks_from_object_keys(
         } else {
             StackState::Deployed
         };
-        DeployedStack { key, state, changed }
-    });
-    stacks.collect()
+        stacks.push(DeployedStack { key, state, changed });
+    }
+    stacks
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ trait Content: Read + Seek + Send {
 
 impl<T: Read + Seek + Send> Content for T {}
 
-/// Counts the bytes of one kind of work.
+/// Counts the bytes of one activity, such as hashing, and reports them as its progress.
 struct Meter<'a> {
     doing: &'static str,
     done: u64,
@@ -83,6 +83,21 @@ impl Meter<'_> {
         self.done += bytes as u64;
         (self.report)(self.doing, self.done, self.total);
     }
+}
+
+/// An archive that was uploaded for the same app before.
+struct EarlierArchive {
+    key: String,
+    index: ZipIndex,
+    /// Where the content of its files ends, and its zip directory begins.
+    directory_offset: u64,
+}
+
+/// The first bytes of another object, which S3 copies to the start of a multipart upload.
+#[derive(Clone, Copy)]
+struct CopiedStart<'k> {
+    source_key: &'k str,
+    length: u64,
 }
 
 /// A cloud assembly on this machine.
@@ -177,9 +192,10 @@ impl File {
 
     /// Whether an archive already has this file, with the same content and mode.
     fn is_in(&self, name: &str, archive: &ZipIndex) -> bool {
-        archive.get(name).is_some_and(|entry| {
-            entry.crc == self.crc && entry.size == self.size && entry.mode & 0o777 == self.mode && !entry.link
-        })
+        let Some(entry) = archive.get(name) else { return false };
+        let has_same_content = entry.crc == self.crc && entry.size == self.size;
+        let has_same_mode = entry.mode & 0o777 == self.mode && !entry.link;
+        has_same_content && has_same_mode
     }
 }
 
@@ -210,11 +226,12 @@ impl Assembly {
         asset_manifests: Option<&BTreeSet<String>>,
         report: OnProgress<'_>,
     ) -> Result<Self> {
-        let paths = files::to_upload(folder, asset_manifests)?;
-        let describe = |(name, (path, special_mode)): (String, (PathBuf, Option<u32>))| {
-            Ok((name, File::new(path.clone(), special_mode).map_err(|error| unusable(&path, &error))?))
-        };
-        let mut files = paths.into_iter().map(describe).collect::<Result<BTreeMap<_, _>>>()?;
+        let mut files = BTreeMap::new();
+        for (name, (path, special_mode)) in files::to_upload(folder, asset_manifests)? {
+            let file = File::new(path.clone(), special_mode).map_err(|error| unusable(&path, &error))?;
+            files.insert(name, file);
+        }
+
         let mut meter =
             Meter { doing: "hashing", done: 0, total: files.values().map(|file| file.size).sum(), report };
         // The templates are hashed before the slow assets, so that they are captured as the caller has just checked them.
@@ -223,13 +240,7 @@ impl Assembly {
         for (_, file) in documents.into_iter().chain(assets) {
             file.hash(&mut meter).map_err(|error| unusable(&file.path, &error))?;
         }
-        let manifest = to_utf8(fs::read(folder.join("manifest.json")).unwrap_or_default());
-        let manifest: Value = serde_json::from_slice(&manifest).unwrap_or_default();
-        let artifacts = manifest["artifacts"].as_object().into_iter().flatten();
-        let stacks = artifacts.filter(|(_, artifact)| artifact["type"] == "aws:cloudformation:stack");
-        let stacks: BTreeSet<&str> = stacks.map(|(id, _)| id.as_str()).collect();
-        let app = Digest::compute(stacks.into_iter().collect::<Vec<_>>().join("/").as_bytes()).to_string();
-        Ok(Self { files, app: app.chars().take(16).collect() })
+        Ok(Self { files, app: app_digest(folder) })
     }
 
     /// Returns the key under which the assembly is uploaded. It depends only on `app` and on the name, mode, size and CRC of each file.
@@ -299,10 +310,11 @@ impl Assembly {
             .filter_map(|(name, _)| earlier.get(name))
             .collect();
         let reused_bytes: u64 = reused_entries.iter().map(|entry| entry.compressed_size).sum();
-        if !(SMALLEST_PART..=LARGEST_PART).contains(&offset)
-            || reused_bytes < offset / 2
-            || self.files.len() >= MAX_FILES
-        {
+
+        let fits_in_one_part = (SMALLEST_PART..=LARGEST_PART).contains(&offset);
+        let is_mostly_outdated = reused_bytes < offset / 2;
+        let needs_zip64 = self.files.len() >= MAX_FILES;
+        if !fits_in_one_part || is_mostly_outdated || needs_zip64 {
             return Ok(None);
         }
         let mut bytes = self.zip_at(offset, |name, file| !file.is_in(name, earlier), report)?;
@@ -322,6 +334,20 @@ impl Assembly {
         bytes.extend(end_of_directory(entries.len(), directory.len(), end.offset));
         Ok(Some(bytes))
     }
+}
+
+/// Returns a short digest of the artifact ids of the stacks in an assembly. It identifies the app across its versions.
+fn app_digest(folder: &Path) -> String {
+    let manifest = to_utf8(fs::read(folder.join("manifest.json")).unwrap_or_default());
+    let manifest: Value = serde_json::from_slice(&manifest).unwrap_or_default();
+
+    let artifacts = manifest["artifacts"].as_object().into_iter().flatten();
+    let stacks = artifacts.filter(|(_, artifact)| artifact["type"] == "aws:cloudformation:stack");
+    let mut stack_ids: Vec<&str> = stacks.map(|(id, _)| id.as_str()).collect();
+    stack_ids.sort_unstable();
+
+    let digest = Digest::compute(stack_ids.join("/").as_bytes()).to_string();
+    digest.chars().take(16).collect()
 }
 
 /// Returns the name of the asset to which a file of an assembly belongs, such as `asset.4f6eb0fd.zip`.
@@ -392,6 +418,7 @@ impl Client {
         // The large assets go first, if the installation accepts them separately. The remaining files become the main archive.
         let without_large_assets = Box::pin(self.upload_assets(prefix, assembly, report)).await?;
         let assembly = without_large_assets.as_ref().unwrap_or(assembly);
+
         let bucket = self.bucket("uploads");
         let key = format!("{prefix}{}", assembly.key());
         let address = format!("s3://{bucket}/{key}");
@@ -400,26 +427,40 @@ impl Client {
         if assembly.size() > ALWAYS_UPLOADED_SIZE && head_request.send().await.is_ok() {
             return Ok(address);
         }
-        // Try to reuse the app's last archive, and to send only what is new. If that fails for any reason, all files are sent.
-        if assembly.size() > SMALLEST_PART / 2
-            && let Some((earlier_key, earlier_index, directory_offset)) =
-                self.last_archive(&bucket, &format!("{prefix}{}", assembly.app)).await
-            && let Some(appendix) = assembly.continue_archive(&earlier_index, directory_offset, report)?
-            && self
-                .upload_parts(
-                    &bucket,
-                    &key,
-                    Some((&earlier_key, directory_offset)),
-                    Box::new(Cursor::new(appendix)),
-                    report,
-                )
-                .await
-                .is_ok()
-        {
-            return Ok(address);
+
+        let app_folder = format!("{prefix}{}", assembly.app);
+        let is_uploaded =
+            self.try_appending_to_last_archive(&bucket, &key, &app_folder, assembly, report).await?;
+        if !is_uploaded {
+            self.put(&bucket, &key, assembly.archive(report)?, report).await?;
         }
-        self.put(&bucket, &key, assembly.archive(report)?, report).await?;
         Ok(address)
+    }
+
+    /// Tries to create the object `key` from a copy of the app's last archive, so that only new files are sent. Returns false if that is
+    /// not worthwhile, or if a request fails.
+    async fn try_appending_to_last_archive(
+        &self,
+        bucket: &str,
+        key: &str,
+        app_folder: &str,
+        assembly: &Assembly,
+        report: OnProgress<'_>,
+    ) -> Result<bool> {
+        // The copied part has at least the smallest size that S3 allows, and half of it must be reused.
+        if assembly.size() <= SMALLEST_PART / 2 {
+            return Ok(false);
+        }
+        let Some(earlier) = self.last_archive(bucket, app_folder).await else { return Ok(false) };
+        let Some(appendix) = assembly.continue_archive(&earlier.index, earlier.directory_offset, report)?
+        else {
+            return Ok(false);
+        };
+
+        let start = CopiedStart { source_key: &earlier.key, length: earlier.directory_offset };
+        let uploaded =
+            self.upload_parts(bucket, key, Some(start), Box::new(Cursor::new(appendix)), report).await;
+        Ok(uploaded.is_ok())
     }
 
     /// Uploads a zipped assembly as it is, and returns its address.
@@ -473,14 +514,16 @@ impl Client {
         })
     }
 
-    /// Returns the newest archive of an app: its key, its zip directory, and the offset of that directory.
-    async fn last_archive(&self, bucket: &str, app: &str) -> Option<(String, ZipIndex, u64)> {
+    /// Returns the newest archive of an app, or `None` if there is none or it cannot be read.
+    async fn last_archive(&self, bucket: &str, app: &str) -> Option<EarlierArchive> {
         let list = self.s3.list_objects_v2().bucket(bucket).prefix(format!("{app}/"));
         let listed = list.expected_bucket_owner(&self.account).send().await.ok()?;
         let newest =
             listed.contents().iter().max_by_key(|object| object.last_modified().map(DateTime::secs))?;
         let key = newest.key()?;
         let size = u64::try_from(newest.size()?).ok()?;
+
+        // The end of an archive says where its directory begins. A long directory needs a second read.
         let read_from = async |offset: u64| {
             let get = self.s3.get_object().bucket(bucket).key(key).range(format!("bytes={offset}-"));
             let object = get.expected_bucket_owner(&self.account).send().await.ok()?;
@@ -490,58 +533,47 @@ impl Client {
         let directory = zip::locate_end(&tail, size).ok()?;
         let tail =
             if directory.within(tail.len() as u64) { tail } else { read_from(directory.offset).await? };
-        Some((key.to_owned(), zip::read_directory(&tail, size).ok()?, directory.offset))
+        let index = zip::read_directory(&tail, size).ok()?;
+        Some(EarlierArchive { key: key.to_owned(), index, directory_offset: directory.offset })
     }
 
-    /// Creates an object with a multipart upload. `copied_start` is the key of an object, and how many of its bytes S3 copies to the start.
+    /// Creates an object with a multipart upload: first `copied_start`, if there is one, and then `new_content`.
     async fn upload_parts(
         &self,
         bucket: &str,
         key: &str,
-        copied_start: Option<(&str, u64)>,
+        copied_start: Option<CopiedStart<'_>>,
         mut new_content: Box<dyn Content>,
         report: OnProgress<'_>,
     ) -> Result<()> {
         let doing = &format!("upload the assembly to `{bucket}`");
         let create = self.s3.create_multipart_upload().bucket(bucket).key(key);
-        let upload = create.expected_bucket_owner(&self.account).send().await;
-        let upload_id = &upload
-            .map_err(|error| self.explain(Failure::from_sdk(&error), doing))?
-            .upload_id
-            .unwrap_or_default();
+        let created = create.expected_bucket_owner(&self.account).send().await;
+        let created = created.map_err(|error| self.explain(Failure::from_sdk(&error), doing))?;
+        let id = created.upload_id.unwrap_or_default();
+        let upload = &MultipartUpload { s3: &self.s3, bucket, key, id, doing };
 
-        let completed_part =
-            |number, e_tag| CompletedPart::builder().part_number(number).set_e_tag(e_tag).build();
         let copied = async {
-            let Some((earlier_key, length)) = copied_start else { return Ok(None) };
-            let copy = self.s3.upload_part_copy().bucket(bucket).key(key).upload_id(upload_id).part_number(1);
-            let copy = copy
-                .copy_source(format!("{bucket}/{earlier_key}"))
-                .copy_source_range(format!("bytes=0-{}", length.saturating_sub(1)));
-            let copied = copy.send().await.map_err(|error| Error::from_sdk(&error, doing))?;
-            Ok(Some(completed_part(1, copied.copy_part_result.and_then(|part| part.e_tag))))
+            match copied_start {
+                Some(start) => upload.copy_first_part(start).await.map(Some),
+                None => Ok(None),
+            }
         };
 
         let total = new_content.size()?;
         let mut meter = Meter { doing: "uploading", done: 0, total, report };
         meter.add(0);
 
-        // The new parts are numbered from 1, or from 2 after a copied part. Each is read only when its upload starts, to save memory.
-        let numbers = (1 + i32::from(copied_start.is_some())..).zip(0..total.div_ceil(MULTIPART_SIZE));
-        let sends = numbers.map(move |(number, _)| {
+        // Each part is read only when its upload starts, to save memory.
+        let first_number: i32 = if copied_start.is_some() { 2 } else { 1 };
+        let part_count = usize::try_from(total.div_ceil(MULTIPART_SIZE)).unwrap_or(usize::MAX);
+        let sends = (first_number..).take(part_count).map(move |number| {
             let piece = new_content.next_part();
             async move {
-                let (length, piece) = piece.map(|piece| (piece.len(), ByteStream::from(piece)))?;
-                let request =
-                    self.s3.upload_part().bucket(bucket).key(key).upload_id(upload_id).part_number(number);
-                let response = request
-                    .body(piece)
-                    .customize()
-                    .config_override(for_upload(length))
-                    .send()
-                    .await
-                    .map_err(|error| Error::from_sdk(&error, doing))?;
-                Ok::<_, Error>((completed_part(number, response.e_tag), length))
+                let piece = piece?;
+                let length = piece.len();
+                let part = upload.send_part(number, piece).await?;
+                Ok::<_, Error>((part, length))
             }
         });
         let uploaded = stream::iter(sends).buffered(PARTS_AT_ONCE).map_ok(|(part, length)| {
@@ -550,11 +582,52 @@ impl Client {
         });
 
         let (copied, uploaded): (_, Vec<_>) = tokio::try_join!(copied, uploaded.try_collect())?;
-        let parts =
-            CompletedMultipartUpload::builder().set_parts(Some(copied.into_iter().chain(uploaded).collect()));
-        let complete = self.s3.complete_multipart_upload().bucket(bucket).key(key).upload_id(upload_id);
-        let done = complete.multipart_upload(parts.build()).send().await;
-        done.map(drop).map_err(|error| Error::from_sdk(&error, doing))
+        upload.complete(copied.into_iter().chain(uploaded).collect()).await
+    }
+}
+
+/// An S3 multipart upload that has been created, and waits for its parts.
+struct MultipartUpload<'u> {
+    s3: &'u aws_sdk_s3::Client,
+    bucket: &'u str,
+    key: &'u str,
+    id: String,
+    /// Completes the sentence "could not …" in an error.
+    doing: &'u str,
+}
+
+impl MultipartUpload<'_> {
+    async fn copy_first_part(&self, start: CopiedStart<'_>) -> Result<CompletedPart> {
+        let request = self
+            .s3
+            .upload_part_copy()
+            .bucket(self.bucket)
+            .key(self.key)
+            .upload_id(&self.id)
+            .part_number(1)
+            .copy_source(format!("{}/{}", self.bucket, start.source_key))
+            .copy_source_range(format!("bytes=0-{}", start.length.saturating_sub(1)));
+        let response = request.send().await.map_err(|error| Error::from_sdk(&error, self.doing))?;
+
+        let e_tag = response.copy_part_result.and_then(|part| part.e_tag);
+        Ok(CompletedPart::builder().part_number(1).set_e_tag(e_tag).build())
+    }
+
+    async fn send_part(&self, number: i32, content: Vec<u8>) -> Result<CompletedPart> {
+        let limits = for_upload(content.len());
+        let request =
+            self.s3.upload_part().bucket(self.bucket).key(self.key).upload_id(&self.id).part_number(number);
+        let sent = request.body(ByteStream::from(content)).customize().config_override(limits).send().await;
+        let response = sent.map_err(|error| Error::from_sdk(&error, self.doing))?;
+        Ok(CompletedPart::builder().part_number(number).set_e_tag(response.e_tag).build())
+    }
+
+    async fn complete(&self, parts: Vec<CompletedPart>) -> Result<()> {
+        let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
+        let request =
+            self.s3.complete_multipart_upload().bucket(self.bucket).key(self.key).upload_id(&self.id);
+        let sent = request.multipart_upload(parts).send().await;
+        sent.map(drop).map_err(|error| Error::from_sdk(&error, self.doing))
     }
 }
 

@@ -249,11 +249,19 @@ fn at_least_one(text: &str) -> std::result::Result<NonZero<u32>, String> {
 }
 
 fn seconds_to_wait(text: &str) -> std::result::Result<u32, String> {
-    let parse_with_unit = || u32::try_from(cdkd_core::text::parse_duration(text)?.as_secs()).ok();
-    let seconds = text.parse().ok().or_else(parse_with_unit).filter(|seconds| *seconds <= LONGEST_WAIT);
+    let seconds = parse_seconds(text).filter(|seconds| *seconds <= LONGEST_WAIT);
     seconds.ok_or_else(|| {
         format!("write a number of seconds or a time such as `10m`, at most {LONGEST_WAIT} seconds (one day)")
     })
+}
+
+/// Reads a plain number of seconds, or a duration with a unit.
+fn parse_seconds(text: &str) -> Option<u32> {
+    if let Ok(seconds) = text.parse::<u32>() {
+        return Some(seconds);
+    }
+    let duration = cdkd_core::text::parse_duration(text)?;
+    u32::try_from(duration.as_secs()).ok()
 }
 
 #[cfg(test)]

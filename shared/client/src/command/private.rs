@@ -28,19 +28,23 @@ pub fn temporary_folder_in(parent: &Path, prefix: &str) -> Result<TempDir> {
 
 /// Writes a file, and creates the folders that it needs.
 pub fn write(path: &Path, content: &str) -> Result<()> {
-    let write = || -> io::Result<()> {
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let mut options = OpenOptions::new();
-        #[cfg(unix)]
-        options.mode(0o600);
-        let mut file = options.write(true).create(true).truncate(true).open(path)?;
+    write_for_owner(path, content).map_err(|error| unusable(path, &error))
+}
 
-        // Opening an existing file keeps its old permissions, so they are set again. Those of a pipe or a terminal must not change.
-        #[cfg(unix)]
-        if file.metadata()?.is_file() {
-            file.set_permissions(fs::Permissions::from_mode(0o600))?;
-        }
-        file.write_all(content.as_bytes())
-    };
-    write().map_err(|error| unusable(path, &error))
+fn write_for_owner(path: &Path, content: &str) -> io::Result<()> {
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder)?;
+    }
+
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    options.mode(0o600);
+    let mut file = options.write(true).create(true).truncate(true).open(path)?;
+
+    // Opening an existing file keeps its old permissions, so they are set again. Those of a pipe or a terminal must not change.
+    #[cfg(unix)]
+    if file.metadata()?.is_file() {
+        file.set_permissions(fs::Permissions::from_mode(0o600))?;
+    }
+    file.write_all(content.as_bytes())
 }
