@@ -292,10 +292,20 @@ fn undoes_step(intent: &Intent, step: &Step) -> bool {
     }
 
     let Some(before) = &step.before else { return false };
+    let is_create = intent.operation == crate::direct_calls::Operation::Create;
+
     // `then` has the changes of the record that follow a successful call.
-    intent.then.iter().any(
-        |change| matches!(change, Change::Put { state, .. } if before.properties() == state.properties()),
-    )
+    for change in &intent.then {
+        let Change::Put { state, .. } = change else { continue };
+
+        // A replacement may have the old properties too, as a new version of a Lambda function has. It belongs to the
+        // next generation, whereas a resource that the rollback creates again keeps its generation.
+        let creates_replacement = is_create && state.generation() != before.generation();
+        if state.properties() == before.properties() && !creates_replacement {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns the property that generates a secret's value, if the run has changed it.
