@@ -29,8 +29,9 @@ use crate::{Aws, Invocation, system};
 
 /// How many times the settings of a bucket are written again, after pauses of a second, if S3 does not find it.
 const NO_SUCH_BUCKET_RETRIES: u32 = 20;
-/// How long a new state bucket keeps a version that has been replaced, and how many of the last ones it keeps longer.
+/// How long a new state bucket keeps a version that has been replaced.
 const DAYS_OF_OLD_VERSIONS: i32 = 90;
+/// How many of the latest replaced versions it keeps however old they are.
 const KEPT_OLD_VERSIONS: i32 = 10;
 
 /// What a bucket is for.
@@ -146,18 +147,13 @@ impl<'a> Bucket<'a> {
         let mut tries = 0;
         loop {
             match self.configure(created, force).await {
+                Ok(has_written) => return Ok(Ensured { created, configured: has_written && !created }),
                 // S3 may not know a new bucket everywhere yet (terraform-provider-aws issue 12907).
-                Err(error)
-                    if tries < NO_SUCH_BUCKET_RETRIES
-                        && error.details().get("awsCode") == Some(&json!("NoSuchBucket")) =>
-                {
+                Err(error) if is_no_such_bucket(&error) && tries < NO_SUCH_BUCKET_RETRIES => {
                     tries += 1;
                     system::sleep(Duration::from_secs(1)).await;
                 }
-                configured => {
-                    return configured
-                        .map(|has_written| Ensured { created, configured: has_written && !created });
-                }
+                Err(error) => return Err(error),
             }
         }
     }
@@ -179,7 +175,9 @@ impl<'a> Bucket<'a> {
 
         // Old versions expire only if cdkd enables versioning for the first time. With `force`, the settings were not
         // read, so that is certain only for a new bucket.
-        if missing.contains(&Setting::Versioning) && (is_new || !force) {
+        let enables_versioning = missing.contains(&Setting::Versioning);
+        let may_have_had_versioning = force && !is_new;
+        if enables_versioning && !may_have_had_versioning {
             self.expire_old_versions().await?;
         }
 
@@ -212,18 +210,7 @@ impl<'a> Bucket<'a> {
             .build();
         let rule = LifecycleRule::builder().id("old-versions").noncurrent_version_expiration(old_versions);
 
-        let request = self.s3.get_bucket_lifecycle_configuration().bucket(self.name);
-        let response = request.expected_bucket_owner(self.account).send().await;
-        let result = match self.none_if_absent(
-            response,
-            "NoSuchLifecycleConfiguration",
-            "read the lifecycle rules of",
-        ) {
-            Ok(None) => self.set_lifecycle(rule).await,
-            other => other.map(drop),
-        };
-
-        match result {
+        match self.set_lifecycle_if_absent(rule).await {
             // The bucket works without the rule, so a service control policy must not keep it from being set up.
             Err(error) if error.code() == Code::AccessDenied => {
                 tracing::warn!(
@@ -236,6 +223,17 @@ impl<'a> Bucket<'a> {
             }
             result => result,
         }
+    }
+
+    /// Sets a lifecycle rule, unless the bucket already has one.
+    async fn set_lifecycle_if_absent(&self, rule: LifecycleRuleBuilder) -> Result<()> {
+        let request = self.s3.get_bucket_lifecycle_configuration().bucket(self.name);
+        let response = request.expected_bucket_owner(self.account).send().await;
+        let absent_code = "NoSuchLifecycleConfiguration";
+        if self.none_if_absent(response, absent_code, "read the lifecycle rules of")?.is_some() {
+            return Ok(());
+        }
+        self.set_lifecycle(rule).await
     }
 
     /// Makes this the only lifecycle rule of the bucket, for all objects.
@@ -257,11 +255,12 @@ impl<'a> Bucket<'a> {
     }
 
     fn wanted_settings(&self) -> Vec<Setting> {
-        let versioning = (self.purpose == Purpose::State).then_some(Setting::Versioning);
-        [Setting::PublicAccessBlock, Setting::Encryption, Setting::Policy(self.wanted_policy())]
-            .into_iter()
-            .chain(versioning)
-            .collect()
+        let mut settings =
+            vec![Setting::PublicAccessBlock, Setting::Encryption, Setting::Policy(self.wanted_policy())];
+        if self.purpose == Purpose::State {
+            settings.push(Setting::Versioning);
+        }
+        settings
     }
 
     /// Returns the settings to write: those that are not set, and the existing policy if it still has to require
@@ -272,16 +271,21 @@ impl<'a> Bucket<'a> {
         missing.retain(|setting| match setting {
             Setting::PublicAccessBlock => current.blocks_all_public_access.is_none(),
             Setting::Versioning => current.versioning.is_none(),
-            Setting::Encryption => {
-                current.algorithm.is_none()
-                    || self.kms_key.is_some() && self.kms_key != current.kms_key.as_deref()
-            }
+            Setting::Encryption => current.algorithm.is_none() || self.lacks_wanted_kms_key(&current),
             Setting::Policy(_) => current.policy.is_none(),
         });
-        missing.extend(
-            current.policy.and_then(|policy| with_tls_only(&policy, &self.arn())).map(Setting::Policy),
-        );
+
+        if let Some(existing_policy) = &current.policy
+            && let Some(policy_with_tls) = with_tls_only(existing_policy, &self.arn())
+        {
+            missing.push(Setting::Policy(policy_with_tls));
+        }
         Ok(missing)
+    }
+
+    /// Whether the installation names a KMS key with which the bucket does not encrypt yet.
+    fn lacks_wanted_kms_key(&self, current: &CurrentSettings) -> bool {
+        self.kms_key.is_some() && self.kms_key != current.kms_key.as_deref()
     }
 
     async fn block_access(&self) -> Result<()> {
@@ -415,10 +419,10 @@ impl<'a> Bucket<'a> {
                 format!("cdkd could not build the encryption setting for one of its buckets: {error}"),
             )
         };
+        let algorithm =
+            if self.kms_key.is_some() { ServerSideEncryption::AwsKms } else { ServerSideEncryption::Aes256 };
         let default = ServerSideEncryptionByDefault::builder()
-            .sse_algorithm(
-                self.kms_key.map_or(ServerSideEncryption::Aes256, |_| ServerSideEncryption::AwsKms),
-            )
+            .sse_algorithm(algorithm)
             .set_kms_master_key_id(self.kms_key.map(str::to_owned))
             .build()
             .map_err(build_error)?;
@@ -466,42 +470,54 @@ impl<'a> Bucket<'a> {
 
     /// Reads the settings of the bucket. Those that are not set are `None`.
     async fn read_settings(&self) -> Result<CurrentSettings> {
-        let mut current = CurrentSettings::default();
-        let request = self.s3.get_bucket_versioning().bucket(self.name).expected_bucket_owner(self.account);
-        let versioning = self.check(request.send().await, "read the versioning of")?;
-        current.versioning = versioning.status.map(|status| status.as_str().to_owned());
+        let mut current =
+            CurrentSettings { versioning: self.read_versioning().await?, ..CurrentSettings::default() };
 
+        if let Some(rule) = self.read_encryption_rule().await? {
+            current.bucket_key = rule.bucket_key_enabled.unwrap_or(false);
+            if let Some(default) = rule.apply_server_side_encryption_by_default {
+                current.algorithm = Some(default.sse_algorithm.as_str().to_owned());
+                current.kms_key = default.kms_master_key_id;
+            }
+        }
+
+        let public_access_block = self.read_public_access_block().await?;
+        current.blocks_all_public_access = public_access_block.as_ref().map(blocks_all_public_access);
+        current.policy = self.read_policy().await?;
+        Ok(current)
+    }
+
+    async fn read_versioning(&self) -> Result<Option<String>> {
+        let request = self.s3.get_bucket_versioning().bucket(self.name).expected_bucket_owner(self.account);
+        let response = self.check(request.send().await, "read the versioning of")?;
+        Ok(response.status.map(|status| status.as_str().to_owned()))
+    }
+
+    async fn read_encryption_rule(&self) -> Result<Option<ServerSideEncryptionRule>> {
         let request = self.s3.get_bucket_encryption().bucket(self.name).expected_bucket_owner(self.account);
         let absent_code = "ServerSideEncryptionConfigurationNotFoundError";
-        let encryption = self.none_if_absent(request.send().await, absent_code, "read the encryption of")?;
-        let rule = encryption
-            .and_then(|response| response.server_side_encryption_configuration?.rules.into_iter().next());
-        current.bucket_key = rule.as_ref().and_then(|rule| rule.bucket_key_enabled).unwrap_or(false);
-        let default = rule.and_then(|rule| rule.apply_server_side_encryption_by_default);
-        current.kms_key = default.as_ref().and_then(|default| default.kms_master_key_id.clone());
-        current.algorithm = default.map(|default| default.sse_algorithm.as_str().to_owned());
+        let response = self.none_if_absent(request.send().await, absent_code, "read the encryption of")?;
+        let configuration = response.and_then(|response| response.server_side_encryption_configuration);
+        Ok(configuration.and_then(|configuration| configuration.rules.into_iter().next()))
+    }
 
+    async fn read_public_access_block(&self) -> Result<Option<PublicAccessBlockConfiguration>> {
         let request = self.s3.get_public_access_block().bucket(self.name).expected_bucket_owner(self.account);
         let absent_code = "NoSuchPublicAccessBlockConfiguration";
-        let access =
+        let response =
             self.none_if_absent(request.send().await, absent_code, "read the public access block of")?;
-        current.blocks_all_public_access =
-            access.and_then(|response| response.public_access_block_configuration).map(|block| {
-                [
-                    block.block_public_acls,
-                    block.block_public_policy,
-                    block.ignore_public_acls,
-                    block.restrict_public_buckets,
-                ] == [Some(true); 4]
-            });
+        Ok(response.and_then(|response| response.public_access_block_configuration))
+    }
 
+    async fn read_policy(&self) -> Result<Option<Value>> {
         let request = self.s3.get_bucket_policy().bucket(self.name).expected_bucket_owner(self.account);
-        let policy = self.none_if_absent(request.send().await, "NoSuchBucketPolicy", "read the policy of")?;
-        let policy =
-            policy.and_then(|response| response.policy).map(|text| text.parse::<Value>()).transpose();
+        let response =
+            self.none_if_absent(request.send().await, "NoSuchBucketPolicy", "read the policy of")?;
+        let Some(text) = response.and_then(|response| response.policy) else { return Ok(None) };
+
         let doing = format!("read the policy of the bucket `{}`", self.name);
-        current.policy = policy.map_err(|_| Failure::unreadable().into_error(&doing))?;
-        Ok(current)
+        let policy = text.parse::<Value>().map_err(|_| Failure::unreadable().into_error(&doing))?;
+        Ok(Some(policy))
     }
 
     /// Returns what S3 says about the bucket: its region, versioning, encryption, public access, policy and
@@ -514,14 +530,21 @@ impl<'a> Bucket<'a> {
         let location = self.check(request.send().await, "read the region of")?;
         let events = self.notifications().await?;
         let current = self.read_settings().await?;
-        let region = location.location_constraint.map(|constraint| constraint.as_str().to_owned());
+
+        let region = match location.location_constraint.as_ref().map(BucketLocationConstraint::as_str) {
+            None | Some("") => "us-east-1",
+            Some(region) => region,
+        };
+        let own_account_statement = own_account_only(&self.arn(), self.account);
+        let denies_other_accounts =
+            current.policy.is_some_and(|policy| statements(&policy).contains(&own_account_statement));
         Ok(Some(json!({
-            "region": region.filter(|region| !region.is_empty()).unwrap_or_else(|| "us-east-1".to_owned()),
+            "region": region,
             "versioning": current.versioning,
             "encryption": current.algorithm,
             "bucketKey": current.bucket_key,
             "publicAccessBlocked": current.blocks_all_public_access.unwrap_or(false),
-            "deniesOtherAccounts": current.policy.is_some_and(|policy| statements(&policy).contains(&own_account_only(&self.arn(), self.account))),
+            "deniesOtherAccounts": denies_other_accounts,
             "eventBridge": events.event_bridge_configuration.is_some(),
         })))
     }
@@ -530,47 +553,51 @@ impl<'a> Bucket<'a> {
     /// empty.
     pub async fn empty(&self, should_continue: impl Fn() -> bool) -> Result<bool> {
         while should_continue() {
-            let request =
-                self.s3.list_object_versions().bucket(self.name).expected_bucket_owner(self.account);
-            let page = self.check(request.send().await, "list the objects of")?;
-
-            let mut versions = Vec::new();
-            for version in page.versions.unwrap_or_default() {
-                versions.push((version.key, version.version_id));
-            }
-            for marker in page.delete_markers.unwrap_or_default() {
-                versions.push((marker.key, marker.version_id));
-            }
-
-            let objects: Vec<ObjectIdentifier> = versions
-                .into_iter()
-                .filter_map(|(key, id)| ObjectIdentifier::builder().key(key?).set_version_id(id).build().ok())
-                .collect();
-            if objects.is_empty() {
+            let versions = self.first_page_of_versions().await?;
+            if versions.is_empty() {
                 return Ok(true);
             }
-
-            let delete = Delete::builder().set_objects(Some(objects)).quiet(true).build();
-            let delete = delete.map_err(|error| {
-                Error::new(
-                    Code::InternalError,
-                    format!("cdkd could not build the request that empties one of its buckets: {error}"),
-                )
-            })?;
-            let request = self.s3.delete_objects().bucket(self.name).expected_bucket_owner(self.account);
-            let response = self.check(request.delete(delete).send().await, "empty")?;
-            if let Some(error) = response.errors.unwrap_or_default().into_iter().next() {
-                let key = error.key.unwrap_or_default();
-                let reason = error.message.unwrap_or_default();
-                return Err(Error::new(
-                    Code::ProvisioningFailed,
-                    format!("`{key}` of {} could not be deleted: {reason}", self.description_for_errors()),
-).hint("remove what protects the object, such as a bucket policy or an object lock, and run the command again")
-                .detail("bucket", self.name)
-                .detail("awsCode", error.code.unwrap_or_default()));
-            }
+            self.delete_versions(versions).await?;
         }
         Ok(false)
+    }
+
+    /// Lists up to 1,000 versions of objects and delete markers.
+    async fn first_page_of_versions(&self) -> Result<Vec<ObjectIdentifier>> {
+        let request = self.s3.list_object_versions().bucket(self.name).expected_bucket_owner(self.account);
+        let page = self.check(request.send().await, "list the objects of")?;
+
+        let mut versions = Vec::new();
+        for version in page.versions.unwrap_or_default() {
+            versions.extend(object_identifier(version.key, version.version_id));
+        }
+        for marker in page.delete_markers.unwrap_or_default() {
+            versions.extend(object_identifier(marker.key, marker.version_id));
+        }
+        Ok(versions)
+    }
+
+    async fn delete_versions(&self, versions: Vec<ObjectIdentifier>) -> Result<()> {
+        let delete = Delete::builder().set_objects(Some(versions)).quiet(true).build();
+        let delete = delete.map_err(|error| {
+            Error::new(
+                Code::InternalError,
+                format!("cdkd could not build the request that empties one of its buckets: {error}"),
+            )
+        })?;
+        let request = self.s3.delete_objects().bucket(self.name).expected_bucket_owner(self.account);
+        let response = self.check(request.delete(delete).send().await, "empty")?;
+
+        // The request succeeds even if S3 refuses to delete some of the versions.
+        let Some(error) = response.errors.unwrap_or_default().into_iter().next() else { return Ok(()) };
+        let key = error.key.unwrap_or_default();
+        let reason = error.message.unwrap_or_default();
+        let message = format!("`{key}` of {} could not be deleted: {reason}", self.description_for_errors());
+        let hint = "remove what protects the object, such as a bucket policy or an object lock, and run the command again";
+        Err(Error::new(Code::ProvisioningFailed, message)
+            .hint(hint)
+            .detail("bucket", self.name)
+            .detail("awsCode", error.code.unwrap_or_default()))
     }
 
     /// Deletes the bucket, which has to be empty. It is no error if it does not exist.
@@ -590,7 +617,25 @@ struct CurrentSettings {
     algorithm: Option<String>,
     kms_key: Option<String>,
     bucket_key: bool,
-    /// Whether all public access is blocked.
+    /// `None` if the bucket has no public access block.
     blocks_all_public_access: Option<bool>,
     policy: Option<Value>,
+}
+
+fn blocks_all_public_access(block: &PublicAccessBlockConfiguration) -> bool {
+    let flags = [
+        block.block_public_acls,
+        block.block_public_policy,
+        block.ignore_public_acls,
+        block.restrict_public_buckets,
+    ];
+    flags == [Some(true); 4]
+}
+
+fn is_no_such_bucket(error: &Error) -> bool {
+    error.details().get("awsCode") == Some(&json!("NoSuchBucket"))
+}
+
+fn object_identifier(key: Option<String>, version_id: Option<String>) -> Option<ObjectIdentifier> {
+    ObjectIdentifier::builder().key(key?).set_version_id(version_id).build().ok()
 }

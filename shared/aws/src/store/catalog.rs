@@ -14,6 +14,7 @@ use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::references::extract::{self, RecordReferences, References};
 use cdkd_core::revision::lost::LostRecord;
 use cdkd_core::schedule::backoff_from;
+use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use futures::StreamExt as _;
 
@@ -44,6 +45,23 @@ pub struct StackCatalog {
 /// old location of format version 1.
 pub type Read = (RecordKey, Option<String>, Result<RecordReferences>);
 
+/// The extract of a record that was read successfully.
+struct Extract {
+    /// `None` if the extract must not be cached.
+    etag: Option<String>,
+    references: RecordReferences,
+}
+
+impl Extract {
+    fn new(etag: Option<String>, record: &Record) -> Self {
+        Self { etag, references: RecordReferences::from_record(record) }
+    }
+
+    fn uncacheable(record: &Record) -> Self {
+        Self::new(None, record)
+    }
+}
+
 /// The records that no longer exist.
 #[derive(Clone, Copy, Debug)]
 pub enum DeletedRecords<'g> {
@@ -68,16 +86,16 @@ impl RegionReferences {
     /// Returns the extracts of *lost* records, which somebody has deleted or overwritten. Each comes from the version that cdkd wrote
     /// last. A record without such a version counts as unreadable.
     pub(crate) fn from_lost_records(region: &Region, lost: &[LostRecord]) -> Self {
-        let extract = |lost: &LostRecord| {
-            let references = lost.last_written.as_ref().map(RecordReferences::from_record);
-            (lost.key.clone(), None, references.ok_or_else(|| lost.to_error()))
-        };
-        Self {
-            region: region.clone(),
-            cache_etag: None,
-            uncached_count: 0,
-            extracts: lost.iter().map(extract).collect(),
+        let mut extracts = Vec::new();
+        for lost_record in lost {
+            let extract = match &lost_record.last_written {
+                Some(record) => Ok(RecordReferences::from_record(record)),
+                None => Err(lost_record.to_error()),
+            };
+            let etag = None;
+            extracts.push((lost_record.key.clone(), etag, extract));
         }
+        Self { region: region.clone(), cache_etag: None, uncached_count: 0, extracts }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&RecordKey, std::result::Result<&RecordReferences, &Error>)> {
@@ -120,35 +138,22 @@ impl CatalogStore {
             for object in self.aws.store.list(&self.settings.state_bucket, &prefix).await? {
                 let Some(relative_key) = object.key.strip_prefix(&prefix) else { continue };
 
-                // Format version 1 stored `{stack}/state.json`. Later versions store `{stack}/{region}/state.json`.
-                if let Some(stack) =
-                    relative_key.strip_suffix("/state.json").filter(|stack| !stack.contains('/'))
-                {
-                    legacy_records.extend(stack.parse::<StackName>().map(|stack| (stack, object.etag)));
-                    continue;
-                }
-
-                let mut parts = relative_key.split('/');
-                let (Some(stack), Some(region), Some(file_name), None) =
-                    (parts.next(), parts.next(), parts.next(), parts.next())
-                else {
-                    continue;
-                };
-                let Ok(key) = RecordKey::parse(stack, region) else { continue };
-                match file_name {
-                    "state.json" => catalog.records.push((key, object.etag)),
-                    "lock.json" => catalog.locks.push((key, object.etag)),
-                    _ => {}
+                match CatalogObject::from_key(relative_key) {
+                    Some(CatalogObject::Record(key)) => catalog.records.push((key, object.etag)),
+                    Some(CatalogObject::Lock(key)) => catalog.locks.push((key, object.etag)),
+                    Some(CatalogObject::LegacyRecord(stack)) => legacy_records.push((stack, object.etag)),
+                    None => {}
                 }
             }
 
             for (stack, etag) in legacy_records {
                 // Only the record itself says in which region its stack is.
-                let Some(region) = self.state.records().region_of_first_version(&stack).await? else {
+                let Some(region) = self.state.records().region_of_legacy_record(&stack).await? else {
                     continue;
                 };
                 let key = RecordKey::new(stack, region);
-                if !catalog.records.iter().any(|(other, _)| *other == key) {
+                let has_newer_record = catalog.records.iter().any(|(listed_key, _)| *listed_key == key);
+                if !has_newer_record {
                     catalog.records.push((key, etag));
                 }
             }
@@ -169,16 +174,17 @@ impl CatalogStore {
     /// Records whose `ETag` is in `references.json` are not read, because it has what they say. All others
     /// are read. Those that no longer exist are left out.
     ///
-    /// `listed` are the records of the region in the order of the listing.
+    /// `listed` are the records of the region in the order of the listing, with their `ETag`s. `cache` is the
+    /// region's `references.json`.
     pub fn extracts<'f>(
         &'f self,
         region: &'f Region,
         listed: Vec<(RecordKey, String)>,
-        references: Option<Object>,
+        cache: Option<Object>,
     ) -> Pending<'f, RegionReferences> {
         Box::pin(async move {
-            let etag = references.as_ref().map(|object| object.etag.clone());
-            let cached_extracts = references.and_then(|object| References::parse(&object.body, region));
+            let cache_etag = cache.as_ref().map(|object| object.etag.clone());
+            let cached_extracts = cache.and_then(|object| References::parse(&object.body, region));
             let mut cached_extracts = cached_extracts.unwrap_or_default();
 
             let mut extracts = Vec::with_capacity(listed.len());
@@ -193,7 +199,7 @@ impl CatalogStore {
             let uncached_count = uncached_keys.len();
             extracts.extend(self.read_extracts(uncached_keys).await);
             extracts.sort_by(|(a, ..), (b, ..)| a.cmp(b));
-            RegionReferences { region: region.clone(), cache_etag: etag, uncached_count, extracts }
+            RegionReferences { region: region.clone(), cache_etag, uncached_count, extracts }
         })
     }
 
@@ -212,7 +218,7 @@ impl CatalogStore {
                 while let Some((key, read)) = reads.next().await {
                     match read {
                         Ok(None) => {}
-                        Ok(Some((etag, extract))) => extracts.push((key, etag, Ok(extract))),
+                        Ok(Some(Extract { etag, references })) => extracts.push((key, etag, Ok(references))),
                         Err(error) if error.kind() == Kind::Retryable && round < RETRY_ROUNDS => {
                             to_retry.push(key);
                         }
@@ -234,7 +240,7 @@ impl CatalogStore {
 
     /// Reads the extract of a record, with its `ETag`. If somebody has overwritten the record, the extract comes from
     /// the version that cdkd wrote last, because that version describes what is deployed. There is no `ETag` then.
-    async fn read_extract(&self, key: &RecordKey) -> Result<Option<(Option<String>, RecordReferences)>> {
+    async fn read_extract(&self, key: &RecordKey) -> Result<Option<Extract>> {
         let loaded = match self.state.other_records().read(key).await {
             Ok(Some(loaded)) => loaded,
             Ok(None) => return Ok(None),
@@ -243,18 +249,18 @@ impl CatalogStore {
 
         // A record is doubtful if it may not be the version that cdkd wrote last.
         if !loaded.is_doubtful {
-            return Ok(Some((loaded.etag, RecordReferences::from_record(&loaded.record))));
+            return Ok(Some(Extract::new(loaded.etag, &loaded.record)));
         }
 
-        Ok(Some(match Box::pin(self.state.lost_records().replaced_record(key)).await {
-            Ok(Some(last_written)) => (None, RecordReferences::from_record(&last_written)),
-            Ok(None) => (loaded.etag, RecordReferences::from_record(&loaded.record)),
+        let extract = match Box::pin(self.state.lost_records().replaced_record(key)).await {
+            Ok(Some(last_written)) => Extract::uncacheable(&last_written),
+            // Nobody has overwritten the record.
+            Ok(None) => Extract::new(loaded.etag, &loaded.record),
             // The Lambda functions that only select stacks have no permission to list versions.
-            Err(error) if error.code() == Code::BucketUnavailable => {
-                (None, RecordReferences::from_record(&loaded.record))
-            }
+            Err(error) if error.code() == Code::BucketUnavailable => Extract::uncacheable(&loaded.record),
             Err(error) => return Err(error),
-        }))
+        };
+        Ok(Some(extract))
     }
 
     /// Updates `references.json` with the records that were read, and removes the deleted ones. Returns its new
@@ -274,28 +280,15 @@ impl CatalogStore {
                 let stored_references = body.and_then(|body| References::parse(body, region));
 
                 // A document that cannot be parsed is replaced.
-                let mut changed = body.is_some() && stored_references.is_none();
+                let is_unparsable = body.is_some() && stored_references.is_none();
                 let mut references = stored_references.unwrap_or_default();
-                for (key, etag, extract) in read_records {
-                    changed |= match (etag, extract) {
-                        (Some(etag), Ok(extract)) => references.set(key, etag, extract),
-                        // Nothing is known about a record that could not be read.
-                        _ => references.remove(&key.stack),
-                    };
-                }
+                let has_changed = update_cache(&mut references, read_records, deleted);
 
-                match deleted {
-                    DeletedRecords::These(keys) => {
-                        for key in keys {
-                            changed |= references.remove(&key.stack);
-                        }
-                    }
-                    DeletedRecords::AllOthers => {
-                        changed |= references.retain(read_records.iter().map(|(key, ..)| &key.stack));
-                    }
-                }
-
-                let body = changed.then(|| references.to_bytes(region, settings::now()));
+                let body = if has_changed || is_unparsable {
+                    Some(references.to_bytes(region, settings::now()))
+                } else {
+                    None
+                };
                 updated_references = references;
                 Ok(body)
             })
@@ -317,5 +310,50 @@ impl CatalogStore {
             .filter_map(|(key, etag, extract)| Some((key, etag.as_deref()?, extract.as_ref().ok()?)));
         let body = extract::document(region, settings::now(), cacheable_extracts);
         let _ = self.state.replace_derived(&object_key, body, extracts.cache_etag.as_deref()).await;
+    }
+}
+
+/// Puts the records that were read into the cache, and removes the deleted ones. Returns whether anything has changed.
+fn update_cache(cache: &mut References, read_records: &[Read], deleted: DeletedRecords<'_>) -> bool {
+    let mut has_changed = false;
+    for (key, etag, extract) in read_records {
+        has_changed |= match (etag, extract) {
+            (Some(etag), Ok(extract)) => cache.set(key, etag, extract),
+            // Nothing is known about a record that could not be read.
+            _ => cache.remove(&key.stack),
+        };
+    }
+
+    match deleted {
+        DeletedRecords::These(keys) => {
+            for key in keys {
+                has_changed |= cache.remove(&key.stack);
+            }
+        }
+        DeletedRecords::AllOthers => {
+            has_changed |= cache.retain(read_records.iter().map(|(key, ..)| &key.stack));
+        }
+    }
+    has_changed
+}
+
+/// An object under the prefix that belongs in the [`StackCatalog`].
+enum CatalogObject {
+    Record(RecordKey),
+    Lock(RecordKey),
+    /// A record of format version 1, whose key has no region.
+    LegacyRecord(StackName),
+}
+
+impl CatalogObject {
+    /// Recognizes an object by its key without the prefix.
+    fn from_key(relative_key: &str) -> Option<Self> {
+        let segments: Vec<&str> = relative_key.split('/').collect();
+        match segments[..] {
+            [stack, "state.json"] => stack.parse().ok().map(Self::LegacyRecord),
+            [stack, region, "state.json"] => RecordKey::parse(stack, region).ok().map(Self::Record),
+            [stack, region, "lock.json"] => RecordKey::parse(stack, region).ok().map(Self::Lock),
+            _ => None,
+        }
     }
 }

@@ -37,22 +37,26 @@ impl RunDocuments<'_> {
     /// Reads the signal that a producer writes when its deploy ends, and with `needs_values` also the values that it
     /// offers.
     async fn producer_status(&self, key: &RecordKey, needs_values: bool) -> Result<ProducerStatus> {
-        let name = Phase::Deploy.name::<Signal>();
-        let values =
+        let signal_name = Phase::Deploy.name::<Signal>();
+        let read_signal = self.read_own_named::<Signal>(key, &signal_name);
+        let read_values =
             async { if needs_values { self.read_own_for_stack::<EarlyValues>(key).await } else { Ok(None) } };
-        let (signal, offered) = futures::try_join!(self.read_own_named::<Signal>(key, &name), values)?;
+        let (signal, offered) = futures::try_join!(read_signal, read_values)?;
+
         Ok(match signal {
             Some(signal) if signal.succeeded => ProducerStatus::Succeeded,
             Some(_) => ProducerStatus::Failed,
             None => {
-                ProducerStatus::Pending(Box::new(offered.map(|offered| offered.values).unwrap_or_default()))
+                let values = offered.map(|offered| offered.values).unwrap_or_default();
+                ProducerStatus::Pending(Box::new(values))
             }
         })
     }
 
     /// Reads the plan of a stack's latest round.
     pub async fn early_plan(&self, stack: &StackRef) -> Result<EarlyPlan> {
-        self.read_named(stack, &EarlyPlan::name(EarlyPlan::count(stack).saturating_sub(1))).await
+        let latest_round = EarlyPlan::count(stack).saturating_sub(1);
+        self.read_named(stack, &EarlyPlan::name(latest_round)).await
     }
 
     /// Whether a stack has begun its first round.

@@ -15,11 +15,12 @@ use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::lock::Taken;
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::run::steps::begin::note_first_deploy;
+use cdkd_core::state::Change;
 use cdkd_core::timestamp::Timestamp;
 use tokio::sync::Mutex;
 
 use crate::Invocation;
-use crate::store::journal::{before, read_journal_with_hint};
+use crate::store::journal::{await_until, read_journal_with_hint};
 use crate::store::protocol::{EffectHandler, LockAndJournal, drive, unknown};
 use crate::store::stack_records::StackRecordStore;
 
@@ -45,7 +46,8 @@ pub(super) async fn enter(
 /// Enters a stack for the first time after the run has `taken` its lock. If the stack had a lock (`taken.over`) or a journal already, its
 /// records are also rewritten.
 pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, taken: &Taken) -> Result<EnteredStack> {
-    let effects = EnteringEffects::new(invocation, lease, Mode::TakeOver, None);
+    let journal_hint = None;
+    let effects = EnteringEffects::new(invocation, lease, Mode::TakeOver, journal_hint);
     let entered = drive(&effects, TakeOver::new(lease.clone(), taken.over)).await?;
     Ok(EnteredStack { entered, records: effects.into_records() })
 }
@@ -97,7 +99,26 @@ impl<'a> EnteringEffects<'a> {
             Mode::Enter => self.lease.renewal_due(fence_end).min(fence_end),
             Mode::TakeOver => fence_end,
         };
-        before(limit, work).await.unwrap_or_else(|| Err(self.lease.lapsed()))
+        await_until(limit, work).await.unwrap_or_else(|| Err(self.lease.lapsed()))
+    }
+
+    /// Reads the records, and applies the journal's `changes` to them.
+    async fn read_records(&self, changes: &[Change]) -> Result<StackRecordStore> {
+        let key = &self.lease.key;
+        let reading: Pending<'_, Result<StackRecordStore>> = match self.mode {
+            Mode::TakeOver => Box::pin(StackRecordStore::open_checked(self.invocation, key, changes)),
+            Mode::Enter => StackRecordStore::open(self.invocation, key, changes),
+        };
+        self.within_time_limit(reading).await
+    }
+
+    /// Writes the records again. Their new `ETag`s make any late write of the previous lock holder fail.
+    async fn rewrite_records(&self) -> Result<()> {
+        let mut records_guard = self.records.lock().await;
+        let (records, stack_id) = records_guard.as_mut().ok_or_else(|| unknown(&Effect::Rewrite))?;
+        // Resources that are only in the journal get their first record here, which has to be marked as cdkd's.
+        note_first_deploy(records, stack_id);
+        self.within_time_limit(Box::pin(records.rewrite())).await
     }
 }
 
@@ -115,29 +136,19 @@ impl EffectHandler for EnteringEffects<'_> {
             }
 
             match effect {
-                Effect::ReadJournal => read_journal_with_hint(invocation, key, self.journal_hint.take())
-                    .await
-                    .map(Reply::Journal),
+                Effect::ReadJournal => {
+                    let journal = read_journal_with_hint(invocation, key, self.journal_hint.take()).await?;
+                    Ok(Reply::Journal(journal))
+                }
                 Effect::ReadRecords(journal) => {
-                    let opening_records: Pending<'_, Result<StackRecordStore>> = match self.mode {
-                        Mode::TakeOver => {
-                            Box::pin(StackRecordStore::open_checked(invocation, key, &journal.changes))
-                        }
-                        Mode::Enter => StackRecordStore::open(invocation, key, &journal.changes),
-                    };
-                    let records = self.within_time_limit(opening_records).await?;
+                    let records = self.read_records(&journal.changes).await?;
                     let stack_id = journal.stack_id.unwrap_or_else(|| self.lease.stack_id.clone());
                     *self.records.lock().await = Some((records, stack_id));
                     Ok(Reply::Done)
                 }
-                // New `ETag`s make any late write of the previous lock holder fail.
                 Effect::Rewrite => {
-                    let mut records_guard = self.records.lock().await;
-                    let (records, stack_id) =
-                        records_guard.as_mut().ok_or_else(|| unknown(&Effect::Rewrite))?;
-                    // Resources that are only in the journal get their first record here, which has to be marked as cdkd's.
-                    note_first_deploy(records, stack_id);
-                    self.within_time_limit(Box::pin(records.rewrite())).await.map(|()| Reply::Done)
+                    self.rewrite_records().await?;
+                    Ok(Reply::Done)
                 }
                 other => LockAndJournal { invocation, key }.carry_out(other).await,
             }

@@ -16,7 +16,7 @@ use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Error, Result};
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::store::Listed;
+use crate::store::Object;
 use crate::store::protocol::{LockAndJournal, drive};
 use crate::tasks::{UNLIMITED, try_concurrently};
 use crate::{Invocation, settings, system};
@@ -30,8 +30,8 @@ pub async fn read_journal(invocation: &Invocation, key: &RecordKey) -> Result<Jo
     read_journal_with_hint(invocation, key, None).await
 }
 
-/// Does the same as [`read_journal`]. `next_number_hint` is the number that the next object probably has ([`StackRef::journal`]).
-/// The object before it is read together with the listing, and is used only if the listing shows it last, with the same `ETag`.
+/// Does the same as [`read_journal`], but can save a round trip. `next_number_hint` is the number that the next object
+/// probably has ([`StackRef::journal`]), so the probably last object can be read while the journal is being listed.
 ///
 /// [`StackRef::journal`]: cdkd_core::run::StackRef::journal
 pub async fn read_journal_with_hint(
@@ -43,43 +43,82 @@ pub async fn read_journal_with_hint(
     let settings = &invocation.settings;
     let folder = key.journal(&settings.prefix);
 
-    let read_probable_last = async {
-        let number = next_number_hint?.checked_sub(1)?;
-        let object = store.get_version(&settings.state_bucket, &journal::key(&folder, number), None).await;
-        Some((number, object.ok()??))
-    };
-    let (listed, probable_last) =
-        futures::join!(store.list(&settings.state_bucket, &folder), Box::pin(read_probable_last));
+    let (listed, probable_last) = futures::join!(
+        store.list(&settings.state_bucket, &folder),
+        Box::pin(read_probable_last(invocation, &folder, next_number_hint))
+    );
 
-    let number_and_etag = |object: Listed| Some((journal::number(&folder, &object.key)?, object.etag));
-    let mut listed: Vec<(u64, String)> = listed?.into_iter().filter_map(number_and_etag).collect();
-    let mut bodies: Vec<(u64, Vec<u8>)> = Vec::new();
+    let mut unread = Vec::new();
+    for object in listed? {
+        if let Some(number) = journal::number(&folder, &object.key) {
+            unread.push(ListedObject { number, etag: object.etag });
+        }
+    }
+
+    // The object that was read ahead counts only if the listing shows it last, with the same `ETag`.
+    let mut bodies = Vec::new();
     if let Some((number, object)) = probable_last
-        && listed.pop_if(|last| *last == (number, object.etag)).is_some()
+        && unread.last() == Some(&ListedObject { number, etag: object.etag })
     {
+        unread.pop();
         bodies.push((number, object.body));
     }
 
     // The journal is read backwards in growing groups until a checkpoint is found. Usually the previous invocation has
     // left one in the last object.
-    let mut unread = listed.as_slice();
     let mut group_size = 1;
-    while !unread.is_empty() && !bodies.iter().any(|(_, body)| journal::has_checkpoint(body)) {
-        let (older, newest_group) = unread.split_at(unread.len().saturating_sub(group_size));
-        let reads = newest_group.iter().map(|(number, _)| {
-            let folder = &folder;
-            async move {
-                let object_key = journal::key(folder, *number);
-                let object = store.get(&settings.state_bucket, &object_key).await?;
-                Ok::<_, Error>(object.map(|object| (*number, object.body)))
-            }
-        });
-        let group_bodies = try_concurrently(UNLIMITED, reads).await?;
-        bodies = group_bodies.into_iter().flatten().chain(bodies).collect();
-        unread = older;
+    while !unread.is_empty() && !has_checkpoint(&bodies) {
+        let newest_group = unread.split_off(unread.len().saturating_sub(group_size));
+        let mut older_bodies = read_bodies(invocation, &folder, &newest_group).await?;
+        older_bodies.extend(bodies);
+        bodies = older_bodies;
         group_size = 64.min(group_size * 8);
     }
     journal::read(&bodies)
+}
+
+/// An object of the journal as a listing shows it.
+#[derive(PartialEq)]
+struct ListedObject {
+    number: u64,
+    etag: String,
+}
+
+/// The number of an object of the journal, and its content.
+type NumberedBody = (u64, Vec<u8>);
+
+/// Reads the object before the hinted one, and returns it with its number. A failure is ignored, because the caller
+/// then reads the objects that the listing shows.
+async fn read_probable_last(
+    invocation: &Invocation,
+    folder: &str,
+    next_number_hint: Option<u64>,
+) -> Option<(u64, Object)> {
+    let number = next_number_hint?.checked_sub(1)?;
+    let bucket = &invocation.settings.state_bucket;
+    let object_key = journal::key(folder, number);
+    match invocation.aws.store.get_version(bucket, &object_key, None).await {
+        Ok(Some(object)) => Some((number, object)),
+        Ok(None) | Err(_) => None,
+    }
+}
+
+/// Reads objects of the journal at the same time. Those that no longer exist are left out.
+async fn read_bodies(
+    invocation: &Invocation,
+    folder: &str,
+    objects: &[ListedObject],
+) -> Result<Vec<NumberedBody>> {
+    let reads = objects.iter().map(|listed| async move {
+        let object_key = journal::key(folder, listed.number);
+        let object = invocation.aws.store.get(&invocation.settings.state_bucket, &object_key).await?;
+        Ok::<_, Error>(object.map(|object| (listed.number, object.body)))
+    });
+    Ok(try_concurrently(UNLIMITED, reads).await?.into_iter().flatten().collect())
+}
+
+fn has_checkpoint(bodies: &[NumberedBody]) -> bool {
+    bodies.iter().any(|(_, body)| journal::has_checkpoint(body))
 }
 
 /// Writes the journal. Entries that arrive while an object is being written go into the next object together.
@@ -131,7 +170,7 @@ impl Writer {
     }
 
     /// Returns the number of the next object.
-    pub(super) fn next(&self) -> u64 {
+    pub(super) fn next_number(&self) -> u64 {
         self.next.get()
     }
 
@@ -145,7 +184,7 @@ impl Writer {
     }
 
     /// Waits until no object is being written. None is written while the guard exists.
-    pub(super) async fn idle(&self) -> MutexGuard<'_, ()> {
+    pub(super) async fn block_writes(&self) -> MutexGuard<'_, ()> {
         self.write_lock.lock().await
     }
 
@@ -183,12 +222,12 @@ impl Writer {
             if let Some(error) = self.fatal_error.borrow().clone() {
                 return Err(error);
             }
-            let now = settings::now();
 
-            let mut fence_end = self.fence_end.get();
-            let is_renewal_due = now >= self.lease.renewal_due(fence_end);
+            let now = settings::now();
+            let is_renewal_due = now >= self.lease.renewal_due(self.fence_end.get());
             // The write of another caller may have stored these entries while this one waited for the lock.
-            if self.stored_entry_count.get() >= own_entries_end && !is_renewal_due {
+            let are_own_entries_stored = self.stored_entry_count.get() >= own_entries_end;
+            if are_own_entries_stored && !is_renewal_due {
                 return Ok(());
             }
             if self.last_batch_was_large.get() {
@@ -196,31 +235,39 @@ impl Writer {
                 system::sleep(BATCH_DELAY).await;
             }
 
-            let mut batch = std::mem::take(&mut *self.queue.borrow_mut());
-            let batch_end = self.appended_entry_count.get();
-            if is_renewal_due {
-                let (renewal, renewed_fence_end) = self.lease.renew(now);
-                batch.insert(0, renewal);
-                fence_end = renewed_fence_end;
-            }
-            self.last_batch_was_large.set(batch.len() > LARGE_BATCH);
-
-            let append = Append::new(&self.lease, self.next.get(), batch.clone());
-            let effects = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
-            if let Err(error) = drive(&effects, append).await {
-                *self.fatal_error.borrow_mut() = Some(error.clone());
-                return Err(error);
-            }
-
-            self.next.set(self.next.get() + 1);
-            self.stored_entry_count.set(batch_end);
-            self.fence_end.set(fence_end);
-            let mut content = self.content.borrow_mut();
-            for entry in batch {
-                content.apply(entry);
-            }
-            Ok(())
+            let renew_at = if is_renewal_due { Some(now) } else { None };
+            self.write_batch(renew_at).await
         })
+    }
+
+    /// Writes the whole queue as the next object. With `renew_at`, the object also renews the fence as of that time.
+    /// The caller holds the write lock.
+    async fn write_batch(&self, renew_at: Option<Timestamp>) -> Result<()> {
+        let mut batch = std::mem::take(&mut *self.queue.borrow_mut());
+        let batch_end = self.appended_entry_count.get();
+        let mut fence_end = self.fence_end.get();
+        if let Some(now) = renew_at {
+            let (renewal, renewed_fence_end) = self.lease.renew(now);
+            batch.insert(0, renewal);
+            fence_end = renewed_fence_end;
+        }
+        self.last_batch_was_large.set(batch.len() > LARGE_BATCH);
+
+        let append = Append::new(&self.lease, self.next.get(), batch.clone());
+        let effects = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
+        if let Err(error) = drive(&effects, append).await {
+            *self.fatal_error.borrow_mut() = Some(error.clone());
+            return Err(error);
+        }
+
+        self.next.set(self.next.get() + 1);
+        self.stored_entry_count.set(batch_end);
+        self.fence_end.set(fence_end);
+        let mut content = self.content.borrow_mut();
+        for entry in batch {
+            content.apply(entry);
+        }
+        Ok(())
     }
 
     /// Renews the fence if that is due.
@@ -258,8 +305,8 @@ impl Writer {
             }
             match system::timeout(fence_end.since(now), self.renew_if_due()).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => return error,
-                Err(_) => return self.end_lease(),
+                Ok(Err(renewal_error)) => return renewal_error,
+                Err(_timed_out) => return self.end_lease(),
             }
         }
     }
@@ -267,7 +314,7 @@ impl Writer {
     /// Awaits the removal of the journal, but gives up when the lease ends, because the journal may then belong to
     /// another run.
     pub(super) async fn before_lease_ends(&self, removal: impl Future<Output = Result<()>>) -> Result<()> {
-        before(self.fence_end.get(), removal).await.unwrap_or_else(|| Err(self.end_lease()))
+        await_until(self.fence_end.get(), removal).await.unwrap_or_else(|| Err(self.end_lease()))
     }
 
     /// Returns the error for a lease that has ended, and refuses all further entries.
@@ -279,6 +326,6 @@ impl Writer {
 }
 
 /// Awaits `work` until `time`. Returns `None` if it has not finished by then.
-pub(super) async fn before<T>(time: Timestamp, work: impl Future<Output = T>) -> Option<T> {
+pub(super) async fn await_until<T>(time: Timestamp, work: impl Future<Output = T>) -> Option<T> {
     system::timeout(time.since(settings::now()), work).await.ok()
 }

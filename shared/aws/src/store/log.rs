@@ -39,31 +39,23 @@ impl StateBucket {
     pub async fn log_deploy(&self, summary: Option<&(LogKey, DeploySummary)>) -> Result<()> {
         let Some((key, summary)) = summary else { return Ok(()) };
         let object_key = key.object_key(&self.settings.prefix);
-        self.aws
-            .store
-            .put(&self.settings.state_bucket, &object_key, format::write(summary), Condition::Always)
-            .await
-            .map(drop)
+        self.write_log_object(&object_key, format::write(summary)).await
     }
 
     /// Writes the marker that says that all stacks of a run are deployed and have published their outputs.
     pub async fn log_completion(&self, run: &str) -> Result<()> {
         let object_key = log::completion_marker(&self.settings.prefix, run, settings::now());
-        self.aws
-            .store
-            .put(&self.settings.state_bucket, &object_key, b"{}".to_vec(), Condition::Always)
-            .await
-            .map(drop)
+        self.write_log_object(&object_key, b"{}".to_vec()).await
     }
 
     /// Notes that a deploy has found nothing to change, so that a later rollback does not go back past this version of the app.
     pub async fn log_confirmation(&self, run: &str, summary: &DeploySummary) -> Result<()> {
         let object_key = log::confirmation_key(&self.settings.prefix, run, &summary.keys(), settings::now());
-        self.aws
-            .store
-            .put(&self.settings.state_bucket, &object_key, format::write(summary), Condition::Always)
-            .await
-            .map(drop)
+        self.write_log_object(&object_key, format::write(summary)).await
+    }
+
+    async fn write_log_object(&self, object_key: &str, body: Vec<u8>) -> Result<()> {
+        self.aws.store.put(&self.settings.state_bucket, object_key, body, Condition::Always).await.map(drop)
     }
 }
 

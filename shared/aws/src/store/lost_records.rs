@@ -60,7 +60,7 @@ impl<'a> LostRecords<'a> {
     /// Fails if one of the records in `tree` is lost. It calls `refuse` only if the cheap evidence raises a doubt. Without `traces`,
     /// only the records themselves can raise one.
     pub async fn check(self, key: &RecordKey, tree: &RecordTree, traces: Option<&Traces>) -> Result<()> {
-        if tree.is_doubtful() || traces.is_some_and(|traces| traces.contradict(tree.root())) {
+        if raises_doubt(tree, traces) {
             return self.refuse(key).await;
         }
         Ok(())
@@ -68,7 +68,10 @@ impl<'a> LostRecords<'a> {
 
     /// Fails if the record of a stack, or of one that is nested in it, is lost. Unlike `check`, this always reads the S3 versions.
     pub async fn refuse(self, root: &RecordKey) -> Result<()> {
-        self.in_stack(root).await?.first().map_or(Ok(()), |lost| Err(lost.to_error()))
+        match self.in_stack(root).await?.first() {
+            Some(lost) => Err(lost.to_error()),
+            None => Ok(()),
+        }
     }
 
     /// Returns the lost records of a stack and its nested stacks, each after that of its parent. This reads everything anew, so
@@ -86,20 +89,16 @@ impl<'a> LostRecords<'a> {
             let evidence = Evidence::OfRoot { traces: &traces, log: log.as_ref() };
             let record = note_if_lost(root, versions, evidence, &mut lost_records);
 
-            // Walk the nested stacks. For them, the evidence is that their parent lists them. A record is *intact* if it has a checksum
-            // that matches its content.
+            // Only a record that cdkd has written has a checksum that matches its content.
             let is_deployed_by_cdkd = record.as_ref().is_some_and(Record::is_intact);
 
+            // Walk the nested stacks. Each should have a record, because its parent lists it.
             let mut to_visit = nested_paths(StackPath::root(), record.as_ref());
             while let Some(path) = to_visit.pop() {
                 let key = path.record_key(root);
                 let versions = self.read_versions(&key).await?;
-                let record = note_if_lost(
-                    &key,
-                    versions,
-                    Evidence::OfParent { is_deployed_by_cdkd },
-                    &mut lost_records,
-                );
+                let evidence = Evidence::OfParent { is_deployed_by_cdkd };
+                let record = note_if_lost(&key, versions, evidence, &mut lost_records);
                 to_visit.extend(nested_paths(&path, record.as_ref()));
             }
             Ok(lost_records)
@@ -119,10 +118,16 @@ impl<'a> LostRecords<'a> {
         let names = self.state.aws.store.folders(&settings.state_bucket, &folder).await?;
         let keys_with_record: BTreeSet<&RecordKey> = catalog.records.iter().map(|(key, _)| key).collect();
 
-        let stacks = names.iter().filter_map(|name| name.parse::<StackName>().ok());
-        let keys =
-            stacks.filter(|stack| !stack.is_nested()).map(|stack| RecordKey::new(stack, region.clone()));
-        let examinations = keys.filter(|key| !keys_with_record.contains(key)).map(|key| async move {
+        let mut keys_without_record = Vec::new();
+        for name in &names {
+            let Ok(stack) = name.parse::<StackName>() else { continue };
+            let key = RecordKey::new(stack, region.clone());
+            if !key.stack.is_nested() && !keys_with_record.contains(&key) {
+                keys_without_record.push(key);
+            }
+        }
+
+        let examinations = keys_without_record.into_iter().map(|key| async move {
             let should_have_record = self.traces(&key).await?.contradict(None);
             if should_have_record { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
@@ -133,6 +138,7 @@ impl<'a> LostRecords<'a> {
     pub async fn all(self, catalog: &StackCatalog) -> Result<Vec<LostRecord>> {
         let mut trace_objects_by_stack =
             self.traces_below(&listed_folder(&self.state.settings.prefix)).await?;
+        // A stack that has a record but no traces is examined too.
         for (key, _) in catalog.records.iter().filter(|(key, _)| !key.stack.is_nested()) {
             trace_objects_by_stack.entry(key.clone()).or_default();
         }
@@ -140,7 +146,7 @@ impl<'a> LostRecords<'a> {
         let examinations = trace_objects_by_stack.into_iter().map(|(key, objects)| async move {
             let traces = Traces::new(&key, &self.state.settings.prefix, objects);
             let is_doubtful = match self.state.other_records().tree(&key, &[]).await {
-                Ok(tree) => tree.is_doubtful() || traces.contradict(tree.root()),
+                Ok(tree) => raises_doubt(&tree, Some(&traces)),
                 Err(error) if error.code() == Code::InvalidState => true,
                 Err(error) if error.code() == Code::UnsupportedStateVersion => false,
                 Err(error) => return Err(error),
@@ -159,11 +165,18 @@ impl<'a> LostRecords<'a> {
 
         let mut record = restored_record.record.clone();
         record.touch(settings::now());
-        let condition =
-            lost.current.as_ref().map_or(Condition::Absent, |current| Condition::Matches(&current.etag));
-        if let Written::Yes(etag) = store.put(bucket, &object_key, record.to_bytes(), condition).await?
-            && (!restored_record.is_deleted || store.delete_matching(bucket, &object_key, &etag).await?)
-        {
+        let condition = match &lost.current {
+            Some(current) => Condition::Matches(&current.etag),
+            None => Condition::Absent,
+        };
+        let has_succeeded = match store.put(bucket, &object_key, record.to_bytes(), condition).await? {
+            Written::Yes(etag) if restored_record.is_deleted => {
+                store.delete_matching(bucket, &object_key, &etag).await?
+            }
+            Written::Yes(_) => true,
+            Written::Lost | Written::Gone => false,
+        };
+        if has_succeeded {
             return Ok(());
         }
 
@@ -180,7 +193,8 @@ impl<'a> LostRecords<'a> {
 
         // This writes an empty record and deletes it again, so the version that cdkd wrote last has no resources.
         let removed = LostRecord { key: key.clone(), loss: Loss::Missing, current: None, last_written: None };
-        self.replace(&removed, &RestoredRecord::from_present(&removed, |_| false)?).await
+        let empty_record = RestoredRecord::from_present(&removed, |_| false)?;
+        self.replace(&removed, &empty_record).await
     }
 
     /// Passes on the result of reading a record, but fails if somebody has overwritten the version that cdkd wrote
@@ -190,19 +204,21 @@ impl<'a> LostRecords<'a> {
         key: &RecordKey,
         read: Result<Option<Loaded>>,
     ) -> Result<Option<Loaded>> {
-        let read = match read {
-            Ok(Some(loaded)) if loaded.is_doubtful => Ok(Some(loaded)),
+        let doubtful = match read {
+            Ok(Some(loaded)) if loaded.is_doubtful => loaded,
             Ok(found) => return Ok(found),
             Err(error) => return Err(self.with_remedy(key, error).await),
         };
 
-        match self.read_versions(key).await {
-            Ok(versions) => {
-                lost::examine(key, versions, Evidence::None).map_or(read, |lost| Err(lost.to_error()))
-            }
+        let versions = match self.read_versions(key).await {
+            Ok(versions) => versions,
             // The Lambda functions that only select stacks have no permission to list versions.
-            Err(error) if error.code() == Code::BucketUnavailable => read,
-            Err(error) => Err(error),
+            Err(error) if error.code() == Code::BucketUnavailable => return Ok(Some(doubtful)),
+            Err(error) => return Err(error),
+        };
+        match lost::examine(key, versions, Evidence::None) {
+            Some(lost) => Err(lost.to_error()),
+            None => Ok(Some(doubtful)),
         }
     }
 
@@ -246,41 +262,44 @@ impl<'a> LostRecords<'a> {
 
     /// Reads the current S3 version of a record, and the latest ones before it.
     async fn read_versions(self, key: &RecordKey) -> Result<Versions> {
-        let settings = &self.state.settings;
-        let store = &self.state.aws.store;
-        let bucket = &settings.state_bucket;
-        let object_key = key.state(&settings.prefix);
-
-        let listed = self.latest_versions(&object_key).await?;
+        let listed = self.latest_versions(&key.state(&self.state.settings.prefix)).await?;
         let current = listed.iter().find(|object| object.current);
-        let earlier = listed.iter().filter(|object| !object.current);
+        let earlier: Vec<&StoredObject> = listed.iter().filter(|object| !object.current).collect();
 
-        let object_key = &object_key;
-        let read_version = |object: &StoredObject| {
-            let version = object.version.clone().unwrap_or_default();
-            async move {
-                let found = store.get_listed(bucket, object_key, &version).await?;
-                Ok::<_, Error>(found.map(|object| StoredVersion::parse(key, object.etag, &object.body)))
-            }
+        let mut to_read: Vec<&StoredObject> = current.into_iter().collect();
+        to_read.extend(earlier.iter().copied().take(MAX_EARLIER_VERSIONS));
+        let reads = to_read.into_iter().map(|object| self.read_version(key, object));
+        let mut versions = try_concurrently(UNLIMITED, reads).await?.into_iter();
+
+        let Some(current) = current else {
+            // The record is missing.
+            return Ok(Versions {
+                current: None,
+                earlier: versions.flatten().collect(),
+                is_repeated: false,
+                removed_by_tool_at: self.removed_by_tool_at(key).await?,
+            });
         };
-        let wanted = current.into_iter().chain(earlier.clone().take(MAX_EARLIER_VERSIONS));
-        let mut versions = try_concurrently(UNLIMITED, wanted.map(read_version)).await?.into_iter();
 
         // The current version was read first. If it is gone, somebody has changed the record since the listing.
-        let current_version = if current.is_some() { versions.next() } else { None };
-        if current_version.as_ref().is_some_and(Option::is_none) {
+        let Some(current_version) = versions.next().flatten() else {
             let message = format!("the state of {key} was replaced while it was being read");
             return Err(Error::new(Code::ServiceUnavailable, message).hint("try it again"));
-        }
-
-        let removed_by_tool_at = if current.is_none() { self.removed_by_tool_at(key).await? } else { None };
+        };
         Ok(Versions {
-            current: current_version.flatten(),
+            current: Some(current_version),
             earlier: versions.flatten().collect(),
-            is_repeated: current
-                .is_some_and(|current| earlier.clone().any(|object| object.etag == current.etag)),
-            removed_by_tool_at,
+            is_repeated: earlier.iter().any(|object| object.etag == current.etag),
+            removed_by_tool_at: None,
         })
+    }
+
+    /// Reads one S3 version of a record. Returns `None` if it was deleted since the listing.
+    async fn read_version(self, key: &RecordKey, listed: &StoredObject) -> Result<Option<StoredVersion>> {
+        let bucket = &self.state.settings.state_bucket;
+        let version_id = listed.version.as_deref().unwrap_or_default();
+        let found = self.state.aws.store.get_listed(bucket, &listed.key, version_id).await?;
+        Ok(found.map(|object| StoredVersion::parse(key, object.etag, &object.body)))
     }
 
     /// Lists the latest versions of one object, the newest first. A listing of its folder may be filled by other objects.
@@ -300,7 +319,8 @@ impl<'a> LostRecords<'a> {
             self.locked_for_removal_at(key)
         )?;
         // The tool's log and the old versions of the lock may each show a removal. The later time counts.
-        Ok(log.and_then(|log| lost::destroyed_at(&log.body)).max(locked_at))
+        let destroyed_at = log.and_then(|log| lost::destroyed_at(&log.body));
+        Ok(destroyed_at.max(locked_at))
     }
 
     /// Returns when the command line tool last locked the stack in order to remove it, from the old versions of the
@@ -320,6 +340,11 @@ impl<'a> LostRecords<'a> {
     }
 }
 
+/// Whether the cheap evidence suggests that one of the records in `tree` may be lost.
+fn raises_doubt(tree: &RecordTree, traces: Option<&Traces>) -> bool {
+    tree.is_doubtful() || traces.is_some_and(|traces| traces.contradict(tree.root()))
+}
+
 /// Adds a record to `lost_records` if it is lost. Returns the version that says which stacks are nested in it.
 fn note_if_lost(
     key: &RecordKey,
@@ -337,8 +362,9 @@ fn note_if_lost(
 
 /// Returns the paths of the nested stacks that the record at `path` lists.
 fn nested_paths(path: &StackPath, record: Option<&Record>) -> Vec<StackPath> {
-    let states = record.into_iter().flat_map(Record::resource_states);
-    states
+    let Some(record) = record else { return Vec::new() };
+    record
+        .resource_states()
         .filter(|(_, state)| state.type_name() == NESTED)
         .map(|(logical_id, _)| path.child(logical_id))
         .collect()

@@ -3,10 +3,13 @@
 //! This file has [`Store`], on which the submodules build. It reads, lists and deletes objects, and writes them
 //! conditionally, so that concurrent runs never overwrite each other.
 //!
-//! Every request passes `ExpectedBucketOwner`. Every write stores a new nonce in the metadata of the object.
-//! When S3 answers 412, the nonce shows whether another writer was faster, or whether the SDK has repeated a
-//! write that had succeeded (requirements L1, L13). After a 409 the write is tried again, a 412 is a conflict, and a
-//! 404 in answer to `If-Match` means that the object is gone (requirement L2).
+//! Every request passes `ExpectedBucketOwner`. Every write stores a new nonce in the metadata of the object. A
+//! conditional write can fail in three ways (requirement L2):
+//!
+//! - 409: another request for the key was under way. The write is tried again.
+//! - 412: the condition does not hold. The nonce shows whether another writer was faster, or whether the SDK has
+//!   repeated a write that had succeeded (requirements L1, L13).
+//! - 404, in answer to `If-Match`: the object is gone.
 //!
 //! After versioning was enabled for a bucket, S3 may answer 404 for new objects for up to 15 minutes (S3 user guide, "Enabling
 //! versioning on buckets"). So an object of the state bucket is missing only if a listing does not show it
@@ -188,8 +191,12 @@ impl Store {
         Box::pin(async move {
             for tries in 0.. {
                 let found = self.get_version(bucket, key, None).await?;
-                if found.is_some() || !Box::pin(self.wait_if_hidden(bucket, key, tries)).await? {
+                if found.is_some() {
                     return Ok(found);
+                }
+                let is_hidden = Box::pin(self.wait_if_hidden(bucket, key, tries)).await?;
+                if !is_hidden {
+                    break;
                 }
             }
             Ok(None)
@@ -202,7 +209,8 @@ impl Store {
         if bucket != self.state_bucket || !self.is_listed(bucket, key).await? {
             return Ok(false);
         }
-        wait_for_hidden_object(bucket, key, tries).await.map(|()| true)
+        wait_for_hidden_object(bucket, key, tries).await?;
+        Ok(true)
     }
 
     /// Whether a listing shows an object.
@@ -220,17 +228,21 @@ impl Store {
             if found.is_some() {
                 return Ok(found);
             }
-            let mut is_listed = false;
-            let note_version = |stored: StoredObject| {
-                is_listed |= stored.key == key && stored.version.as_deref() == Some(version);
-            };
-            self.all_versions(bucket, key, note_version).await?;
-            if !is_listed {
+            if !self.is_version_listed(bucket, key, version).await? {
                 break;
             }
             wait_for_hidden_object(bucket, key, tries).await?;
         }
         Ok(None)
+    }
+
+    async fn is_version_listed(&self, bucket: &str, key: &str, version: &str) -> Result<bool> {
+        let mut is_listed = false;
+        let note_version = |stored: StoredObject| {
+            is_listed |= stored.key == key && stored.version.as_deref() == Some(version);
+        };
+        self.all_versions(bucket, key, note_version).await?;
+        Ok(is_listed)
     }
 
     /// Reads a version of an object, or the current one. Returns `None` if it does not exist.
@@ -241,8 +253,8 @@ impl Store {
         version: Option<&str>,
     ) -> Result<Option<Object>> {
         Ok(match self.read(bucket, key, Read { version, ..Read::default() }).await? {
-            ReadOutcome::Yes(object, _) => Some(object),
-            ReadOutcome::No(_) => None,
+            ReadOutcome::Content { object, .. } => Some(object),
+            ReadOutcome::NoContent { .. } => None,
         })
     }
 
@@ -250,10 +262,13 @@ impl Store {
     pub(crate) async fn get_if_changed(&self, bucket: &str, key: &str, etag: &str) -> Result<Changed> {
         for tries in 0.. {
             match self.read(bucket, key, Read { if_none_match: Some(etag), ..Read::default() }).await? {
-                ReadOutcome::Yes(object, _) => return Ok(Changed::Now(object.body)),
-                ReadOutcome::No(304) => return Ok(Changed::No),
-                ReadOutcome::No(_) if !Box::pin(self.wait_if_hidden(bucket, key, tries)).await? => break,
-                ReadOutcome::No(_) => {}
+                ReadOutcome::Content { object, .. } => return Ok(Changed::Now(object.body)),
+                ReadOutcome::NoContent { status: 304 } => return Ok(Changed::No),
+                ReadOutcome::NoContent { .. } => {}
+            }
+            let is_hidden = Box::pin(self.wait_if_hidden(bucket, key, tries)).await?;
+            if !is_hidden {
+                break;
             }
         }
         Ok(Changed::Gone)
@@ -267,10 +282,10 @@ impl Store {
         }
         let read = Read { range: Some(Range::From { offset, length }), ..Read::default() };
         Ok(match self.read(bucket, key, read).await? {
-            ReadOutcome::Yes(object, _) => Some(object.body),
+            ReadOutcome::Content { object, .. } => Some(object.body),
             // The object ends before the range.
-            ReadOutcome::No(416) => Some(Vec::new()),
-            ReadOutcome::No(_) => None,
+            ReadOutcome::NoContent { status: 416 } => Some(Vec::new()),
+            ReadOutcome::NoContent { .. } => None,
         })
     }
 
@@ -291,25 +306,27 @@ impl Store {
         let read =
             Read { if_match: Some(etag), range: Some(Range::From { offset, length }), ..Read::default() };
         match self.read(bucket, key, read).await? {
-            ReadOutcome::Yes(object, _) => Ok(object.body),
-            ReadOutcome::No(_) => Err(upload_changed(&format!("s3://{bucket}/{key}"))),
+            ReadOutcome::Content { object, .. } => Ok(object.body),
+            ReadOutcome::NoContent { .. } => Err(upload_changed(&format!("s3://{bucket}/{key}"))),
         }
     }
 
     /// Reads the last bytes of an object. Returns them with its `ETag` and its size, or `None` if it does not exist or is empty.
     pub async fn tail(&self, bucket: &str, key: &str, length: u64) -> Result<Option<(Vec<u8>, String, u64)>> {
         let read = Read { range: Some(Range::Last(length)), ..Read::default() };
-        let ReadOutcome::Yes(object, size) = self.read(bucket, key, read).await? else { return Ok(None) };
-        Ok(Some((object.body, object.etag, size)))
+        let ReadOutcome::Content { object, total_size } = self.read(bucket, key, read).await? else {
+            return Ok(None);
+        };
+        Ok(Some((object.body, object.etag, total_size)))
     }
 
     async fn read(&self, bucket: &str, key: &str, read: Read<'_>) -> Result<ReadOutcome> {
         match request!(self.get(bucket, key, read)).await {
-            Ok((object, size)) => Ok(ReadOutcome::Yes(object, size)),
+            Ok((object, total_size)) => Ok(ReadOutcome::Content { object, total_size }),
             Err(Failure { status: Some(status @ (304 | 404 | 412 | 416)), code, .. })
                 if code != "NoSuchBucket" =>
             {
-                Ok(ReadOutcome::No(status))
+                Ok(ReadOutcome::NoContent { status })
             }
             Err(failure) => Err(object_error(failure, "read", bucket, key)),
         }
@@ -398,13 +415,17 @@ impl Store {
         mut change: impl AsyncFnMut(Option<&[u8]>) -> Result<Option<Vec<u8>>>,
     ) -> Result<bool> {
         for attempt in 0..CHANGE_TRIES {
-            let found =
-                if earlier_read.is_some() { earlier_read.take() } else { self.get(bucket, key).await? };
+            let found = match earlier_read.take() {
+                Some(object) => Some(object),
+                None => self.get(bucket, key).await?,
+            };
             let Some(body) = change(found.as_ref().map(|object| object.body.as_slice())).await? else {
                 return Ok(false);
             };
-            let condition =
-                found.as_ref().map_or(Condition::Absent, |object| Condition::Matches(&object.etag));
+            let condition = match &found {
+                Some(object) => Condition::Matches(&object.etag),
+                None => Condition::Absent,
+            };
             if let Written::Yes(_) = self.put(bucket, key, body, condition).await? {
                 return Ok(true);
             }
@@ -463,9 +484,13 @@ impl Store {
             let (page, next_token) = request!(self.list_folders(bucket, folder, token))
                 .await
                 .map_err(|failure| object_error(failure, "list", bucket, folder))?;
-            let folder_name =
-                |prefix: &String| Some(prefix.strip_prefix(folder)?.strip_suffix('/')?.to_owned());
-            names.extend(page.iter().filter_map(folder_name));
+            for prefix in &page {
+                if let Some(relative_path) = prefix.strip_prefix(folder)
+                    && let Some(name) = relative_path.strip_suffix('/')
+                {
+                    names.push(name.to_owned());
+                }
+            }
             token = next_token;
             if token.is_none() {
                 return Ok(names);
@@ -485,9 +510,11 @@ impl Store {
         let mut found = Vec::new();
         loop {
             let page = self.list_versions(bucket, prefix, after).await?;
-            found.extend(
-                page.markers.into_iter().filter_map(|((key, _), is_current)| is_current.then_some(key)),
-            );
+            for ((key, _version_id), is_current) in page.markers {
+                if is_current {
+                    found.push(key);
+                }
+            }
             after = page.next;
             if after.is_none() {
                 return Ok(found);
@@ -545,10 +572,15 @@ impl Store {
             let mut after = None;
             loop {
                 let page = self.list_versions(bucket, prefix, after).await?;
-                let versions = page.versions.into_iter().filter(|version| !(keep_current && version.current));
-                let markers = page.markers.into_iter().map(|(marker, _)| marker);
-                let to_delete =
-                    versions.map(|version| (version.key, version.version)).chain(markers).collect();
+                let mut to_delete = Vec::new();
+                for object in page.versions {
+                    let is_kept = keep_current && object.current;
+                    if !is_kept {
+                        to_delete.push((object.key, object.version));
+                    }
+                }
+                to_delete.extend(page.markers.into_iter().map(|(marker, _)| marker));
+
                 self.delete_versions(bucket, prefix, to_delete).await?;
                 after = page.next;
                 if after.is_none() {
@@ -566,19 +598,23 @@ impl Store {
         match request!(self.delete_all(bucket, to_delete)).await {
             Ok(None) => Ok(()),
             Ok(Some((key, why))) => {
-                Err(Error::new(Code::AccessDenied, format!("could not delete a version of `{key}` in the bucket `{bucket}`: {why}"))
-.hint("remove what denies `s3:DeleteObjectVersion` to cdkd, such as a bucket policy or an object lock, and try again"))
+                let message =
+                    format!("could not delete a version of `{key}` in the bucket `{bucket}`: {why}");
+                let hint = "remove what denies `s3:DeleteObjectVersion` to cdkd, such as a bucket policy or an object lock, and try again";
+                Err(Error::new(Code::AccessDenied, message).hint(hint))
             }
             Err(failure) => Err(bucket_error(failure, &format!("delete versions of `{prefix}`"), bucket)),
         }
     }
 }
 
-/// The response to a read: an object or a part of it with the size of the whole, or the HTTP status that says why there
-/// is none.
+/// The response to a read.
 enum ReadOutcome {
-    Yes(Object, u64),
-    No(u16),
+    /// The object, or the requested part of it.
+    Content { object: Object, total_size: u64 },
+    /// The HTTP status says why: the object is not modified (304), does not exist (404), has another `ETag` (412), or
+    /// ends before the range (416).
+    NoContent { status: u16 },
 }
 
 fn object_error(failure: Failure, verb: &str, bucket: &str, key: &str) -> Error {
@@ -586,7 +622,8 @@ fn object_error(failure: Failure, verb: &str, bucket: &str, key: &str) -> Error 
 }
 
 fn bucket_error(failure: Failure, doing: &str, bucket: &str) -> Error {
-    if failure.code == "NoSuchBucket" || (failure.status == Some(404) && failure.code.is_empty()) {
+    let is_404_without_code = failure.status == Some(404) && failure.code.is_empty();
+    if failure.code == "NoSuchBucket" || is_404_without_code {
         return Error::new(Code::BucketUnavailable, format!("could not {doing}: the bucket does not exist"))
             .hint(missing_bucket_hint(bucket))
             .detail("bucket", bucket);

@@ -27,7 +27,7 @@ pub struct Parts {
     key: String,
     /// The id of the multipart upload.
     upload_id: String,
-    /// The metadata of the object, by which it is recognized if the response to its completion is lost.
+    /// A random value in the metadata of the object. It identifies the object if the response to its completion is lost.
     nonce: String,
 }
 
@@ -39,18 +39,21 @@ impl Store {
     /// more.
     pub async fn list_page(&self, bucket: &str, after: &str) -> Result<(Vec<Listed>, bool), Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
+        let start_after = if after.is_empty() { None } else { Some(after.to_owned()) };
         let response = s3
             .list_objects_v2()
             .bucket(bucket)
-            .set_start_after((!after.is_empty()).then(|| after.to_owned()))
+            .set_start_after(start_after)
             .expected_bucket_owner(&self.s3.account)
             .send()
             .await
             .map_err(|error| {
                 classify_failure(Failure::from_sdk(&error), "s3:ListBucket", "list", bucket, after)
             })?;
+
         let has_more = response.is_truncated == Some(true);
-        Ok((response.contents.unwrap_or_default().into_iter().map(Listed::from).collect(), has_more))
+        let objects = response.contents.unwrap_or_default().into_iter().map(Listed::from).collect();
+        Ok((objects, has_more))
     }
 
     /// Returns the `ETag` of an object, or `None` if it does not exist.
@@ -169,17 +172,19 @@ impl Store {
             .send()
             .await;
         let Ok(listing) = listing else { return };
+
         let now = settings::now();
         for upload in listing.uploads.unwrap_or_default() {
             let began = upload.initiated.and_then(from_sdk).unwrap_or(now);
-            let (Some(upload_key), Some(id)) = (upload.key, upload.upload_id) else { continue };
+            let (Some(upload_key), Some(upload_id)) = (upload.key, upload.upload_id) else { continue };
+            // The listing also has the uploads of longer keys that begin with this one.
             if upload_key == key && are_abandoned(began, now) {
                 let parts = Parts {
                     s3: s3.clone(),
                     account: self.s3.account.clone(),
                     bucket: bucket.to_owned(),
                     key: upload_key,
-                    upload_id: id,
+                    upload_id,
                     nonce: String::new(),
                 };
                 parts.give_up().await;

@@ -10,8 +10,8 @@ use tokio::sync::OnceCell;
 
 use crate::Invocation;
 
-/// How many records are held at once.
-const IN_MEMORY: usize = 128;
+/// How many records are read together. This limits the memory that they need.
+const RECORDS_PER_BATCH: usize = 128;
 
 /// Reads the state records of all stacks at most once, and only when a live resource lists an item that its own stack
 /// does not explain.
@@ -28,14 +28,17 @@ impl<'a> OtherStacks<'a> {
     /// Returns the resources that AWS may list as part of another resource. Fails if a record cannot be read, because
     /// that record may have such resources.
     pub async fn listed(&self) -> Result<&[Resource]> {
-        self.listed.get_or_init(|| Box::pin(self.read())).await.as_deref().map_err(Clone::clone)
+        match self.listed.get_or_init(|| Box::pin(self.read())).await {
+            Ok(resources) => Ok(resources.as_slice()),
+            Err(error) => Err(error.clone()),
+        }
     }
 
     async fn read(&self) -> Result<Vec<Resource>> {
         let keys: Vec<_> = self.invocation.catalog.list().await?.into_keys().collect();
         let mut listed = Vec::new();
-        for keys in keys.chunks(IN_MEMORY) {
-            for (_, record) in self.invocation.state.other_records().read_all(keys.to_vec()).await {
+        for batch in keys.chunks(RECORDS_PER_BATCH) {
+            for (_, record) in self.invocation.state.other_records().read_all(batch.to_vec()).await {
                 listed.extend(listed_in(&record?));
             }
         }

@@ -112,10 +112,9 @@ fn check_pending_deletes(key: &RecordKey, record: &Record, wanted: &[Wanted]) ->
 
         for wanted_resource in wanted {
             let is_other_stack = key.stack.root() != wanted_resource.key.stack.root();
-            if is_other_stack
-                && wanted_resource.is_comparable_to(key, state)
-                && *state.id() == wanted_resource.physical_id
-            {
+            let is_same_resource =
+                wanted_resource.is_comparable_to(key, state) && *state.id() == wanted_resource.physical_id;
+            if is_other_stack && is_same_resource {
                 let hint = format!(
                     "release it from that stack first: {}",
                     NextCommand::release_resource(key, state.id())

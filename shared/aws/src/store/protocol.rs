@@ -67,81 +67,95 @@ impl EffectHandler for LockAndJournal<'_> {
     fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
         Box::pin(async move {
             let Self { invocation, key } = *self;
-            let store = &invocation.aws.store;
-            let settings = &invocation.settings;
-            let bucket = &settings.state_bucket;
-            let lock_key_of = |key: &RecordKey| key.lock(&settings.prefix);
-            let journal_folder = key.journal(&settings.prefix);
-
-            Ok(match effect {
-                Effect::ReadLock(locked_stack) => {
-                    Reply::Lock(store.get(bucket, &lock_key_of(&locked_stack)).await?.map(|object| {
-                        FoundLock { lock: Lock::parse(&object.body, &locked_stack), etag: object.etag }
-                    }))
+            match effect {
+                Effect::ReadLock(locked_stack) => self.read_lock(&locked_stack).await,
+                Effect::CreateLock(lock) => {
+                    self.write(&self.lock_key(), lock.to_bytes(), Condition::Absent).await
                 }
-                Effect::CreateLock(new_lock) => written_reply(
-                    store.put(bucket, &lock_key_of(key), new_lock.to_bytes(), Condition::Absent).await?,
-                ),
-                Effect::ReplaceLock { lock: new_lock, etag } => written_reply(
-                    store
-                        .put(bucket, &lock_key_of(key), new_lock.to_bytes(), Condition::Matches(&etag))
-                        .await?,
-                ),
-                Effect::DeleteLock { etag } => {
-                    let deleted = store.delete_matching(bucket, &lock_key_of(key), &etag).await?;
-
-                    // `Some` reports success. A delete has no `ETag` to go with it.
-                    Reply::Written(deleted.then(String::new))
+                Effect::ReplaceLock { lock, etag } => {
+                    self.write(&self.lock_key(), lock.to_bytes(), Condition::Matches(&etag)).await
                 }
-                // Deletes the old S3 versions of the lock.
-                Effect::ForgetLocks => {
-                    let keep_current = true;
-                    store.purge(bucket, &lock_key_of(key), keep_current).await?;
-                    Reply::Done
-                }
+                Effect::DeleteLock { etag } => self.delete_lock(&etag).await,
+                Effect::ForgetLocks => self.delete_old_lock_versions().await,
                 Effect::AskExecution(execution) => {
-                    Reply::Execution(invocation.aws.executions.liveness(&execution).await?)
+                    Ok(Reply::Execution(invocation.aws.executions.liveness(&execution).await?))
                 }
-                Effect::ReadJournal => Reply::Journal(read_journal(invocation, key).await?),
-                Effect::ListJournal => {
-                    let listed = store.list(bucket, &journal_folder).await?;
-                    Reply::Last(
-                        listed
-                            .iter()
-                            .filter_map(|object| journal::number(&journal_folder, &object.key))
-                            .max(),
-                    )
-                }
+                Effect::ReadJournal => Ok(Reply::Journal(read_journal(invocation, key).await?)),
+                Effect::ListJournal => self.last_journal_number().await,
                 Effect::WriteJournal { number, entries } => {
-                    let object_key = journal::key(&journal_folder, number);
-                    written_reply(
-                        store
-                            .put(bucket, &object_key, journal::to_bytes(&entries), Condition::Absent)
-                            .await?,
-                    )
+                    self.write(&self.journal_key(number), journal::to_bytes(&entries), Condition::Absent)
+                        .await
                 }
-                Effect::RemoveEntry { number } => {
-                    // Here and below, `false` is `keep_current`: the current version is deleted too.
-                    store.purge(bucket, &journal::key(&journal_folder, number), false).await?;
-                    Reply::Done
-                }
-                Effect::RemoveJournal => {
-                    store.purge(bucket, &journal_folder, false).await?;
-                    Reply::Done
-                }
+                Effect::RemoveEntry { number } => self.delete_all_versions(&self.journal_key(number)).await,
+                Effect::RemoveJournal => self.delete_all_versions(&self.journal_folder()).await,
                 Effect::Wait { until } => {
                     system::sleep(until.since(settings::now())).await;
-                    Reply::Done
+                    Ok(Reply::Done)
                 }
-                other => return Err(unknown(&other)),
-            })
+                other => Err(unknown(&other)),
+            }
         })
     }
 }
 
-fn written_reply(written: Written) -> Reply {
-    Reply::Written(match written {
-        Written::Yes(etag) => Some(etag),
-        Written::Lost | Written::Gone => None,
-    })
+impl LockAndJournal<'_> {
+    fn bucket(&self) -> &str {
+        &self.invocation.settings.state_bucket
+    }
+
+    fn lock_key(&self) -> String {
+        self.key.lock(&self.invocation.settings.prefix)
+    }
+
+    fn journal_folder(&self) -> String {
+        self.key.journal(&self.invocation.settings.prefix)
+    }
+
+    fn journal_key(&self, number: u64) -> String {
+        journal::key(&self.journal_folder(), number)
+    }
+
+    /// Reads the lock of any stack, not only of this one.
+    async fn read_lock(&self, stack: &RecordKey) -> Result<Reply> {
+        let object_key = stack.lock(&self.invocation.settings.prefix);
+        let object = self.invocation.aws.store.get(self.bucket(), &object_key).await?;
+        let found =
+            object.map(|object| FoundLock { lock: Lock::parse(&object.body, stack), etag: object.etag });
+        Ok(Reply::Lock(found))
+    }
+
+    async fn delete_lock(&self, etag: &str) -> Result<Reply> {
+        let is_deleted =
+            self.invocation.aws.store.delete_matching(self.bucket(), &self.lock_key(), etag).await?;
+        // `Some` reports success. It is empty, because a delete has no `ETag`.
+        Ok(Reply::Written(is_deleted.then(String::new)))
+    }
+
+    async fn delete_old_lock_versions(&self) -> Result<Reply> {
+        let keep_current = true;
+        self.invocation.aws.store.purge(self.bucket(), &self.lock_key(), keep_current).await?;
+        Ok(Reply::Done)
+    }
+
+    async fn last_journal_number(&self) -> Result<Reply> {
+        let folder = self.journal_folder();
+        let listed = self.invocation.aws.store.list(self.bucket(), &folder).await?;
+        let numbers = listed.iter().filter_map(|object| journal::number(&folder, &object.key));
+        Ok(Reply::Last(numbers.max()))
+    }
+
+    async fn delete_all_versions(&self, prefix: &str) -> Result<Reply> {
+        let keep_current = false;
+        self.invocation.aws.store.purge(self.bucket(), prefix, keep_current).await?;
+        Ok(Reply::Done)
+    }
+
+    /// Writes an object. The reply has its new `ETag`, or none if the condition did not hold.
+    async fn write(&self, object_key: &str, body: Vec<u8>, condition: Condition<'_>) -> Result<Reply> {
+        let etag = match self.invocation.aws.store.put(self.bucket(), object_key, body, condition).await? {
+            Written::Yes(etag) => Some(etag),
+            Written::Lost | Written::Gone => None,
+        };
+        Ok(Reply::Written(etag))
+    }
 }

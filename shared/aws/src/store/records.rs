@@ -54,10 +54,15 @@ impl RecordTree {
 
     /// Whether one of the records may not be what cdkd wrote last, or lists a nested stack that has no record.
     pub(crate) fn is_doubtful(&self) -> bool {
-        self.0.iter().any(|(path, loaded)| {
-            let mut nested = loaded.record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
-            loaded.is_doubtful || nested.any(|(logical_id, _)| !self.0.contains_key(&path.child(logical_id)))
-        })
+        self.0
+            .iter()
+            .any(|(path, loaded)| loaded.is_doubtful || self.lacks_nested_record(path, &loaded.record))
+    }
+
+    /// Whether `parent`, the record at `path`, lists a nested stack that has no record in this tree.
+    fn lacks_nested_record(&self, path: &StackPath, parent: &Record) -> bool {
+        let mut nested_stacks = parent.resource_states().filter(|(_, state)| state.type_name() == NESTED);
+        nested_stacks.any(|(logical_id, _)| !self.0.contains_key(&path.child(logical_id)))
     }
 
     /// Returns the records that need a [`conversion`] with their keys: those that the npm tool `cdkd` has written in a newer format.
@@ -117,7 +122,8 @@ impl Records<'_> {
             let mut found = store.get_version(bucket, &object_key, None).await?;
             let mut listed = Vec::new();
             if found.is_none() {
-                // The listing shows both a record that S3 does not find yet (requirement L17) and one of version 1.
+                // S3 may answer 404 for a new record that it already lists (requirement L17). The same listing also
+                // shows whether there is a legacy record.
                 listed = store.list(bucket, &format!("{}/{}/", settings.prefix, key.stack)).await?;
                 if listed.iter().any(|object| object.key == object_key) {
                     found = self.get(&object_key).await?;
@@ -131,40 +137,40 @@ impl Records<'_> {
                 return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None, is_doubtful }));
             }
 
-            let object_key = key.legacy_state(&settings.prefix);
-            if listed.iter().any(|object| object.key == object_key)
-                && let Some(object) = self.get(&object_key).await?
-            {
-                let record = (self.parse)(&object.body, key)?;
-                // The key of such a record does not contain the region. So the record counts only if it names the
-                // region itself.
-                if record.region().is_some_and(|region| region == key.region) {
-                    return Ok(Some(Loaded {
-                        record,
-                        etag: None,
-                        legacy: Some(object.etag),
-                        is_doubtful: false,
-                    }));
-                }
+            let legacy_key = key.legacy_state(&settings.prefix);
+            if listed.iter().any(|object| object.key == legacy_key) {
+                return self.read_legacy(key, &legacy_key).await;
             }
             Ok(None)
         })
     }
 
+    /// Reads a legacy record. Its object key has no region, so it counts only if it names the region of `key` itself.
+    async fn read_legacy(self, key: &RecordKey, object_key: &str) -> Result<Option<Loaded>> {
+        let Some(object) = self.get(object_key).await? else { return Ok(None) };
+        let record = (self.parse)(&object.body, key)?;
+        let is_in_region = record.region().is_some_and(|region| region == key.region);
+        if !is_in_region {
+            return Ok(None);
+        }
+        Ok(Some(Loaded { record, etag: None, legacy: Some(object.etag), is_doubtful: false }))
+    }
+
     /// Returns the region that the legacy record of a stack names. A record without a region belongs to no region.
-    pub(crate) async fn region_of_first_version(self, stack: &StackName) -> Result<Option<Region>> {
+    pub(crate) async fn region_of_legacy_record(self, stack: &StackName) -> Result<Option<Region>> {
         #[derive(Deserialize)]
         struct LegacyRecordRegion {
             region: Option<Region>,
         }
         let object_key = format!("{}/{stack}/state.json", self.state.settings.prefix);
-        let object = self.get(&object_key).await?;
-        Ok(object.and_then(|object| serde_json::from_slice::<LegacyRecordRegion>(&object.body).ok()?.region))
+        let Some(object) = self.get(&object_key).await? else { return Ok(None) };
+        let Ok(record) = serde_json::from_slice::<LegacyRecordRegion>(&object.body) else { return Ok(None) };
+        Ok(record.region)
     }
 
-    /// Reads a record, unless it still has the `ETag` in `unless`.
-    pub(crate) async fn read_if_changed(self, key: &RecordKey, unless: Option<String>) -> Result<Seen> {
-        let Some(etag) = unless else {
+    /// Reads a record, unless it still has the `known_etag`.
+    pub(crate) async fn read_if_changed(self, key: &RecordKey, known_etag: Option<String>) -> Result<Seen> {
+        let Some(etag) = known_etag else {
             let loaded = self.read(key).await?;
             return Ok(loaded.map_or(Seen::Gone, |loaded| Seen::Now(Box::new(loaded.record))));
         };
@@ -180,8 +186,15 @@ impl Records<'_> {
     /// Reads many records at the same time, and returns them in the order of the keys. Those that no longer
     /// exist are left out. If a record cannot be read, the caller gets the error and decides what it means.
     pub async fn read_all(self, keys: Vec<RecordKey>) -> Vec<(RecordKey, Result<Record>)> {
-        let loaded = self.load(keys).await.into_iter();
-        loaded.filter_map(|(key, read)| Some((key, read.transpose()?.map(|loaded| loaded.record)))).collect()
+        let mut records = Vec::new();
+        for (key, read) in self.load(keys).await {
+            match read {
+                Ok(Some(loaded)) => records.push((key, Ok(loaded.record))),
+                Ok(None) => {}
+                Err(error) => records.push((key, Err(error))),
+            }
+        }
+        records
     }
 
     /// Reads records as [`Self::read_all`], but returns them with their `ETag`s, and also the keys of those
@@ -247,11 +260,7 @@ impl Records<'_> {
         let settings = &self.state.settings;
         let folder = format!("{}/{}~", settings.prefix, root.stack);
         let listed = self.state.aws.store.list(&settings.state_bucket, &folder).await?;
-        let keys = listed.iter().filter_map(|object| {
-            let object_key = object.key.strip_prefix(&settings.prefix)?.strip_prefix('/')?;
-            let (stack, region) = object_key.strip_suffix("/state.json")?.split_once('/')?;
-            RecordKey::parse(stack, region).ok()
-        });
+        let keys = listed.iter().filter_map(|object| record_key_of(&object.key, &settings.prefix));
         Ok(keys.filter(|nested| nested.region == root.region).collect())
     }
 
@@ -275,7 +284,14 @@ impl Records<'_> {
     /// Reads the lock of a stack. Returns `None` if nobody holds it.
     pub async fn read_lock(self, key: &RecordKey) -> Result<Option<Lock>> {
         let object_key = key.lock(&self.state.settings.prefix);
-        let object = self.get(&object_key).await?;
-        object.map(|object| Lock::parse(&object.body, key)).transpose()
+        let Some(object) = self.get(&object_key).await? else { return Ok(None) };
+        Lock::parse(&object.body, key).map(Some)
     }
+}
+
+/// Parses `{prefix}/{stack}/{region}/state.json`. Returns `None` for any other object key.
+fn record_key_of(object_key: &str, prefix: &str) -> Option<RecordKey> {
+    let relative_key = object_key.strip_prefix(prefix)?.strip_prefix('/')?;
+    let (stack, region) = relative_key.strip_suffix("/state.json")?.split_once('/')?;
+    RecordKey::parse(stack, region).ok()
 }

@@ -110,8 +110,9 @@ impl<'a> Revisions<'a> {
     /// Lists all versions of the templates of nested stacks.
     pub async fn list_nested(self) -> Result<Vec<StoredObject>> {
         let mut listed = self.list_folder(self.key.nested_templates(self.prefix)).await?;
-        listed.retain(|object| {
-            matches!(Kind::classify(&object.key, self.prefix), Some(Kind::Template(key)) if key.region == self.key.region)
+        listed.retain(|object| match Kind::classify(&object.key, self.prefix) {
+            Some(Kind::Template(nested_stack)) => nested_stack.region == self.key.region,
+            _ => false,
         });
         Ok(listed)
     }
@@ -127,6 +128,12 @@ impl<'a> Revisions<'a> {
         Ok(found)
     }
 
+    /// Returns the history that the current versions among `listed` show.
+    fn history_in(self, listed: &[StoredObject]) -> History {
+        let current_keys = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
+        history::from_object_keys(current_keys, self.prefix).remove(self.key).unwrap_or_default()
+    }
+
     /// Returns the `listed` versions that neither the records nor the history need any more. If that drops entries of
     /// the history, it first writes the marker that says that the history is incomplete.
     pub async fn obsolete(
@@ -134,9 +141,7 @@ impl<'a> Revisions<'a> {
         mut listed: Vec<StoredObject>,
         records: &StackRecords,
     ) -> Result<Vec<StoredObject>> {
-        let current_keys = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
-        let history =
-            history::from_object_keys(current_keys, self.prefix).remove(self.key).unwrap_or_default();
+        let history = self.history_in(&listed);
 
         // Split the history into the entries that have expired and those that stay.
         let (expired_entries, kept_entries) = match records.revision() {
@@ -151,31 +156,38 @@ impl<'a> Revisions<'a> {
         let expired_keys: Vec<String> =
             expired_entries.iter().map(|entry| entry.object_key(self.key, self.prefix)).collect();
 
-        // The history needs its own objects, unless they have expired, and the revisions that its entries name.
-        let history_needs = |object_key: &String| {
-            let is_part_of_history = history::owner(object_key, self.prefix).is_some();
-            if is_part_of_history {
-                !expired_keys.contains(object_key)
-            } else {
-                kept_entries.iter().any(|entry| *object_key == self.key.revision(self.prefix, &entry.before))
-            }
-        };
-
-        // Old S3 versions are always obsolete.
         listed.retain(|object| {
-            !object.current
-                || !history_needs(&object.key) && revision::is_obsolete(records, self.prefix, &object.key)
+            // Old S3 versions are always obsolete.
+            if !object.current {
+                return true;
+            }
+            if self.is_needed_by_history(&object.key, kept_entries, &expired_keys) {
+                return false;
+            }
+            revision::is_obsolete(records, self.prefix, &object.key)
         });
         Ok(listed)
+    }
+
+    /// The history needs its own objects, unless they have expired, and the revisions that its kept entries name.
+    fn is_needed_by_history(
+        self,
+        object_key: &str,
+        kept_entries: &[EntryKey],
+        expired_keys: &[String],
+    ) -> bool {
+        let is_part_of_history = history::owner(object_key, self.prefix).is_some();
+        if is_part_of_history {
+            return !expired_keys.iter().any(|expired_key| expired_key == object_key);
+        }
+        kept_entries.iter().any(|entry| self.key.revision(self.prefix, &entry.before) == object_key)
     }
 
     /// Deletes the objects of a stack that a deploy has removed. If the stack was ever deployed, its history and the
     /// revisions in it stay, so that a rollback can bring the stack back.
     pub async fn delete_all_but_history(self) -> Result<()> {
         let mut listed = self.list_all().await?;
-        let current_keys = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
-        let history =
-            history::from_object_keys(current_keys, self.prefix).remove(self.key).unwrap_or_default();
+        let history = self.history_in(&listed);
         if history.was_deployed() {
             let mut kept_keys = vec![history::trimmed_marker(self.key, self.prefix)];
             for entry in &history.entries {
@@ -184,21 +196,20 @@ impl<'a> Revisions<'a> {
                     self.key.revision(self.prefix, &entry.before),
                 ]);
             }
+            // `listed` is what will be deleted.
             listed.retain(|object| !object.current || !kept_keys.contains(&object.key));
         }
         self.delete(&listed).await
     }
 
-    /// Reads a revision that the history names. Returns `None` if it is no longer kept.
+    /// Reads a revision that the history names. Returns `None` if it is no longer kept, or does not match its digest.
     pub async fn read_earlier(self, digest: &Digest) -> Result<Option<Revision>> {
         let object_key = self.key.revision(self.prefix, digest);
-        let found = self
-            .store
-            .get(self.bucket, &object_key)
-            .await?
-            .filter(|object| Digest::compute(&object.body) == *digest);
-        let read = found.map(|object| format::read(&object.body)).transpose();
-        read.map_err(|format_error| {
+        let Some(object) = self.store.get(self.bucket, &object_key).await? else { return Ok(None) };
+        if Digest::compute(&object.body) != *digest {
+            return Ok(None);
+        }
+        format::read(&object.body).map(Some).map_err(|format_error| {
             format_error.into_error(&format!("`{object_key}`"), "roll back to another deploy")
         })
     }
@@ -219,10 +230,10 @@ impl<'a> Revisions<'a> {
 
     /// Marks the last entry of the history as rolled back, if that entry belongs to this run.
     pub async fn mark_rolled_back(self, run: &str) -> Result<()> {
-        let Some(entry_key) = self.history().await?.entries.pop().filter(|entry_key| entry_key.run == run)
-        else {
+        let Some(entry_key) = self.history().await?.entries.pop() else { return Ok(()) };
+        if entry_key.run != run {
             return Ok(());
-        };
+        }
         let entry = self.read_entry(&entry_key).await?;
         self.write_entry(&entry_key, &StoredEntry { is_rolled_back: true, ..entry }).await
     }
@@ -235,7 +246,9 @@ impl<'a> Revisions<'a> {
 
     /// Deletes all versions of the marker that [`Self::mark_failure`] writes, after a deploy that had nothing to change.
     pub async fn clear_failure(self) -> Result<()> {
-        self.store.purge(self.bucket, &history::failure_marker(self.key, self.prefix), false).await
+        let marker = history::failure_marker(self.key, self.prefix);
+        let keep_current = false;
+        self.store.purge(self.bucket, &marker, keep_current).await
     }
 
     /// Returns the versions to delete after a successful deploy: the [obsolete](Self::obsolete) ones and the failure marker.

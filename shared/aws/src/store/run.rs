@@ -6,8 +6,12 @@
 //!
 //! The `read_own…` methods have no digest to check. They accept a document only if this execution wrote it.
 //!
-//! `read` and `write` are about the whole run, and a method that ends in `_of` or `_for_stack` is about one stack. If there are several
-//! documents of one type, `_part` selects one of the run's, and `_named` one of a stack's.
+//! The end of a method's name says which document it reads or writes:
+//!
+//! | the document is about | it is the only one of its type | it is one of several |
+//! |---|---|---|
+//! | the whole run | `read`, `write` | `…_part` |
+//! | one stack | `…_of`, `…_for_stack` | `…_named` |
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -128,7 +132,8 @@ impl RunDocuments<'_> {
     /// Returns a long document about the whole run, if this process has read it before.
     fn cached<D: Document + 'static>(&self) -> Option<Rc<D>> {
         let (digest, document) = self.runs.aws.long_documents.0.borrow().get(D::NAME)?.clone();
-        if self.run.documents.get(D::NAME) == Some(&digest) { document.downcast().ok() } else { None }
+        let is_up_to_date = self.run.documents.get(D::NAME) == Some(&digest);
+        if is_up_to_date { document.downcast().ok() } else { None }
     }
 
     /// Reads a document about the whole run that only some runs have. Returns `None` if no step has written
@@ -211,25 +216,26 @@ impl RunDocuments<'_> {
 
     /// Prefetches the stack's documents that `is_wanted` accepts, the run's configuration, and the templates that it names.
     async fn read_ahead(&self, stack: &StackRef, is_wanted: fn(&str) -> bool) {
-        let templates = async {
-            if let Some(config) = self.cached::<RunConfig>() {
-                return self.read_templates_ahead(&config, &stack.key()).await;
-            }
-            let object_key = self.run.document(RunConfig::NAME);
-            let Ok(body) = self.read_body(&object_key).await else { return };
-            let config: Result<RunConfig> =
-                run::read(&object_key, &body, self.run.documents.get(RunConfig::NAME));
-            self.runs.read_ahead.borrow_mut().insert(object_key, body);
-            if let Ok(config) = config {
-                self.read_templates_ahead(&config, &stack.key()).await;
-            }
-        };
+        let stack_key = stack.key();
         let names = stack.documents.keys().filter(|name| is_wanted(name));
-        let documents = concurrently(
-            UNLIMITED,
-            names.map(|name| self.prefetch(self.run.stack_document(&stack.key(), name))),
-        );
-        futures::join!(documents, templates);
+        let prefetches = names.map(|name| self.prefetch(self.run.stack_document(&stack_key, name)));
+        futures::join!(concurrently(UNLIMITED, prefetches), self.read_config_and_templates_ahead(&stack_key));
+    }
+
+    /// Prefetches the run's configuration, unless it is cached, and then the templates that it names for a stack.
+    async fn read_config_and_templates_ahead(&self, stack_key: &RecordKey) {
+        if let Some(config) = self.cached::<RunConfig>() {
+            return self.read_templates_ahead(&config, stack_key).await;
+        }
+
+        let object_key = self.run.document(RunConfig::NAME);
+        let Ok(body) = self.read_body(&object_key).await else { return };
+        let config: Result<RunConfig> =
+            run::read(&object_key, &body, self.run.documents.get(RunConfig::NAME));
+        self.runs.read_ahead.borrow_mut().insert(object_key, body);
+        if let Ok(config) = config {
+            self.read_templates_ahead(&config, stack_key).await;
+        }
     }
 
     /// Reads the templates of a stack before they are needed. A failure shows when they are used.
@@ -307,7 +313,8 @@ impl RunDocuments<'_> {
     }
 
     async fn read_own_at<D: Document>(&self, key: &str) -> Result<Option<D>> {
-        self.read_body_if_any(key).await?.map_or(Ok(None), |body| run::read_own(key, &body, self.run))
+        let Some(body) = self.read_body_if_any(key).await? else { return Ok(None) };
+        run::read_own(key, &body, self.run)
     }
 
     /// Writes a document about the whole run. Returns the run with the digest of the document, as later steps
@@ -396,13 +403,15 @@ impl RunDocuments<'_> {
     ) -> Result<(D, StackRef)> {
         let key = self.run.stack_document(&stack.key(), name);
         let (body, digest) = run::write(&document);
-        if self.put_body(&key, body, Condition::Absent).await? {
+        let is_first_try = self.put_body(&key, body, Condition::Absent).await?;
+        if is_first_try {
             return Ok((document, stack.clone().with_document(name, digest)));
         }
+
         let stored_body = self.read_body(&key).await?;
         let (document, must_write) = match run::read_own(&key, &stored_body, self.run)? {
             Some(earlier) => merge(earlier, document),
-            // An execution of the other state machine with the same name has written it.
+            // The stored document belongs to another execution with the same name: a deploy and a destroy can share one.
             None => (document, true),
         };
         let digest =

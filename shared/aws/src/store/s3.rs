@@ -169,6 +169,7 @@ impl S3 {
                 region_of(response.location_constraint.as_ref().map(BucketLocationConstraint::as_str))
             }
             Err(error) => {
+                // S3 may name the region in a header even if it refuses the request.
                 let region = error.raw_response().and_then(|raw| raw.headers().get("x-amz-bucket-region"));
                 region.map(str::to_owned).ok_or_else(|| Failure::from_sdk(&error))?
             }
@@ -180,12 +181,7 @@ impl S3 {
 impl ObjectApi for S3 {
     fn get<'a>(&'a self, bucket: &'a str, key: &'a str, read: Read<'a>) -> Response<'a, (Object, u64)> {
         Box::pin(async move {
-            let range = read.range.map(|range| match range {
-                Range::From { offset, length } => {
-                    format!("bytes={offset}-{}", offset.saturating_add(length - 1))
-                }
-                Range::Last(length) => format!("bytes=-{length}"),
-            });
+            let range = read.range.map(range_header);
             let request = self.client(bucket).await?.get_object().bucket(bucket).key(key).set_range(range);
             let mut response = request
                 .set_version_id(read.version.map(str::to_owned))
@@ -201,10 +197,7 @@ impl ObjectApi for S3 {
             while let Some(piece) = response.body.next().await {
                 body.extend_from_slice(&piece.map_err(|error| body_failure(&error))?);
             }
-            // For a part of an object, the header is such as `bytes 0-99/1234`, and ends with the size of the whole.
-            let size =
-                response.content_range.as_deref().and_then(|range| range.rsplit('/').next()?.parse().ok());
-            let size = size.unwrap_or(body.len() as u64);
+            let size = response.content_range.as_deref().and_then(total_size).unwrap_or(body.len() as u64);
             let object = Object {
                 etag: response.e_tag.unwrap_or_default(),
                 last_modified: timestamp(response.last_modified),
@@ -327,9 +320,10 @@ impl ObjectApi for S3 {
         after: Option<Version>,
     ) -> Response<'a, VersionPage> {
         Box::pin(async move {
-            let (key, version) = after.unzip();
-            let request = self.client(bucket).await?.list_object_versions().bucket(bucket).prefix(prefix);
-            let request = request.set_key_marker(key).set_version_id_marker(version.flatten());
+            let mut request = self.client(bucket).await?.list_object_versions().bucket(bucket).prefix(prefix);
+            if let Some((key, version_id)) = after {
+                request = request.key_marker(key).set_version_id_marker(version_id);
+            }
             let response = request.expected_bucket_owner(&self.account).send().await;
             let page = response.map_err(|error| Failure::from_sdk(&error))?;
             let versions = page.versions.unwrap_or_default().into_iter().map(|version| StoredObject {
@@ -341,13 +335,20 @@ impl ObjectApi for S3 {
                 current: version.is_latest == Some(true),
                 known: false,
             });
-            let markers = page.delete_markers.unwrap_or_default().into_iter();
-            let markers = markers.filter_map(|marker| {
-                Some(((marker.key?, marker.version_id), marker.is_latest == Some(true)))
-            });
-            let next = (page.next_key_marker.unwrap_or_default(), page.next_version_id_marker);
-            let next = (page.is_truncated == Some(true)).then_some(next);
-            Ok(VersionPage { versions: versions.collect(), markers: markers.collect(), next })
+
+            let mut markers = Vec::new();
+            for marker in page.delete_markers.unwrap_or_default() {
+                let Some(key) = marker.key else { continue };
+                let is_current = marker.is_latest == Some(true);
+                markers.push(((key, marker.version_id), is_current));
+            }
+
+            let next = if page.is_truncated == Some(true) {
+                Some((page.next_key_marker.unwrap_or_default(), page.next_version_id_marker))
+            } else {
+                None
+            };
+            Ok(VersionPage { versions: versions.collect(), markers, next })
         })
     }
 }
@@ -361,6 +362,18 @@ impl From<aws_sdk_s3::types::Object> for Listed {
             modified: timestamp(object.last_modified),
         }
     }
+}
+
+fn range_header(range: Range) -> String {
+    match range {
+        Range::From { offset, length } => format!("bytes={offset}-{}", offset.saturating_add(length - 1)),
+        Range::Last(length) => format!("bytes=-{length}"),
+    }
+}
+
+/// Returns the size of the whole object from a `Content-Range` header such as `bytes 0-99/1234`.
+fn total_size(content_range: &str) -> Option<u64> {
+    content_range.rsplit('/').next()?.parse().ok()
 }
 
 fn size_or_zero(size: Option<i64>) -> u64 {

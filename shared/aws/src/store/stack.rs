@@ -114,8 +114,8 @@ impl Session {
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<(T, u64)> {
         let (session, work_result) = Self::enter_and_work(invocation, run, stack, work).await?;
-        session.leave_or_give_up().await?;
-        Ok((work_result, session.journal.next()))
+        session.leave().await?;
+        Ok((work_result, session.journal.next_number()))
     }
 
     /// Does the last work of the run on a stack, as [`Session::work_on`]. If it succeeds, everything has to be on record, because
@@ -127,7 +127,8 @@ impl Session {
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<T> {
         let (session, work_result) = Self::enter_and_work(invocation, run, stack, work).await?;
-        session.close().await.map(|()| work_result)
+        session.close().await?;
+        Ok(work_result)
     }
 
     /// Enters the stack, and does the work while the lease is renewed. After a failure, it also leaves the stack.
@@ -141,7 +142,7 @@ impl Session {
         let work_result =
             while_renewing_leases(std::slice::from_ref(&session), Box::pin(work(&session))).await.flatten();
         if work_result.is_err() {
-            session.give_up().await;
+            session.leave_after_failure().await;
         }
         Ok((session, work_result?))
     }
@@ -157,6 +158,31 @@ impl Session {
         stacks: &[StackRef],
         work: impl AsyncFnOnce(&[Self]) -> Result<T>,
     ) -> Result<T> {
+        let (sessions, entry_errors) = Self::enter_all(invocation, run, stacks).await;
+        if let Err(entry_error) = Error::first(entry_errors) {
+            // The failure to enter is the error to report, even if leaving fails too.
+            let _left = Self::leave_all(&sessions).await;
+            return Err(entry_error);
+        }
+
+        let work_result = match while_renewing_leases(&sessions, Box::pin(work(&sessions))).await {
+            Ok(work_result) => work_result,
+            Err(lease_error) => {
+                // The work was dropped in the middle, so nobody knows whether everything is on record.
+                concurrently(UNLIMITED, sessions.iter().map(Session::leave_after_failure)).await;
+                return Err(lease_error);
+            }
+        };
+
+        // The stacks are left even if `work` has failed. Its error comes first.
+        let leave_result = Self::leave_all(&sessions).await;
+        let output = work_result?;
+        leave_result?;
+        Ok(output)
+    }
+
+    /// Enters several stacks. Returns the sessions of those that were entered, and all errors.
+    async fn enter_all(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> (Vec<Self>, Vec<Error>) {
         let enter = stacks.iter().map(|stack| Self::enter(invocation, run, stack));
         let entered = concurrently(CONCURRENT_STACKS, enter).await;
 
@@ -175,23 +201,13 @@ impl Session {
                 concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.resume())).await;
             errors.extend(resumed.into_iter().filter_map(Result::err));
         }
+        (sessions, errors)
+    }
 
-        let work_result = match Error::first(errors) {
-            Ok(()) => match while_renewing_leases(&sessions, Box::pin(work(&sessions))).await {
-                Ok(work_result) => work_result,
-                Err(lease_error) => {
-                    // The work was dropped in the middle, so nobody knows whether everything is on record.
-                    concurrently(UNLIMITED, sessions.iter().map(Session::give_up)).await;
-                    return Err(lease_error);
-                }
-            },
-            Err(error) => Err(error),
-        };
-
-        let leave_results =
-            concurrently(CONCURRENT_STACKS, sessions.iter().map(Session::leave_or_give_up)).await;
-        let work_result = work_result?;
-        Error::first(leave_results.into_iter().filter_map(Result::err).collect()).map(|()| work_result)
+    /// Leaves all stacks, even if that fails for some.
+    async fn leave_all(sessions: &[Self]) -> Result<()> {
+        let results = concurrently(CONCURRENT_STACKS, sessions.iter().map(Session::leave)).await;
+        Error::first(results.into_iter().filter_map(Result::err).collect())
     }
 
     /// Takes the lock of a stack, works on its documents, and unlocks the stack. What an earlier run left in the journal is
@@ -245,13 +261,15 @@ impl Session {
     /// Checks that the run holds the lock, renews it, stores a fence, and waits for earlier invocations.
     async fn enter(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Self> {
         // The stack id is left empty, because the journal has it since the run's first step.
-        let lease = new_lease(invocation, run, stack.key(), stack.nonce.clone().unwrap_or_default(), "")?;
+        let stack_id = "";
+        let lock_nonce = stack.nonce.clone().unwrap_or_default();
+        let lease = new_lease(invocation, run, stack.key(), lock_nonce, stack_id)?;
         let entered_stack = entering::enter(invocation, &lease, stack.journal).await?;
-        let renewed = entered_stack.entered.renewed;
+        let has_renewed_lock = entered_stack.entered.renewed;
         // `stack.revision` comes from the record that the stack had when it was locked. It is dropped once the stack is planned.
         let had_record = stack.revision.is_some() || run.operation == RunOperation::Destroy;
         let session = Self { had_record, ..Self::new(invocation, run, lease, entered_stack) };
-        if renewed {
+        if has_renewed_lock {
             session.renew_locks_of_other_stacks().await;
         }
         Ok(session)
@@ -294,20 +312,19 @@ impl Session {
         } else {
             session.leave_unchanged().await?;
         }
-        Ok((work_result?, session.journal.next()))
+        Ok((work_result?, session.journal.next_number()))
     }
 
     fn new(invocation: &Invocation, run: &Run, lease: Lease, entered_stack: EnteredStack) -> Self {
         let EnteredStack { entered, records } = entered_stack;
-        // `found` is the journal without the fence of this invocation, and `now` is the journal with it.
-        let Entered { found, now, next, until, .. } = entered;
+        let Entered { found, now: journal_with_own_fence, next, until: fence_end, .. } = entered;
         Self {
             invocation: invocation.clone(),
             key: lease.key.clone(),
             run: run.clone(),
             nonce: lease.nonce.clone(),
             stack_id: found.stack_id.clone().unwrap_or_else(|| lease.stack_id.clone()),
-            journal: Rc::new(Writer::new(invocation, lease.clone(), now, next, until)),
+            journal: Rc::new(Writer::new(invocation, lease.clone(), journal_with_own_fence, next, fence_end)),
             records: RefCell::new(records),
             found,
             lease,
@@ -325,7 +342,8 @@ impl Session {
 
     /// Like [`Session::record`], for a step that does not know whether the stack had a record when the run began.
     pub async fn record_of_any_run(&self) -> Result<StackRecordStore> {
-        self.checked_record(true).await
+        let may_have_had_record = true;
+        self.checked_record(may_have_had_record).await
     }
 
     /// Returns the records. Fails if one is *lost*: somebody has deleted or overwritten the version that cdkd wrote last. That is checked
@@ -335,7 +353,8 @@ impl Session {
             Some(records) => records,
             None => StackRecordStore::open(&self.invocation, &self.key, &self.found.changes).await?,
         };
-        if records.is_doubtful || may_have_had_record && records.stored(&StackPath::ROOT).is_none() {
+        let may_be_deleted = may_have_had_record && records.stored(&StackPath::ROOT).is_none();
+        if records.is_doubtful || may_be_deleted {
             Box::pin(self.invocation.state.lost_records().refuse(&self.key)).await?;
         }
 
@@ -365,10 +384,10 @@ impl Session {
     }
 
     /// Leaves the stack with a checkpoint, or without one if that fails.
-    async fn leave_or_give_up(&self) -> Result<()> {
+    async fn leave(&self) -> Result<()> {
         let leave_result = self.leave_with_checkpoint().await;
         if leave_result.is_err() {
-            self.give_up().await;
+            self.leave_after_failure().await;
         }
         leave_result
     }
@@ -376,7 +395,7 @@ impl Session {
     /// Stores that a failed invocation has ended. None of its calls is under way, and without this entry the
     /// next invocation would wait until its deadline. If another invocation has taken over the journal, this
     /// write fails, and is not needed.
-    async fn give_up(&self) {
+    async fn leave_after_failure(&self) {
         let _stored = self.journal.append(vec![self.end_entry()]).await;
     }
 
@@ -386,7 +405,7 @@ impl Session {
         self.journal.renew_if_due().await?;
         let remainder = if self.journal.has_open_calls() {
             JournalRemainder::Open {
-                number: self.journal.next(),
+                number: self.journal.next_number(),
                 entries: vec![self.end_entry(), self.journal.checkpoint()],
             }
         } else {
@@ -407,8 +426,8 @@ impl Session {
         self.journal.renew_if_due().await?;
         let settings = &self.invocation.settings;
         let journal = self.key.journal(&settings.prefix);
-        // `false` is `keep_current`: the current versions are deleted too.
-        let purge = self.invocation.aws.store.purge(&settings.state_bucket, &journal, false);
+        let keep_current = false;
+        let purge = self.invocation.aws.store.purge(&settings.state_bucket, &journal, keep_current);
         self.journal.before_lease_ends(purge).await
     }
 }
@@ -423,7 +442,7 @@ async fn while_renewing_leases<T>(
     // A renewal that is dropped on its way may still arrive. The next write would then find its number taken.
     let work = pin!(async {
         let work_result = work.await;
-        concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.idle())).await;
+        concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.block_writes())).await;
         work_result
     });
     // The renewals come first: after a pause of the whole process, no request may leave under a lease that has ended.

@@ -15,7 +15,7 @@ use cdkd_core::state::{Change, Record};
 use cdkd_core::{Code, Error, Result};
 
 use crate::store::records::{Loaded, RecordTree};
-use crate::store::{Condition, Written};
+use crate::store::{Condition, Store, Written};
 use crate::{Invocation, settings};
 
 /// The `ETag`s under which a record is stored in S3.
@@ -80,7 +80,8 @@ impl StackRecordStore {
             futures::try_join!(invocation.state.records().tree(key, changes), lost_records.traces(key))?;
         lost_records.check(key, &tree, Some(&traces)).await?;
         // The stack has traces of earlier deploys, and its record is missing but not lost. The npm tool `cdkd` may have destroyed it.
-        if tree.root().is_none() && traces.contradict(None) {
+        let has_only_traces = tree.root().is_none() && traces.contradict(None);
+        if has_only_traces {
             Box::pin(lost_records.note_removal_by_tool(key)).await?;
         }
 
@@ -168,12 +169,12 @@ impl StackRecordStore {
     /// Updates the index of exports with the records. A failure is returned as a warning.
     pub fn index(&self) -> Pending<'_, Option<String>> {
         Box::pin(async move {
-            let mut records: Vec<(RecordKey, Option<&Record>)> = self
-                .deleted_paths
-                .iter()
-                .filter(|path| !path.is_root())
-                .map(|path| (self.key_of(path), None))
-                .collect();
+            // `None` tells the index that a stack has no record.
+            let mut records: Vec<(RecordKey, Option<&Record>)> = Vec::new();
+            for path in self.deleted_paths.iter().filter(|path| !path.is_root()) {
+                records.push((self.key_of(path), None));
+            }
+
             let root_exists = self.stored(&StackPath::ROOT).is_some();
             for (path, own_record) in self.all_records() {
                 let exists = !path.is_root() || root_exists;
@@ -184,9 +185,10 @@ impl StackRecordStore {
     }
 
     /// Replaces a record by one conditional write. A record is never deleted and written again (requirement L8).
+    ///
+    /// This does not raise the format version of the record. Only a step that publishes outputs does so, because
+    /// a record below version 9 cannot say which of its outputs are exports.
     async fn put(&mut self, path: &StackPath, mut record: Record) -> Result<Record> {
-        // This does not raise the format version of the record. Only a step that publishes outputs does so, because
-        // a record below version 9 cannot say which of its outputs are exports.
         let key = self.key_of(path);
         // A record of format version 1 may not name its region yet.
         record.locate(&key);
@@ -197,20 +199,7 @@ impl StackRecordStore {
         let object_key = key.state(&settings.prefix);
         let record_etags = self.etags_by_path.entry(path.to_owned()).or_default();
         let condition = record_etags.etag.as_deref().map_or(Condition::Absent, Condition::Matches);
-        let written = match store.put(&settings.state_bucket, &object_key, record.to_bytes(), condition).await
-        {
-            // The write may have succeeded although its response was lost. Without the new `ETag`, each later write of
-            // this invocation would fail.
-            Err(error) if error.code() == Code::ServiceUnavailable => {
-                match store.get(&settings.state_bucket, &object_key).await {
-                    Ok(Some(found)) if found.body == record.to_bytes() => Written::Yes(found.etag),
-                    _ => return Err(error),
-                }
-            }
-            written => written?,
-        };
-
-        match written {
+        match put_or_confirm(store, &settings.state_bucket, &object_key, &record, condition).await? {
             Written::Yes(etag) => record_etags.etag = Some(etag),
             Written::Lost | Written::Gone => return Err(state_conflict_error(&key)),
         }
@@ -237,6 +226,25 @@ impl StackRecordStore {
             store.delete_matching(&settings.state_bucket, &key.legacy_state(&settings.prefix), &etag).await?;
         }
         Ok(())
+    }
+}
+
+/// Writes a record. If S3 seems unavailable, the write may have succeeded although its response was lost, so this reads
+/// the record back. Without the new `ETag`, each later write of this invocation would fail.
+async fn put_or_confirm(
+    store: &Store,
+    bucket: &str,
+    object_key: &str,
+    record: &Record,
+    condition: Condition<'_>,
+) -> Result<Written> {
+    let error = match store.put(bucket, object_key, record.to_bytes(), condition).await {
+        Err(error) if error.code() == Code::ServiceUnavailable => error,
+        result => return result,
+    };
+    match store.get(bucket, object_key).await {
+        Ok(Some(found)) if found.body == record.to_bytes() => Ok(Written::Yes(found.etag)),
+        _ => Err(error),
     }
 }
 

@@ -27,8 +27,7 @@ impl StateBucket {
         let condition = earlier.map_or(Condition::Absent, Condition::Matches);
         let is_written = matches!(store.put(bucket, key, body, condition).await?, Written::Yes(_));
         if is_written && earlier.is_some() {
-            // Old versions are removed, so that they do not pile up (requirement L10).
-            store.purge(bucket, key, true).await?;
+            self.remove_old_versions(key).await?;
         }
         Ok(is_written)
     }
@@ -49,9 +48,14 @@ impl StateBucket {
             })
             .await?;
         if is_written && has_existed {
-            // Old versions are removed, so that they do not pile up (requirement L10).
-            store.purge(bucket, key, true).await?;
+            self.remove_old_versions(key).await?;
         }
         Ok(is_written)
+    }
+
+    /// Removes the old versions of a derived document, so that they do not pile up (requirement L10).
+    async fn remove_old_versions(&self, key: &str) -> Result<()> {
+        let keep_current = true;
+        self.aws.store.purge(&self.settings.state_bucket, key, keep_current).await
     }
 }
