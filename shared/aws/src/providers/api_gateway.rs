@@ -65,10 +65,9 @@ pub(super) async fn send(
 
 /// Builds the HTTP request. Parameters go into the path, and the remaining ones into the query string or the body.
 fn serialize(request: &ServiceRequest, endpoint: String) -> Result<Request, Failure> {
-    let invalid = |message: String| Failure::new(400, "BadRequestException", message);
     let Some((_, method, path_template)) = ACTIONS.iter().find(|(action, ..)| *action == request.action)
     else {
-        return Err(invalid(format!(
+        return Err(bad_request(format!(
             "cdkd does not know how to send `{}` to API Gateway. This is a fault in cdkd, not in your app; \
              report it as a bug",
             request.action
@@ -79,18 +78,7 @@ fn serialize(request: &ServiceRequest, endpoint: String) -> Result<Request, Fail
 
     // The API model of version 2 capitalizes the parameters, but its requests do not.
     let mut parameters = with_first_letters_converted(&request.input, str::make_ascii_lowercase);
-    let mut path = String::new();
-    for part in api_path.split('/').chain(path_template.split('/')) {
-        path.push('/');
-        let Some(name) = part.strip_prefix('{').and_then(|name| name.strip_suffix('}')) else {
-            path.push_str(part);
-            continue;
-        };
-        let value = parameters.shift_remove(name).unwrap_or_default();
-        // With an empty segment, the path would refer to another resource.
-        let value = value.as_str().filter(|value| !value.is_empty());
-        path.push_str(&escape(value.ok_or_else(|| invalid(format!("`{name}` is missing")))?));
-    }
+    let mut path = fill_path(&format!("{api_path}/{path_template}"), &mut parameters)?;
 
     // In the body of an integration, its method is called `httpMethod`. Until here, that name was taken by the path parameter.
     if let Some(integration_method) = parameters.shift_remove("integrationHttpMethod") {
@@ -106,6 +94,30 @@ fn serialize(request: &ServiceRequest, endpoint: String) -> Result<Request, Fail
     // Without `accept`, version 1 responds in the format HAL.
     let headers = ["accept", "content-type"].map(|name| (name, "application/json".to_owned())).to_vec();
     Ok(Request { method, endpoint, path, headers, body })
+}
+
+/// Replaces each `{name}` in a path with the value of that parameter, and removes the parameter from `parameters`.
+fn fill_path(path_template: &str, parameters: &mut Map<String, Value>) -> Result<String, Failure> {
+    let mut path = String::new();
+    for part in path_template.split('/') {
+        path.push('/');
+        let Some(name) = part.strip_prefix('{').and_then(|name| name.strip_suffix('}')) else {
+            path.push_str(part);
+            continue;
+        };
+        let parameter = parameters.shift_remove(name).unwrap_or_default();
+        let segment = parameter.as_str().unwrap_or_default();
+        // With an empty segment, the path would refer to another resource.
+        if segment.is_empty() {
+            return Err(bad_request(format!("`{name}` is missing")));
+        }
+        path.push_str(&escape(segment));
+    }
+    Ok(path)
+}
+
+fn bad_request(message: String) -> Failure {
+    Failure::new(400, "BadRequestException", message)
 }
 
 fn query(parameters: &Map<String, Value>) -> String {
@@ -133,8 +145,10 @@ fn with_model_names(service: Service, mut response: Value) -> Value {
     }
 
     let mut response = with_first_letters_converted(&response, str::make_ascii_uppercase);
-    for item in response.get_mut("Items").and_then(Value::as_array_mut).into_iter().flatten() {
-        *item = with_first_letters_converted(item, str::make_ascii_uppercase).into();
+    if let Some(Value::Array(items)) = response.get_mut("Items") {
+        for item in items {
+            *item = with_first_letters_converted(item, str::make_ascii_uppercase).into();
+        }
     }
     response.into()
 }

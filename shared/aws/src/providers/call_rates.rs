@@ -36,13 +36,12 @@ impl CallRates {
     }
 
     fn queue(&self, service: &str) -> Rc<Queue> {
-        let new = || {
-            Rc::new(Queue {
-                rate: RefCell::new(CallRate::with_limit(self.max_per_second)),
-                head: Mutex::default(),
-            })
-        };
-        Rc::clone(self.by_service.borrow_mut().entry(service.to_owned()).or_insert_with(new))
+        let mut by_service = self.by_service.borrow_mut();
+        let queue = by_service.entry(service.to_owned()).or_insert_with(|| {
+            let rate = CallRate::with_limit(self.max_per_second);
+            Rc::new(Queue { rate: RefCell::new(rate), head: Mutex::default() })
+        });
+        Rc::clone(queue)
     }
 
     /// Waits until the service may get another call, but no longer than `time_left`.

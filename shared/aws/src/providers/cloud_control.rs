@@ -83,7 +83,7 @@ impl CloudControl {
         client_token: &str,
     ) -> ProviderResult<Progress> {
         // The record conceals an identifier that contains a secret. The request needs the real one.
-        let identifier = &self.revealed(type_name, identifier).await?;
+        let identifier = &self.reveal_identifier(type_name, identifier).await?;
         let response = self
             .without_retries
             .update_resource()
@@ -107,15 +107,12 @@ impl CloudControl {
         identifier: &PhysicalId,
         client_token: &str,
     ) -> ProviderResult<Progress> {
-        let identifier = &self.revealed(type_name, identifier).await?;
+        let identifier = &self.reveal_identifier(type_name, identifier).await?;
         let request =
             self.without_retries.delete_resource().type_name(type_name).set_role_arn(self.role.clone());
-        match request
-            .identifier(request_identifier(type_name, identifier))
-            .client_token(client_token)
-            .send()
-            .await
-        {
+        let request =
+            request.identifier(request_identifier(type_name, identifier)).client_token(client_token);
+        match request.send().await {
             Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => Err(refused_for(Failure::from_sdk(&error), "delete", type_name, identifier)),
         }
@@ -162,12 +159,10 @@ impl CloudControl {
             })?;
             for event in page.resource_request_status_summaries.unwrap_or_default() {
                 let event_time = event.event_time.and_then(from_sdk).unwrap_or(Timestamp::MAX);
-                let is_same_identifier =
-                    |other: &str| concealed(type_name, other) == concealed(type_name, identifier);
-                let is_match = event.type_name.as_deref() == Some(type_name)
-                    && event.identifier.as_deref().is_some_and(is_same_identifier)
-                    && event_time >= since;
-                if is_match && newest.as_ref().is_none_or(|(newest_time, _)| event_time > *newest_time) {
+                if !is_about_resource(&event, type_name, identifier) || event_time < since {
+                    continue;
+                }
+                if newest.as_ref().is_none_or(|(newest_time, _)| event_time > *newest_time) {
                     newest = Some((event_time, event));
                 }
             }
@@ -181,32 +176,41 @@ impl CloudControl {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Value>> {
-        let revealed = match self.revealed(type_name, identifier).await {
+        let revealed = match self.reveal_identifier(type_name, identifier).await {
             Err(refused) if refused.code == "ResourceNotFoundException" => return Ok(None),
             revealed => revealed?,
         };
 
         let request = self.retrying.get_resource().type_name(type_name).set_role_arn(self.role.clone());
-        let response = match request
-            .identifier(request_identifier(type_name, &revealed))
-            .send()
-            .await
-            .map_err(|error| Failure::from_sdk(&error))
-        {
+        let sent = request.identifier(request_identifier(type_name, &revealed)).send().await;
+        let response = match sent.map_err(|error| Failure::from_sdk(&error)) {
             Ok(response) => response,
             Err(failure) if failure.code == "ResourceNotFoundException" => return Ok(None),
             Err(failure) => return Err(refused_for(failure, "read", type_name, &revealed)),
         };
 
         let properties = response.resource_description.and_then(|description| description.properties);
-        // A model that cannot be parsed is an error. It must not look like a missing resource.
-        properties.map(|properties| parse_model(&properties)).transpose().map_err(|message| {
-            let text = format!("could not read `{identifier}` of type {type_name}: {message}");
-            let code = "UnreadableModel".to_owned();
-            let error = Error::new(Code::ProvisioningFailed, text);
-            Box::new(Refused { code, message, throttled: false, unknown: false, error })
-        })
+        let Some(properties) = properties else { return Ok(None) };
+        match parse_model(&properties) {
+            Ok(model) => Ok(Some(model)),
+            // A model that cannot be parsed is an error. It must not look like a missing resource.
+            Err(message) => {
+                let text = format!("could not read `{identifier}` of type {type_name}: {message}");
+                let code = "UnreadableModel".to_owned();
+                let error = Error::new(Code::ProvisioningFailed, text);
+                Err(Box::new(Refused { code, message, throttled: false, unknown: false, error }))
+            }
+        }
     }
+}
+
+fn is_about_resource(event: &ProgressEvent, type_name: &str, identifier: &str) -> bool {
+    if event.type_name.as_deref() != Some(type_name) {
+        return false;
+    }
+    let Some(event_identifier) = &event.identifier else { return false };
+    // The event has the real identifier, but the record conceals a secret in it.
+    concealed(type_name, event_identifier) == concealed(type_name, identifier)
 }
 
 /// Converts a progress event of Cloud Control. An identifier that contains a secret is concealed, also in the
@@ -231,9 +235,10 @@ fn progress(event: Option<ProgressEvent>) -> Progress {
             Status::Failed { code: CANCELLED.to_owned(), message: "the request was cancelled".to_owned() }
         }
         Some(OperationStatus::Failed) => Status::Failed {
-            code: event
-                .error_code
-                .map_or_else(|| "GeneralServiceException".into(), |code| code.as_str().to_owned()),
+            code: match event.error_code {
+                Some(code) => code.as_str().to_owned(),
+                None => "GeneralServiceException".to_owned(),
+            },
             message: conceal(&event.status_message.unwrap_or_default()),
         },
         _ => Status::InProgress,
@@ -272,7 +277,10 @@ pub(crate) fn refused(failure: &Failure, doing: &str) -> Box<Refused> {
 /// Returns an identifier in the form for a request. A vertical bar separates the parts of a compound identifier, so a single-part
 /// identifier that contains one is written as JSON (AWS Cloud Control API User Guide, "Identifying resources").
 fn request_identifier(type_name: &ResourceType, identifier: &str) -> String {
-    let schema = identifier.contains('|').then(|| schema::lookup(type_name)).flatten().unwrap_or_default();
+    if !identifier.contains('|') {
+        return identifier.to_owned();
+    }
+    let schema = schema::lookup(type_name).unwrap_or_default();
     match schema.primary_identifier.as_slice() {
         [only_property] => serde_json::json!({ only_property.top(): identifier }).to_string(),
         _ => identifier.to_owned(),

@@ -4,8 +4,7 @@
 //! region, the URL points to a bucket in that region if `bootstrap` has created one, because a handler in a VPC without internet access
 //! reaches only the S3 of its own region.
 //!
-//! A response stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted
-//! (requirement S20).
+//! A response stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted (requirement S20).
 //!
 //! Sources: AWS CloudFormation User Guide, "Custom resource request objects", "Custom resource response
 //! objects"; AWS Lambda API Reference, `Invoke`; Amazon SNS API Reference, `Publish`.
@@ -77,6 +76,32 @@ impl Ticket {
     fn client_token(&self) -> &str {
         self.key.rsplit('/').next().unwrap_or_default()
     }
+
+    fn progress(&self, status: Status) -> Progress {
+        Progress { request_token: self.to_text(), status, identifier: None, model: None, retry_after: None }
+    }
+
+    /// Returns the progress of a call whose handler has not responded. The call has failed if the deadline has passed.
+    fn progress_without_response(&self) -> Progress {
+        let status = custom::status_without_response(self.deadline, settings::now());
+        let identifier = if status == Status::InProgress { None } else { self.placeholder_id() };
+        Progress { identifier, ..self.progress(status) }
+    }
+
+    /// Returns the progress of a call whose handler has reported a failure, or has sent an invalid response.
+    fn failure(&self, message: String, reported_id: Option<PhysicalId>) -> Progress {
+        let status = Status::Failed { code: "HandlerFailed".to_owned(), message };
+        Progress { identifier: reported_id.or_else(|| self.placeholder_id()), ..self.progress(status) }
+    }
+
+    /// A failed create may have left a resource without reporting its id. cdkd then sends the delete with this made-up physical id.
+    fn placeholder_id(&self) -> Option<PhysicalId> {
+        if self.operation != Operation::Create {
+            return None;
+        }
+        let token_start = self.client_token().get(..16).unwrap_or_default();
+        Some(PhysicalId::from(format!("cdkd-{token_start}")))
+    }
 }
 
 /// Returns the key of the response in the runs bucket. It is `None` if the request token comes from Cloud
@@ -88,6 +113,219 @@ pub fn key_of(request_token: &str) -> Option<&str> {
 /// Returns the key of the response to a call.
 fn response_key(run: &Run, client_token: &str) -> String {
     format!("{RESPONSES_PREFIX}{}/{client_token}", run.name)
+}
+
+/// Sends requests to the handlers of custom resources, and reads their responses.
+pub struct Handlers<'a> {
+    invocation: &'a Invocation,
+}
+
+impl<'i> Handlers<'i> {
+    pub const fn new(invocation: &'i Invocation) -> Self {
+        Self { invocation }
+    }
+
+    /// Sends a call to the handler of a custom resource, unless the handler has answered it already. The call's
+    /// intent must be in the journal before. `stack_id` is the id of the stack that has the resource.
+    ///
+    /// If the handler cannot be invoked, that is the inner error, which concerns only this call. The outer error is a failure of
+    /// cdkd's own work, such as reading from S3.
+    pub async fn ask(
+        &self,
+        secrets: &SecretReader,
+        intent: &Intent,
+        run: &Run,
+        stack_id: &str,
+        region: &Region,
+    ) -> Result<ProviderResult<Progress>> {
+        let region_prefix = self.region_prefix(region).await?.unwrap_or_default();
+        let key = region_prefix + &response_key(run, &intent.client_token);
+        let request_body = Node::from_document(&intent.body)?;
+        let (bucket, object_key) = self.locate(&key);
+        let url =
+            response_url(&self.invocation.aws.store.client(&bucket).await?, &bucket, object_key).await?;
+
+        // The handler's settings may come from secrets, which are revealed only inside the closure. So they are read there.
+        let mut handler_settings =
+            Err(Error::new(Code::InternalError, "a custom resource request has no properties"));
+        let event = secrets.body(&request_body, &intent.versions, |body| {
+            handler_settings = HandlerSettings::from_properties(&body["ResourceProperties"]);
+            add_request_fields(body, intent, stack_id, &url);
+        })?;
+        let HandlerSettings { service_token, timeout } = match handler_settings {
+            Ok(handler_settings) => handler_settings,
+            Err(error) => return Ok(Err(not_asked(error))),
+        };
+
+        // The timeout starts with this request, because a run that has died may have stored the intent days ago.
+        let deadline = settings::now() + timeout;
+        let ticket = Ticket { operation: intent.operation, deadline, key };
+
+        // If the handler has answered an earlier try, it is not invoked a second time.
+        let progress_so_far = self.read_handler_response(&ticket).await?;
+        if progress_so_far.status != Status::InProgress {
+            return Ok(Ok(progress_so_far));
+        }
+
+        let response = self.invoke(&service_token, &event).await;
+        Ok(match response {
+            Ok(()) => Ok(progress_so_far),
+            Err(failure) => {
+                Err(refused(&distinguish_missing_handler(failure), &format!("ask `{service_token}`")))
+            }
+        })
+    }
+
+    /// Returns the prefix `{region}/` for response keys, if the region has its own bucket for responses.
+    async fn region_prefix(&self, region: &Region) -> Result<Option<String>> {
+        let Some(name) = self.invocation.settings.responses_bucket(region) else { return Ok(None) };
+        let is_own_bucket = Bucket::for_responses(self.invocation, &name, region).is_own().await?;
+        Ok(is_own_bucket.then(|| format!("{region}/")))
+    }
+
+    /// Returns the bucket of a response, and its key there. `key` is `answers/…` for the runs bucket, or `{region}/answers/…`.
+    fn locate<'k>(&self, key: &'k str) -> (String, &'k str) {
+        if !key.starts_with(RESPONSES_PREFIX)
+            && let Some((region_name, key_in_region)) = key.split_once('/')
+            && let Ok(region) = region_name.parse::<Region>()
+            && let Some(bucket) = self.invocation.settings.responses_bucket(&region)
+        {
+            return (bucket, key_in_region);
+        }
+        (self.invocation.settings.runs_bucket.clone(), key)
+    }
+
+    /// Checks whether a handler has answered.
+    pub async fn handler_response(&self, request_token: &str) -> Result<ProviderResult<Progress>> {
+        let Some(ticket) = Ticket::parse(request_token) else {
+            let message = format!(
+                "the saved progress of a custom resource is damaged: `{request_token}` does not say where its response is"
+            );
+            return Err(Error::new(Code::InvalidState, message)
+                .hint("deploy again; if the error stays, report it as a bug of cdkd"));
+        };
+        self.read_handler_response(&ticket).await.map(Ok)
+    }
+
+    async fn read_handler_response(&self, ticket: &Ticket) -> Result<Progress> {
+        // One byte more than allowed is enough to see that a response is too long.
+        let read_limit = MAX_RESPONSE_BYTES as u64 + 1;
+        let (bucket, key) = self.locate(&ticket.key);
+        let Some(body) = self.invocation.aws.store.range(&bucket, key, 0, read_limit).await? else {
+            return Ok(ticket.progress_without_response());
+        };
+
+        let body = Zeroizing::new(body);
+        let response = match parse_response(&body, ticket.operation) {
+            Ok(response) => response,
+            Err(why) => return Ok(ticket.failure(why, None)),
+        };
+        if let Some(fault) = response.fault {
+            return Ok(ticket.failure(fault, response.physical_id));
+        }
+
+        let has_data = !response.data.is_empty();
+        let mut data = Value::Object(response.data);
+        if response.no_echo && has_data {
+            // The model has no other place for `NoEcho`, so it becomes the field `cdkd:noEcho` of the data.
+            data[NO_ECHO] = json!(true);
+        }
+        Ok(Progress {
+            identifier: response.physical_id,
+            model: Some(data),
+            ..ticket.progress(Status::Success)
+        })
+    }
+
+    /// Deletes all versions of a response whose outcome is in the journal.
+    pub async fn forget_response(&self, key: &str) -> Result<()> {
+        let (bucket, key) = self.locate(key);
+        let keeps_current_version = false;
+        self.invocation.aws.store.purge(&bucket, key, keeps_current_version).await
+    }
+
+    /// Lists the keys of the responses of a run that still exist. `regions` are those of its stacks.
+    pub async fn responses(&self, run: &Run, regions: BTreeSet<&Region>) -> Result<Vec<String>> {
+        // The empty prefix stands for the runs bucket.
+        let mut region_prefixes = vec![String::new()];
+        for region in regions {
+            region_prefixes.extend(self.region_prefix(region).await?);
+        }
+
+        let mut keys = Vec::new();
+        for region_prefix in region_prefixes {
+            let prefix = format!("{region_prefix}{}", response_key(run, ""));
+            let (bucket, prefix) = self.locate(&prefix);
+            let listed = self.invocation.aws.store.list(&bucket, prefix).await?;
+            keys.extend(listed.iter().map(|object| format!("{region_prefix}{}", object.key)));
+        }
+        Ok(keys)
+    }
+
+    /// Sends an event to a handler, and does not wait for the response.
+    async fn invoke(&self, handler: &str, event: &Plaintext) -> Result<(), Failure> {
+        let arn = Arn::parse(handler);
+        let Some(region) = arn.and_then(|arn| arn.parsed_region()) else {
+            return Err(Failure::new(400, "HandlerNotAsked", format!("`{handler}` names no region")));
+        };
+
+        let config = clients::once(&self.invocation.aws.config, &region);
+        if arn.is_some_and(|arn| arn.service == "sns") {
+            let form = form_urlencoded::Serializer::new(String::new())
+                .append_pair("Action", "Publish")
+                .append_pair("Version", "2010-03-31")
+                .append_pair("TopicArn", handler)
+                .append_pair("Subject", "AWS CloudFormation custom resource request")
+                .append_pair("Message", event.reveal())
+                .finish();
+            return cdkd_http::form(&config, &region, "sns", form).await.map(drop);
+        }
+        let function: String = form_urlencoded::byte_serialize(handler.as_bytes()).collect();
+        let request = Request {
+            method: "POST",
+            endpoint: http::endpoint(&config, "lambda", &region),
+            path: format!("/2015-03-31/functions/{function}/invocations"),
+            headers: vec![("x-amz-invocation-type", "Event".to_owned())],
+            body: event.reveal().to_owned(),
+        };
+        http::send(&config, Some("lambda"), request, http::json_error).await.map(drop)
+    }
+}
+
+/// Where a request is sent, and how long the handler may take.
+struct HandlerSettings {
+    /// The ARN of a Lambda function or an SNS topic.
+    service_token: String,
+    timeout: Duration,
+}
+
+impl HandlerSettings {
+    fn from_properties(properties: &Value) -> Result<Self> {
+        let service_token = custom::service_token(properties)?.to_owned();
+        let timeout = Duration::from_secs(custom::timeout(properties)?);
+        Ok(Self { service_token, timeout })
+    }
+}
+
+/// Adds the fields of a custom resource request to `body`, which has the properties of the resource.
+fn add_request_fields(body: &mut Value, intent: &Intent, stack_id: &str, response_url: &str) {
+    let Some(body) = body.as_object_mut() else { return };
+    let (_, logical_id) = intent.address.parts();
+    body.insert("RequestType".to_owned(), json!(request_type(intent.operation)));
+    body.insert("ResponseURL".to_owned(), json!(response_url));
+    body.insert("StackId".to_owned(), json!(stack_id));
+    body.insert("RequestId".to_owned(), json!(request_id(&intent.client_token)));
+    body.insert("ResourceType".to_owned(), json!(intent.type_name));
+    body.insert("LogicalResourceId".to_owned(), json!(logical_id));
+
+    if let Some(Value::Object(properties)) = body.get("ResourceProperties")
+        && let Some(token) = properties.get("ServiceToken").cloned()
+    {
+        body.insert("ServiceToken".to_owned(), token);
+    }
+    if let Some(identifier) = &intent.identifier {
+        body.insert("PhysicalResourceId".to_owned(), json!(identifier));
+    }
 }
 
 /// The response of a handler.
@@ -143,219 +381,6 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
         ));
     }
     Ok(HandlerResponse { fault, physical_id: physical_id.map(Into::into), no_echo, data })
-}
-
-/// Sends requests to the handlers of custom resources, and reads their responses.
-pub struct Handlers<'a> {
-    invocation: &'a Invocation,
-}
-
-impl<'i> Handlers<'i> {
-    pub const fn new(invocation: &'i Invocation) -> Self {
-        Self { invocation }
-    }
-
-    /// Sends a call to the handler of a custom resource, unless the handler has answered it already. The call's
-    /// intent must be in the journal before. `stack_id` is the id of the stack that has the resource.
-    ///
-    /// If the handler cannot be invoked, that is the inner error, which concerns only this call. The outer error is a failure of
-    /// cdkd's own work, such as reading from S3.
-    pub async fn ask(
-        &self,
-        secrets: &SecretReader,
-        intent: &Intent,
-        run: &Run,
-        stack_id: &str,
-        region: &Region,
-    ) -> Result<ProviderResult<Progress>> {
-        let key =
-            self.region_prefix(region).await?.unwrap_or_default() + &response_key(run, &intent.client_token);
-        let request_body = Node::from_document(&intent.body)?;
-        let (bucket, object_key) = self.locate(&key);
-        let url =
-            response_url(&self.invocation.aws.store.client(&bucket).await?, &bucket, object_key).await?;
-
-        let (_, logical_id) = intent.address.parts();
-        // The `ServiceToken` and the timeout may come from secrets, which are revealed only inside the closure. So
-        // the closure overwrites `service_token_and_timeout` with both, and turns the body into the complete event.
-        let mut service_token_and_timeout =
-            Err(Error::new(Code::InternalError, "a custom resource request has no properties"));
-        let event = secrets.body(&request_body, &intent.versions, |body| {
-            let properties = &body["ResourceProperties"];
-            service_token_and_timeout = custom::service_token(properties)
-                .and_then(|token| Ok((token.to_owned(), custom::timeout(properties)?)));
-            let event_fields = json!({
-                "RequestType": request_type(intent.operation),
-                "ResponseURL": url,
-                "StackId": stack_id,
-                "RequestId": request_id(&intent.client_token),
-                "ResourceType": intent.type_name,
-                "LogicalResourceId": logical_id,
-            });
-            let (Some(body), Value::Object(event_fields)) = (body.as_object_mut(), event_fields) else {
-                return;
-            };
-            body.extend(event_fields);
-            if let Some(Value::Object(properties)) = body.get("ResourceProperties")
-                && let Some(token) = properties.get("ServiceToken").cloned()
-            {
-                body.insert("ServiceToken".to_owned(), token);
-            }
-            if let Some(identifier) = &intent.identifier {
-                body.insert("PhysicalResourceId".to_owned(), json!(identifier));
-            }
-        })?;
-
-        let (service_token, timeout_seconds) = match service_token_and_timeout {
-            Ok(token_and_timeout) => token_and_timeout,
-            Err(error) => return Ok(Err(not_asked(error))),
-        };
-        // The timeout starts with this request, because a run that has died may have stored the intent days ago.
-        let deadline = settings::now() + Duration::from_secs(timeout_seconds);
-        let ticket = Ticket { operation: intent.operation, deadline, key };
-
-        // The handler may have been asked before and may have answered since. Then it is not invoked a second
-        // time.
-        let progress_so_far = self.read_handler_response(&ticket).await?;
-        if progress_so_far.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
-            return Ok(progress_so_far);
-        }
-
-        let response = self.invoke(&service_token, &event).await;
-        Ok(match response {
-            Ok(()) => progress_so_far,
-            Err(failure) => {
-                Err(refused(&distinguish_missing_handler(failure), &format!("ask `{service_token}`")))
-            }
-        })
-    }
-
-    /// Returns the prefix `{region}/` for response keys, if the region has its own bucket for responses.
-    async fn region_prefix(&self, region: &Region) -> Result<Option<String>> {
-        let Some(name) = self.invocation.settings.responses_bucket(region) else { return Ok(None) };
-        Ok(Bucket::for_responses(self.invocation, &name, region)
-            .is_own()
-            .await?
-            .then(|| format!("{region}/")))
-    }
-
-    /// Returns the bucket of a response, and its key there.
-    fn locate<'k>(&self, key: &'k str) -> (String, &'k str) {
-        let in_other_region = if key.starts_with(RESPONSES_PREFIX) {
-            None
-        } else {
-            key.split_once('/').and_then(|(region, rest)| {
-                Some((self.invocation.settings.responses_bucket(&region.parse().ok()?)?, rest))
-            })
-        };
-        in_other_region.unwrap_or_else(|| (self.invocation.settings.runs_bucket.clone(), key))
-    }
-
-    /// Checks whether a handler has answered.
-    pub async fn handler_response(&self, request_token: &str) -> Result<ProviderResult<Progress>> {
-        let ticket = Ticket::parse(request_token).ok_or_else(|| {
-            Error::new(
-                Code::InvalidState,
-                format!("the saved progress of a custom resource is damaged: `{request_token}` does not say where its response is"),
-).hint("deploy again; if the error stays, report it as a bug of cdkd")
-        })?;
-        self.read_handler_response(&ticket).await
-    }
-
-    async fn read_handler_response(&self, ticket: &Ticket) -> Result<ProviderResult<Progress>> {
-        let progress_with = |status: Status, identifier: Option<PhysicalId>, model: Option<Value>| {
-            Ok(Progress { request_token: ticket.to_text(), status, identifier, model, retry_after: None })
-        };
-
-        // A failed create may have left a resource without reporting its id. cdkd then sends the delete with a made-up physical id.
-        let placeholder_id = || {
-            let token_start = ticket.client_token().get(..16).unwrap_or_default();
-            (ticket.operation == Operation::Create).then(|| PhysicalId::from(format!("cdkd-{token_start}")))
-        };
-        let failed = |code: &str, message: String| Status::Failed { code: code.to_owned(), message };
-
-        // One byte more than allowed is enough to see that a response is too long.
-        let read_limit = MAX_RESPONSE_BYTES as u64 + 1;
-        let (bucket, key) = self.locate(&ticket.key);
-        let Some(body) = self.invocation.aws.store.range(&bucket, key, 0, read_limit).await? else {
-            let status = custom::status_without_response(ticket.deadline, settings::now());
-            let identifier = if status == Status::InProgress { None } else { placeholder_id() };
-            return Ok(progress_with(status, identifier, None));
-        };
-
-        let body = Zeroizing::new(body);
-        let response = match parse_response(&body, ticket.operation) {
-            Ok(response) => response,
-            Err(why) => return Ok(progress_with(failed("HandlerFailed", why), placeholder_id(), None)),
-        };
-        if let Some(fault) = response.fault {
-            return Ok(progress_with(
-                failed("HandlerFailed", fault),
-                response.physical_id.or_else(placeholder_id),
-                None,
-            ));
-        }
-
-        let mut data = Value::Object(response.data);
-        if response.no_echo && data.as_object().is_some_and(|data| !data.is_empty()) {
-            // The model has no other place for `NoEcho`, so it becomes the field `cdkd:noEcho` of the data.
-            data[NO_ECHO] = json!(true);
-        }
-        Ok(progress_with(Status::Success, response.physical_id, Some(data)))
-    }
-
-    /// Deletes all versions of a response whose outcome is in the journal.
-    pub async fn forget_response(&self, key: &str) -> Result<()> {
-        let (bucket, key) = self.locate(key);
-        // The `false` makes `purge` remove the current version too.
-        self.invocation.aws.store.purge(&bucket, key, false).await
-    }
-
-    /// Lists the keys of the responses of a run that still exist. `regions` are those of its stacks.
-    pub async fn responses(&self, run: &Run, regions: BTreeSet<&Region>) -> Result<Vec<String>> {
-        // The empty prefix stands for the runs bucket.
-        let mut region_prefixes = vec![String::new()];
-        let mut keys = Vec::new();
-        for region in regions {
-            region_prefixes.extend(self.region_prefix(region).await?);
-        }
-        for region_prefix in region_prefixes {
-            let prefix = format!("{region_prefix}{}", response_key(run, ""));
-            let (bucket, prefix) = self.locate(&prefix);
-            let listed = self.invocation.aws.store.list(&bucket, prefix).await?;
-            keys.extend(listed.iter().map(|object| format!("{region_prefix}{}", object.key)));
-        }
-        Ok(keys)
-    }
-
-    /// Sends an event to a handler, and does not wait for the response.
-    async fn invoke(&self, handler: &str, event: &Plaintext) -> Result<(), Failure> {
-        let arn = Arn::parse(handler);
-        let Some(region) = arn.and_then(|arn| arn.parsed_region()) else {
-            return Err(Failure::new(400, "HandlerNotAsked", format!("`{handler}` names no region")));
-        };
-
-        let config = clients::once(&self.invocation.aws.config, &region);
-        if arn.is_some_and(|arn| arn.service == "sns") {
-            let form = form_urlencoded::Serializer::new(String::new())
-                .append_pair("Action", "Publish")
-                .append_pair("Version", "2010-03-31")
-                .append_pair("TopicArn", handler)
-                .append_pair("Subject", "AWS CloudFormation custom resource request")
-                .append_pair("Message", event.reveal())
-                .finish();
-            return cdkd_http::form(&config, &region, "sns", form).await.map(drop);
-        }
-        let function: String = form_urlencoded::byte_serialize(handler.as_bytes()).collect();
-        let request = Request {
-            method: "POST",
-            endpoint: http::endpoint(&config, "lambda", &region),
-            path: format!("/2015-03-31/functions/{function}/invocations"),
-            headers: vec![("x-amz-invocation-type", "Event".to_owned())],
-            body: event.reveal().to_owned(),
-        };
-        http::send(&config, Some("lambda"), request, http::json_error).await.map(drop)
-    }
 }
 
 /// Returns a URL to which a handler can send its response without credentials. It is valid for the longest time

@@ -63,9 +63,10 @@ impl ServiceApis {
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Progress>> {
         // Only a volume has an `end` request. Its delete is followed through its snapshot, whose id is not known here.
-        let request =
-            if end(type_name, identifier).is_none() { poll_request(type_name, identifier, "") } else { None };
-        let Some(request) = request else { return Ok(None) };
+        if end(type_name, identifier).is_some() {
+            return Ok(None);
+        }
+        let Some(request) = poll_request(type_name, identifier, "") else { return Ok(None) };
         let description = self
             .ask_or_refusal(&request, region, &format!("describe a resource of type {type_name}"))
             .await?;
@@ -85,20 +86,13 @@ impl ServiceApis {
         let began = Timestamp::from_millis(began_millis.parse().unwrap_or_default());
 
         let doing = format!("delete a resource of type {type_name}");
-        let failed = |message: String| Status::Failed { code: "GeneralServiceException".to_owned(), message };
         let delete_state = match poll_request(type_name, identifier, snapshot_id) {
             Some(request) => state(type_name, &self.ask_or_refusal(&request, region, &doing).await?),
             None => State::Done,
         };
 
         let status = match delete_state {
-            State::Done => match end(type_name, identifier) {
-                Some(request) => match self.ask_or_refusal(&request, region, &doing).await? {
-                    Err(refusal) if !is_missing(&refusal.code) => failed(refusal.message),
-                    _ => Status::Success,
-                },
-                None => Status::Success,
-            },
+            State::Done => self.finish_delete(region, type_name, identifier, &doing).await?,
             State::Other(state) if settings::now().since(began) > DELETE_START_TIMEOUT => failed(format!(
                 "AWS accepted the delete request, but the resource was not deleted; its status is \
                  `{state}`. Look at the resource in the AWS console to find out why"
@@ -107,6 +101,21 @@ impl ServiceApis {
         };
         let progress = in_progress(&type_name.into(), snapshot_id, &identifier.into());
         Ok(Progress { request_token: request_token.to_owned(), status, ..progress })
+    }
+
+    /// Sends the last request of a delete, if its type needs one.
+    async fn finish_delete(
+        &self,
+        region: &Region,
+        type_name: &str,
+        identifier: &str,
+        doing: &str,
+    ) -> ProviderResult<Status> {
+        let Some(request) = end(type_name, identifier) else { return Ok(Status::Success) };
+        match self.ask_or_refusal(&request, region, doing).await? {
+            Err(refusal) if !is_missing(&refusal.code) => Ok(failed(refusal.message)),
+            _ => Ok(Status::Success),
+        }
     }
 
     /// Sends a request. The outer error is a transient failure, and the inner error is a refusal by the service.
@@ -122,6 +131,10 @@ impl ServiceApis {
             Err(Failure { code, message, .. }) => Ok(Err(Refusal { code, message })),
         }
     }
+}
+
+fn failed(message: String) -> Status {
+    Status::Failed { code: "GeneralServiceException".to_owned(), message }
 }
 
 /// Returns the progress of a running delete. `snapshot_id` is the id that EC2 gave the snapshot, or empty.

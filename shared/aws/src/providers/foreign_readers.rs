@@ -95,12 +95,9 @@ impl CloudFormation {
             }
         };
 
-        let is_searched = |stack: &&Stack| {
-            let is_ignored = ignored_stack_ids.iter().any(|id| stack.stack_id() == Some(id));
-            !is_ignored && stack.stack_status().is_none_or(|status| !EMPTY_STATUSES.contains(status))
-        };
-        let template_searches = stacks.iter().filter(is_searched).map(|stack| async move {
-            self.reads_of(client, region, stack).await.map_err(|why| {
+        let searched_stacks = stacks.iter().filter(|stack| needs_search(stack, ignored_stack_ids));
+        let template_searches = searched_stacks.map(|stack| async move {
+            self.outputs_read_by(client, region, stack).await.map_err(|why| {
                 let name = stack.stack_name().unwrap_or_default();
                 format!("cdkd could not check the template of {name} ({region}) ({why})")
             })
@@ -117,7 +114,7 @@ impl CloudFormation {
     }
 
     /// Returns the outputs that one stack reads, or the reason for a gap.
-    async fn reads_of(
+    async fn outputs_read_by(
         &self,
         client: &Client,
         region: &Region,
@@ -146,13 +143,21 @@ impl CloudFormation {
     }
 }
 
+fn needs_search(stack: &Stack, ignored_stack_ids: &[String]) -> bool {
+    let is_ignored = ignored_stack_ids.iter().any(|id| stack.stack_id() == Some(id));
+    let is_empty = stack.stack_status().is_some_and(|status| EMPTY_STATUSES.contains(status));
+    !is_ignored && !is_empty
+}
+
 fn search_with_gap(reason: String) -> ReaderSearch {
     ReaderSearch { reads: Vec::new(), gaps: vec![reason] }
 }
 
 /// Returns the name and the value of a parameter, unless CloudFormation hides the value.
 fn visible_parameter(parameter: &Parameter) -> Option<(String, String)> {
-    let value =
-        parameter.resolved_value().or(parameter.parameter_value()).filter(|value| *value != HIDDEN)?;
+    let value = parameter.resolved_value().or(parameter.parameter_value())?;
+    if value == HIDDEN {
+        return None;
+    }
     Some((parameter.parameter_key()?.to_owned(), value.to_owned()))
 }

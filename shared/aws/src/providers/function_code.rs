@@ -15,9 +15,9 @@ use sha2::{Digest as _, Sha256};
 use crate::{Aws, clients, settings};
 
 /// How many bytes of an asset are in memory at a time. Many assets are read at once.
-const CHUNK: u64 = 4 << 20;
+const CHUNK_BYTES: u64 = 4 << 20;
 
-/// The functions of one region.
+/// Reads the Lambda functions of one region.
 pub struct FunctionCode<'a> {
     pub aws: &'a Aws,
     pub region: &'a Region,
@@ -58,14 +58,15 @@ impl FunctionCode<'_> {
         let mut hash = Sha256::new();
         let mut offset = 0;
         while settings::now() < until {
-            let Some(bytes) = self.aws.store.range(bucket, key, offset, CHUNK).await? else {
+            let Some(bytes) = self.aws.store.range(bucket, key, offset, CHUNK_BYTES).await? else {
                 return Ok(AssetHash::Missing);
             };
             hash.update(&bytes);
-            if (bytes.len() as u64) < CHUNK {
+            let is_last_chunk = (bytes.len() as u64) < CHUNK_BYTES;
+            if is_last_chunk {
                 return Ok(AssetHash::Known(hash.into()));
             }
-            offset += CHUNK;
+            offset += CHUNK_BYTES;
         }
         Ok(AssetHash::OutOfTime)
     }

@@ -20,9 +20,9 @@ use crate::providers::service_apis::ServiceApis;
 use crate::{Aws, Invocation, settings, system};
 
 /// How often a resource is read again while AWS throttles the requests.
-const TRIES: u32 = 8;
+const MAX_RETRIES: u32 = 8;
 
-/// The resources of one region.
+/// Reads the resources of one region.
 pub struct LiveResources<'a> {
     pub cloud: &'a CloudControl,
     /// The APIs of services whose resources Cloud Control does not support.
@@ -59,18 +59,18 @@ impl LiveResources<'_> {
     ) -> Result<Option<Value>> {
         // All reads of a region share one rate, so the region takes the place of the service in `rates`.
         let region = self.region.as_str();
-        let mut tries = 0;
+        let mut retries = 0;
         loop {
             rates.wait_for_turn(region, invocation.time_left(Duration::ZERO)).await;
             let sent = settings::now();
             let response = self.read(&resource.type_name, &resource.identifier, schedule).await;
             let throttled = response.as_ref().is_err_and(|refused| refused.throttled);
             rates.note(region, sent, throttled);
-            if !throttled || tries == TRIES {
+            if !throttled || retries == MAX_RETRIES {
                 return response.map_err(|refused| refused.error);
             }
-            system::sleep(settings::jitter(backoff(tries))).await;
-            tries += 1;
+            system::sleep(settings::jitter(backoff(retries))).await;
+            retries += 1;
         }
     }
 }

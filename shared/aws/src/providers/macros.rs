@@ -116,46 +116,50 @@ impl MacroRunner<'_> {
     /// Expands a template through an empty stack, and caches the result. Returns the cached result if the same
     /// expansion has run under this `label` before, so another label forces a new run.
     async fn expand_once(&self, label: &str, expansion: &Expansion) -> Result<Vec<u8>> {
-        let Self { invocation, run, key, form, margin } = *self;
-        let file = match form {
+        let file = match self.form {
             Form::Deployable => "expanded.json",
             Form::Processed => "processed.json",
         };
-        let object_key = format!("runs/~{}/{}/{}/{file}", expansion.digest(label), key.stack, key.region);
-        let expand_in_empty_stack = async {
-            let name_digest =
-                Digest::compute(format!("{} {object_key}", run.execution).as_bytes()).to_string();
-            // The capital letter shows whether a macro has changed the case of the name.
-            let stack = EmptyStack {
-                invocation,
-                region: key.region.clone(),
-                name: format!("{STACK_PREFIX}X{name_digest:.32}"),
-            };
-            let template_key = run.stack_document(key, &format!("templates/{}.json", stack.name));
+        let cache_key =
+            format!("runs/~{}/{}/{}/{file}", expansion.digest(label), self.key.stack, self.key.region);
+        let expand_anew = Box::pin(self.expand_in_empty_stack(expansion, &cache_key));
+        templates::cached_or_fetch(self.invocation, &cache_key, expand_anew).await
+    }
 
-            invocation.runs.write_text(&stack.marker_key(), run.execution.clone()).await?;
-            let processed = stack.process_template(expansion, &template_key, margin).await;
-            // After a retryable error, the next invocation continues with the same stack.
-            if !processed.as_ref().is_err_and(|error| error.kind() == cdkd_core::Kind::Retryable)
-                && let Err(error) = stack.delete().await
-            {
-                tracing::warn!(
-                    error = error.message(),
-                    "the empty CloudFormation stack that ran the macros could not be deleted; \
-                    cdkd deletes it later"
-                );
-            }
-
-            let (template, stack_id) = processed?;
-            match form {
-                Form::Deployable => expansion.finish(&template, &stack.name, &stack_id),
-                Form::Processed => Ok(template
-                    .replace(&stack_id, STACK_PREFIX)
-                    .replace(&stack.name, STACK_PREFIX)
-                    .into_bytes()),
-            }
+    /// Lets CloudFormation expand a template in an empty stack, and deletes that stack again.
+    async fn expand_in_empty_stack(&self, expansion: &Expansion, cache_key: &str) -> Result<Vec<u8>> {
+        let Self { invocation, run, key, form, margin } = *self;
+        let name_digest = Digest::compute(format!("{} {cache_key}", run.execution).as_bytes()).to_string();
+        // The capital letter shows whether a macro has changed the case of the name.
+        let stack = EmptyStack {
+            invocation,
+            region: key.region.clone(),
+            name: format!("{STACK_PREFIX}X{name_digest:.32}"),
         };
-        templates::once(invocation, &object_key, Box::pin(expand_in_empty_stack)).await
+        let template_key = run.stack_document(key, &format!("templates/{}.json", stack.name));
+
+        invocation.runs.write_text(&stack.marker_key(), run.execution.clone()).await?;
+        let processed = stack.process_template(expansion, &template_key, margin).await;
+
+        // After a retryable error, the next invocation continues with the same stack.
+        let will_be_retried =
+            processed.as_ref().is_err_and(|error| error.kind() == cdkd_core::Kind::Retryable);
+        if !will_be_retried && let Err(error) = stack.delete().await {
+            tracing::warn!(
+                error = error.message(),
+                "the empty CloudFormation stack that ran the macros could not be deleted; \
+                cdkd deletes it later"
+            );
+        }
+
+        let ProcessedTemplate { text, stack_id } = processed?;
+        match form {
+            Form::Deployable => expansion.finish(&text, &stack.name, &stack_id),
+            Form::Processed => {
+                let normalized = text.replace(&stack_id, STACK_PREFIX).replace(&stack.name, STACK_PREFIX);
+                Ok(normalized.into_bytes())
+            }
+        }
     }
 }
 
@@ -164,25 +168,31 @@ impl MacroRunner<'_> {
 /// # Errors
 /// Fails if S3 or CloudFormation does.
 pub async fn sweep(invocation: &Invocation) -> Result<()> {
+    let runs_bucket = &invocation.settings.runs_bucket;
     let mut errors = Vec::new();
-    for marker in invocation.aws.store.list(&invocation.settings.runs_bucket, MARKERS_FOLDER).await? {
-        let Some((region, name)) =
-            marker.key.strip_prefix(MARKERS_FOLDER).and_then(|rest| rest.split_once('/'))
-        else {
-            continue;
-        };
-        let Some(object) = invocation.aws.store.get(&invocation.settings.runs_bucket, &marker.key).await?
-        else {
+    for marker in invocation.aws.store.list(runs_bucket, MARKERS_FOLDER).await? {
+        let Some(region_and_name) = marker.key.strip_prefix(MARKERS_FOLDER) else { continue };
+        let Some((region, name)) = region_and_name.split_once('/') else { continue };
+        let Some(object) = invocation.aws.store.get(runs_bucket, &marker.key).await? else {
             continue;
         };
 
         let execution = String::from_utf8_lossy(&object.body);
         if name.starts_with(STACK_PREFIX) && invocation.aws.executions.ended(&execution).await?.is_some() {
             let stack = EmptyStack { invocation, region: region.parse()?, name: name.to_owned() };
-            errors.extend(stack.delete().await.err());
+            if let Err(error) = stack.delete().await {
+                errors.push(error);
+            }
         }
     }
     Error::first(errors)
+}
+
+/// A template as CloudFormation returns it after the macros have run.
+struct ProcessedTemplate {
+    text: String,
+    /// The id of the empty stack, which the macros may have copied into the text.
+    stack_id: String,
 }
 
 /// The CloudFormation stack that exists only to hold the change set.
@@ -209,13 +219,13 @@ impl EmptyStack<'_> {
         self.invocation.aws.own_service_apis().ask(&request, &self.region).await
     }
 
-    /// Returns the processed template and the id of this stack. A long template is passed through the runs bucket, at `template_key`.
+    /// Runs the macros by creating a change set. A long template is passed through the runs bucket, at `template_key`.
     async fn process_template(
         &self,
         expansion: &Expansion,
         template_key: &str,
         margin: Duration,
-    ) -> Result<(String, String)> {
+    ) -> Result<ProcessedTemplate> {
         let into_macro_error = |failure: Failure| match failure.code.as_str() {
             "ValidationError" => invalid_template_error(expansion, &failure.message),
             _ => failure.into_error(&format!("run the macros of stack `{}`", expansion.stack)),
@@ -224,11 +234,13 @@ impl EmptyStack<'_> {
         let settings = StackSettings { parameters: parameters.collect(), ..StackSettings::default() };
         let template = self.invocation.runs.template_source(template_key, &expansion.template).await?;
 
-        match self.driver().create_change_set("expand", ChangeSetKind::Expansion, template, &settings).await {
-            Err(failure) if !failure.code.starts_with("AlreadyExists") => {
-                return Err(into_macro_error(failure));
-            }
-            _ => {}
+        let created =
+            self.driver().create_change_set("expand", ChangeSetKind::Expansion, template, &settings).await;
+        // An earlier invocation may have created the change set already.
+        if let Err(failure) = created
+            && !failure.code.starts_with("AlreadyExists")
+        {
+            return Err(into_macro_error(failure));
         }
 
         let has_time = || !self.invocation.time_left(margin).is_zero();
@@ -250,7 +262,9 @@ impl EmptyStack<'_> {
         let input = json!({ "ChangeSetName": "expand", "TemplateStage": "Processed" });
         let response = self.ask("GetTemplate", input).await.map_err(into_macro_error)?;
         match (response["TemplateBody"].as_str(), change_set["StackId"].as_str()) {
-            (Some(processed), Some(id)) => Ok((processed.to_owned(), id.to_owned())),
+            (Some(text), Some(id)) => {
+                Ok(ProcessedTemplate { text: text.to_owned(), stack_id: id.to_owned() })
+            }
             _ => Err(into_macro_error(Failure::unreadable())),
         }
     }

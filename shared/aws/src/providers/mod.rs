@@ -1,6 +1,6 @@
 //! The requests that create, read, update and delete the resources of stacks.
 //!
-//! A *provider* is one way to do that, and the core chooses it for each resource: [`cloud_control`] for most types, [`service_apis`]
+//! A *provider* is one way to do that, and `cdkd_core` chooses it for each resource: [`cloud_control`] for most types, [`service_apis`]
 //! for direct calls to a service, [`custom`] for custom resources, and [`single_resource_stacks`] for types that only CloudFormation
 //! supports. [`adoption`] takes over whole stacks from CloudFormation.
 

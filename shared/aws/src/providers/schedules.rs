@@ -52,12 +52,7 @@ impl Schedule {
         method: &'static str,
         body: Option<&Value>,
     ) -> Result<http::ServiceResponse, Failure> {
-        let region = config.region().map(ToString::to_string).unwrap_or_default();
-        let url_suffix =
-            region.parse::<Region>().map_or("amazonaws.com", |region| region.partition().url_suffix);
-        let configured_endpoint = config.endpoint_url();
-        let endpoint = configured_endpoint
-            .map_or_else(|| format!("https://scheduler.{region}.{url_suffix}"), str::to_owned);
+        let endpoint = scheduler_endpoint(config);
 
         // The names of schedules and groups consist of characters that need no encoding.
         let path = format!("/schedules/{}", self.name);
@@ -117,15 +112,25 @@ impl ServiceApis {
 
         match update.await {
             Ok(_) => Ok(schedule.successful_progress(Some(model.clone()))),
-            Err(failure) => {
-                Err(refused(&with_handler_code(failure), &format!("update the schedule `{}`", schedule.name)))
-            }
+            Err(failure) => Err(refused(
+                &with_cloud_control_code(failure),
+                &format!("update the schedule `{}`", schedule.name),
+            )),
         }
     }
 }
 
+fn scheduler_endpoint(config: &SdkConfig) -> String {
+    if let Some(configured_endpoint) = config.endpoint_url() {
+        return configured_endpoint.to_owned();
+    }
+    let region = config.region().map(ToString::to_string).unwrap_or_default();
+    let url_suffix = region.parse::<Region>().map_or("amazonaws.com", |region| region.partition().url_suffix);
+    format!("https://scheduler.{region}.{url_suffix}")
+}
+
 /// Replaces the service's error code with the equivalent code of Cloud Control, because retries are decided by those codes.
-fn with_handler_code(mut failure: Failure) -> Failure {
+fn with_cloud_control_code(mut failure: Failure) -> Failure {
     if is_missing(&failure) {
         "NotFound".clone_into(&mut failure.code);
     } else if !failure.unknown() && !failure.throttled() {

@@ -14,7 +14,11 @@ impl CloudControl {
     /// Returns the real identifier for a recorded one. The result must never be stored or shown.
     ///
     /// Fails with `ResourceNotFoundException` if no resource has the digest.
-    pub(super) async fn revealed(&self, type_name: &str, identifier: &str) -> ProviderResult<String> {
+    pub(super) async fn reveal_identifier(
+        &self,
+        type_name: &str,
+        identifier: &str,
+    ) -> ProviderResult<String> {
         let Some(wanted) = SecretIdentifier::parse(type_name, identifier) else {
             return Ok(identifier.to_owned());
         };
@@ -23,6 +27,7 @@ impl CloudControl {
         }
 
         let doing = format!("look for `{identifier}` of type {type_name}");
+        // Cloud Control lists these types only by their parent, such as the API of an API key.
         let (property, parent) = wanted.parent;
         let list = self.retrying.list_resources().type_name(type_name).set_role_arn(self.role.clone());
         let mut pages = list.resource_model(json!({ property: parent }).to_string()).into_paginator().send();
@@ -34,9 +39,8 @@ impl CloudControl {
             let identifiers =
                 page.resource_descriptions().iter().filter_map(|description| description.identifier());
             let mut candidates = identifiers.filter_map(|listed| SecretIdentifier::parse(type_name, listed));
-            if let Some(plain) =
-                candidates.find(|candidate| candidate.is(wanted)).and_then(SecretIdentifier::plain)
-            {
+            let Some(found) = candidates.find(|candidate| candidate.is(wanted)) else { continue };
+            if let Some(plain) = found.plain() {
                 return Ok(plain);
             }
         }
@@ -46,8 +50,10 @@ impl CloudControl {
 
 /// Returns a text without the credential of an identifier.
 pub(super) fn concealed_in(text: &str, type_name: &str, identifier: &str) -> String {
-    SecretIdentifier::parse(type_name, identifier)
-        .map_or_else(|| text.to_owned(), |secret| secret.conceal(text))
+    match SecretIdentifier::parse(type_name, identifier) {
+        Some(secret) => secret.conceal(text),
+        None => text.to_owned(),
+    }
 }
 
 /// Converts a failed request for a resource into an error that does not contain the credential of its identifier.
@@ -59,8 +65,6 @@ pub(super) fn refused_for(
     identifier: &str,
 ) -> Box<Refused> {
     failure.message = concealed_in(&failure.message, type_name, identifier);
-    refused(
-        &failure,
-        &concealed_in(&format!("{verb} `{identifier}` of type {type_name}"), type_name, identifier),
-    )
+    let doing = format!("{verb} `{identifier}` of type {type_name}");
+    refused(&failure, &concealed_in(&doing, type_name, identifier))
 }

@@ -30,7 +30,7 @@ use cdkd_http as http;
 use cdkd_http::stacks::StackDriver;
 use cdkd_http::validation::FailedOperation;
 use cdkd_http::{Request, xml};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::clients::failure::Failure;
@@ -75,7 +75,9 @@ impl ServiceApis {
         function_config: &SdkConfig,
         role: &RoleArn,
     ) -> cdkd_core::Result<Rc<Self>> {
-        match (AssumedRole { config: function_config.clone(), role: role.to_string() }).assume().await {
+        // Assuming the role once shows whether it trusts this function.
+        let stack_role = AssumedRole { config: function_config.clone(), role: role.to_string() };
+        match stack_role.assume().await {
             Ok(_) => Ok(Self::new(function_config, role.to_string())),
             Err(failure) if failure.code == "AccessDenied" => Ok(Rc::new(Self {
                 config: self.config.clone(),
@@ -116,9 +118,8 @@ impl ServiceApis {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Value>> {
-        let progress = self
-            .send_requests(&reading(account, region, type_name, identifier, &Value::Null), next_to_find)
-            .await?;
+        let task = reading(account, region, type_name, identifier, &Value::Null);
+        let progress = self.send_requests(&task, next_to_find).await?;
         Ok(progress.model.filter(|model| !model.is_null()))
     }
 
@@ -131,12 +132,8 @@ impl ServiceApis {
         desired: &Value,
     ) -> ProviderResult<Option<PhysicalId>> {
         let region = region_of_existence_check(type_name, desired).unwrap_or_else(|| region.clone());
-        let progress = self
-            .send_requests(
-                &reading(account, &region, type_name, PhysicalId::unknown(), desired),
-                next_of_existence_check,
-            )
-            .await?;
+        let task = reading(account, &region, type_name, PhysicalId::unknown(), desired);
+        let progress = self.send_requests(&task, next_of_existence_check).await?;
         Ok(progress.identifier.filter(|identifier| !identifier.is_empty()))
     }
 
@@ -146,32 +143,40 @@ impl ServiceApis {
         task: &Task<'_>,
         choose_next: fn(&Task<'_>, &[ServiceResult]) -> Next,
     ) -> ProviderResult<Progress> {
-        // A refusal by the service is `Ok(Err(_))`, which `choose_next` gets to see. An unknown outcome is `Err`, and ends
-        // the task.
         let send_one = async |request: &ServiceRequest, waits_first: bool| {
             if waits_first {
                 system::sleep(WAIT_FOR_NEW_RESOURCE).await;
             }
 
-            let mut response = self.ask(request, task.region).await;
-            // Only reads need a result. A change that is refused after a lost response may have taken effect, so its outcome is unknown.
-            if !http::needs_result(request.action) {
-                response = response.map_err(Failure::for_change);
-            }
-
-            match response {
-                Ok(output) => Ok(Ok(output)),
-                // Each service has its own code for throttling, so it is normalized.
-                Err(failure) if failure.throttled() => {
-                    Ok(Err(Refusal { code: "Throttling".to_owned(), message: failure.message }))
-                }
-                Err(failure) if failure.unknown() => {
-                    Err(refused(&failure, &format!("{} `{}`", task.operation.name(), task.type_name)))
-                }
-                Err(Failure { code, message, .. }) => Ok(Err(Refusal { code, message })),
-            }
+            self.send_for_task(task, request).await
         };
         call_service(task, choose_next, send_one, settings::now).await
+    }
+
+    /// Sends one request of a task. The inner error is a refusal by the service, to which the task can react. The outer error is an
+    /// unknown outcome, which ends the task.
+    async fn send_for_task(
+        &self,
+        task: &Task<'_>,
+        request: &ServiceRequest,
+    ) -> ProviderResult<ServiceResult> {
+        let mut response = self.ask(request, task.region).await;
+        // Only reads need a result. A change that is refused after a lost response may have taken effect, so its outcome is unknown.
+        if !http::needs_result(request.action) {
+            response = response.map_err(Failure::for_change);
+        }
+
+        match response {
+            Ok(output) => Ok(Ok(output)),
+            // Each service has its own code for throttling, so it is normalized.
+            Err(failure) if failure.throttled() => {
+                Ok(Err(Refusal { code: "Throttling".to_owned(), message: failure.message }))
+            }
+            Err(failure) if failure.unknown() => {
+                Err(refused(&failure, &format!("{} `{}`", task.operation.name(), task.type_name)))
+            }
+            Err(Failure { code, message, .. }) => Ok(Err(Refusal { code, message })),
+        }
     }
 
     /// Adds the findings of CloudFormation's template validation to `reason`. See [`http::validation::explain`].
@@ -195,16 +200,7 @@ impl ServiceApis {
             let config = &self.config;
             match request.service {
                 Service::ApiGateway | Service::ApiGatewayV2 => {
-                    let config = config_for(request, config, region);
-                    let response = api_gateway::send(&config, region, request);
-                    // Every new route of an API needs the same listing, and API Gateway allows only five of them in two seconds.
-                    if http::needs_result(request.action) {
-                        self.listings
-                            .read(format!("{region} {} {}", request.action, request.input), response)
-                            .await
-                    } else {
-                        response.await
-                    }
+                    self.send_to_api_gateway(region, request).await
                 }
                 Service::CloudFormation => {
                     send_query(config, region, "cloudformation", "2010-05-15", request).await
@@ -248,6 +244,18 @@ impl ServiceApis {
                 }
             }
         })
+    }
+
+    async fn send_to_api_gateway(&self, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
+        let config = config_for(request, &self.config, region);
+        let response = api_gateway::send(&config, region, request);
+        let is_read = http::needs_result(request.action);
+        if !is_read {
+            return response.await;
+        }
+        // Every new route of an API needs the same listing, and API Gateway allows only five of them in two seconds.
+        let key = format!("{region} {} {}", request.action, request.input);
+        self.listings.read(key, response).await
     }
 }
 
@@ -402,21 +410,34 @@ fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, service: Service,
         }
         Value::String(text) => drop(form.append_pair(name, text)),
         Value::Null => {}
-        other => drop(form.append_pair(name, &other.to_string())),
+        number_or_bool => drop(form.append_pair(name, &number_or_bool.to_string())),
     }
 }
 
-/// Sends a request about a function, with the protocol REST-JSON. Only a few fields are passed on, because the response also has
-/// the environment variables, which may be secrets.
-///
-/// The result has the same fields for every action. Two are cdkd's own, and serve to diagnose a failed custom resource: `Secrets` has
-/// the ARNs of secrets and SSM parameters in the environment, and `OnEventFunction` is the handler behind CDK's provider framework.
+/// Sends a request about a function, with the protocol REST-JSON.
 async fn send_to_lambda(
     config: &SdkConfig,
     region: &Region,
     request: &ServiceRequest,
 ) -> Result<Value, Failure> {
     let mut input = request.input.as_object().cloned().unwrap_or_default();
+    let (method, path) = route_of_lambda(request.action, &mut input)?;
+
+    let config = config_for(request, config, region);
+    let http_request = Request {
+        method,
+        endpoint: http::endpoint(&config, "lambda", region),
+        path,
+        headers: vec![("content-type", "application/json".to_owned())],
+        body: if matches!(method, "POST" | "PUT") { Value::Object(input).to_string() } else { String::new() },
+    };
+    let response = http::send(&config, Some("lambda"), http_request, http::json_error).await?;
+    let response = if method == "DELETE" { Value::Null } else { response.json()? };
+    Ok(safe_lambda_fields(&response))
+}
+
+/// Returns the HTTP method and the path of an action on a function. Removes the parameters that are part of the path from `input`.
+fn route_of_lambda(action: &str, input: &mut Map<String, Value>) -> Result<(&'static str, String), Failure> {
     // Removes a parameter from the body, and returns it encoded for the URL. A parameter that is absent gives an empty text.
     let mut take_encoded = |name: &str| -> String {
         let value = input.shift_remove(name).unwrap_or_default();
@@ -424,40 +445,35 @@ async fn send_to_lambda(
     };
 
     // Only a create has the name of its function in the body.
-    let function_path = if request.action == "CreateFunction" {
-        String::new()
-    } else {
-        format!("/{}", take_encoded("FunctionName"))
+    let function_path =
+        if action == "CreateFunction" { String::new() } else { format!("/{}", take_encoded("FunctionName")) };
+    let marker = take_encoded("Marker");
+    let version = take_encoded("Qualifier");
+    let (method, path_suffix) = match action {
+        "AddPermission" => ("POST", "/policy".to_owned()),
+        "CreateFunction" => ("POST", String::new()),
+        "DeleteFunction" if !version.is_empty() => ("DELETE", format!("?Qualifier={version}")),
+        "GetFunction" => ("GET", String::new()),
+        "ListVersionsByFunction" if marker.is_empty() => ("GET", "/versions".to_owned()),
+        "ListVersionsByFunction" => ("GET", format!("/versions?Marker={marker}")),
+        "PublishVersion" => ("POST", "/versions".to_owned()),
+        "RemovePermission" => ("DELETE", format!("/policy/{}", take_encoded("StatementId"))),
+        "UpdateAlias" => ("PUT", format!("/aliases/{}", take_encoded("Name"))),
+        "UpdateFunctionCode" => ("PUT", "/code".to_owned()),
+        "UpdateFunctionConfiguration" => ("PUT", "/configuration".to_owned()),
+        _ => return Err(unknown_action(action, "Lambda")),
     };
-    let (method, path_suffix) = match (request.action, take_encoded("Marker"), take_encoded("Qualifier")) {
-        ("AddPermission", ..) => ("POST", "/policy".to_owned()),
-        ("CreateFunction", ..) => ("POST", String::new()),
-        ("DeleteFunction", _, version) if !version.is_empty() => ("DELETE", format!("?Qualifier={version}")),
-        ("GetFunction", ..) => ("GET", String::new()),
-        ("ListVersionsByFunction", marker, _) if marker.is_empty() => ("GET", "/versions".to_owned()),
-        ("ListVersionsByFunction", marker, _) => ("GET", format!("/versions?Marker={marker}")),
-        ("PublishVersion", ..) => ("POST", "/versions".to_owned()),
-        ("RemovePermission", ..) => ("DELETE", format!("/policy/{}", take_encoded("StatementId"))),
-        ("UpdateAlias", ..) => ("PUT", format!("/aliases/{}", take_encoded("Name"))),
-        ("UpdateFunctionCode", ..) => ("PUT", "/code".to_owned()),
-        ("UpdateFunctionConfiguration", ..) => ("PUT", "/configuration".to_owned()),
-        (other, ..) => return Err(unknown_action(other, "Lambda")),
-    };
+    Ok((method, format!("/2015-03-31/functions{function_path}{path_suffix}")))
+}
 
-    let config = config_for(request, config, region);
-    let http_request = Request {
-        method,
-        endpoint: http::endpoint(&config, "lambda", region),
-        path: format!("/2015-03-31/functions{function_path}{path_suffix}"),
-        headers: vec![("content-type", "application/json".to_owned())],
-        body: if matches!(method, "POST" | "PUT") { Value::Object(input).to_string() } else { String::new() },
-    };
-    let response = http::send(&config, Some("lambda"), http_request, http::json_error).await?;
-    let response = if method == "DELETE" { Value::Null } else { response.json()? };
-
+/// Returns the few fields of a response of Lambda that cdkd needs. The response also has the environment variables, which may be secrets.
+///
+/// The result has the same fields for every action. Two are cdkd's own, and serve to diagnose a failed custom resource: `Secrets` has
+/// the ARNs of secrets and SSM parameters in the environment, and `OnEventFunction` is the handler behind CDK's provider framework.
+fn safe_lambda_fields(response: &Value) -> Value {
     let configuration = &response["Configuration"];
     let versions = response["Versions"].as_array().into_iter().flatten();
-    Ok(json!({
+    json!({
         "Configuration": {
             "LastUpdateStatus": configuration["LastUpdateStatus"],
             "LastUpdateStatusReason": configuration["LastUpdateStatusReason"],
@@ -475,7 +491,7 @@ async fn send_to_lambda(
         "State": response["State"],
         "Versions": versions.map(|version| json!({ "FunctionArn": version["FunctionArn"] })).collect::<Value>(),
         "NextMarker": response["NextMarker"],
-    }))
+    })
 }
 
 fn unknown_action(action: &str, service: &str) -> Failure {

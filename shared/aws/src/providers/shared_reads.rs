@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 #[derive(Default)]
 pub(super) struct SharedReads {
     /// A logical clock, which advances whenever a read begins or a request is sent.
-    events: Cell<u64>,
+    clock: Cell<u64>,
     /// The last response for each key, as long as a read waits for it.
     by_key: RefCell<BTreeMap<String, Weak<LastResponse>>>,
 }
@@ -34,24 +34,27 @@ impl SharedReads {
         key: String,
         request: impl Future<Output = Result<Value, E>>,
     ) -> Result<Value, E> {
-        let began = self.next_event();
+        let began = self.tick();
         let shared = self.last_response(key);
         let mut last = shared.lock().await;
-        if let Some(response) = last.as_ref().filter(|response| response.sent > began) {
+        if let Some(response) = last.as_ref()
+            && response.sent > began
+        {
             return Ok(response.output.clone());
         }
 
-        let sent = self.next_event();
+        let sent = self.tick();
         let output = request.await?;
         *last = Some(Response { sent, output: output.clone() });
         Ok(output)
     }
 
-    fn next_event(&self) -> u64 {
-        self.events.set(self.events.get() + 1);
-        self.events.get()
+    fn tick(&self) -> u64 {
+        self.clock.set(self.clock.get() + 1);
+        self.clock.get()
     }
 
+    /// Returns the slot that all current reads of a key share. Drops the slots for which no read waits any more.
     fn last_response(&self, key: String) -> Rc<LastResponse> {
         let mut by_key = self.by_key.borrow_mut();
         by_key.retain(|_, last| last.strong_count() > 0);

@@ -4,7 +4,8 @@
 //! An [`Intent`] describes one create, update or delete. Its *mark* is a short value derived from its client token. The stack's
 //! description contains the mark, so a retry can recognize a stack that an earlier try has created.
 //!
-//! `send` begins an operation, and `follow` polls it. An update may need `import` and `check_update` first.
+//! `send` begins an operation, and `follow` polls it. An update may need `import` and `check_update` first. `leave_resource` deletes
+//! the stack of a resource that is retained.
 
 use std::time::Duration;
 
@@ -55,38 +56,164 @@ pub struct SingleResourceStacks<'a> {
     pub margin: Duration,
 }
 
-/// Returns the outputs in the description of a stack by their names.
-pub(super) fn outputs(stack_description: &Value) -> Map<String, Value> {
-    let outputs = stack_description["Outputs"].as_array().into_iter().flatten();
-    let name_and_value =
-        |output: &Value| Some((output["OutputKey"].as_str()?.to_owned(), output["OutputValue"].clone()));
-    outputs.filter_map(name_and_value).collect()
-}
-
-impl CloudFormation {
-    /// Reads the schema of a type from the account's CloudFormation registry. Returns `None` if the type is unknown or not activated.
-    pub async fn registered_type(
+impl SingleResourceStacks<'_> {
+    /// Begins an operation. `desired` are the properties that the resource should have.
+    ///
+    /// For a wait condition, `handle` is its wait condition handle. The condition is then added to the stack of that handle.
+    pub async fn send(
         &self,
-        region: &Region,
-        type_name: &ResourceType,
-    ) -> ProviderResult<Option<TypeSchema>> {
-        let input = json!({ "Type": "RESOURCE", "TypeName": type_name });
-        let request = Service::CloudFormation.idempotent("DescribeType").with(input);
-        let doing = format!("ask CloudFormation for the type {type_name}");
-        match self.aws.own_service_apis().ask(&request, region).await {
-            Ok(response) if response["IsActivated"] == "false" => Ok(None),
-            Ok(response) => {
-                let schema = serde_json::from_str(response["Schema"].as_str().unwrap_or_default());
-                let schema = schema.map_err(|_| refused(&Failure::unreadable(), &doing))?;
-                Ok(Some(TypeSchema::from_schema(&schema).unwrap_or_default()))
+        intent: &Intent,
+        desired: &Value,
+        handle: Option<&(ResourceAddress, ResourceState)>,
+    ) -> ProviderResult<Progress> {
+        let Intent { type_name, client_token, .. } = intent;
+        let stack_of_handle = handle.and_then(|(_, handle_state)| handle_state.stack());
+        let own_stack_name = self.stack_name_for(intent, desired);
+        let name = stack_of_handle.unwrap_or(&own_stack_name);
+
+        let mut template = self.template(intent, desired);
+        let mut operation = intent.operation;
+        if let Some((handle_address, handle_state)) = handle {
+            let handle_template = self.template_of_handle(handle_address, handle_state);
+            template = single_resource_stack::with_condition(handle_template, &template, mark(client_token));
+            // The stack of the handle exists already, so adding the condition is an update of that stack.
+            operation = Operation::Update;
+        }
+
+        let response = self.request_operation(intent, operation, name, template).await?;
+        let request_token_for = |stack: &str| format_request_token(operation, type_name, stack);
+        match response {
+            Ok(stack) => Ok(Progress {
+                request_token: request_token_for(&stack),
+                status: Status::InProgress,
+                identifier: None,
+                model: None,
+                retry_after: Some(settings::now() + NEXT_POLL),
+            }),
+            // An earlier try has begun the same update. Only cdkd changes these stacks.
+            Err(failure) if failure.stack_message() == StackMessage::Busy => {
+                self.follow(&request_token_for(name)).await
             }
-            Err(failure) if failure.code.contains("TypeNotFound") => Ok(None),
-            Err(failure) => Err(refused(&failure, &doing)),
+            Err(mut failure) if failure.code == "AlreadyExistsException" => {
+                if self.was_created_by(name, client_token).await? {
+                    return self.follow(&request_token_for(name)).await;
+                }
+
+                // The stack is not from an earlier try of this call. It has a resource that was retained.
+                "AlreadyExists".clone_into(&mut failure.code);
+                Err(refused(&failure, &format!("create a resource of type {type_name}")))
+            }
+            Err(failure) if failure.stack_message() == StackMessage::NoUpdates => Ok(Progress {
+                request_token: request_token_for(name),
+                status: Status::Success,
+                identifier: Some(name.into()),
+                model: self.read(type_name, name).await?,
+                retry_after: None,
+            }),
+            Err(failure) => {
+                Err(refused(&failure, &format!("{} a resource of type {type_name}", operation.name())))
+            }
         }
     }
-}
 
-impl SingleResourceStacks<'_> {
+    /// Returns the name of the stack in which a call creates or changes a resource.
+    fn stack_name_for(&self, intent: &Intent, desired: &Value) -> String {
+        // EC2 instances may refer to the stack by a fixed name, as with `cfn-signal`.
+        if let Some(fixed_name) = single_resource_stack::known_name(&intent.type_name, desired) {
+            return fixed_name.to_owned();
+        }
+        // The identifier of an existing resource is the name of its stack.
+        match &intent.identifier {
+            Some(identifier) => identifier.to_string(),
+            None => single_resource_stack::name(&self.key.stack, &intent.address, mark(&intent.client_token)),
+        }
+    }
+
+    /// Returns the template of the stack of a wait condition handle, without any wait condition.
+    fn template_of_handle(&self, address: &ResourceAddress, state: &ResourceState) -> Value {
+        let schema = schema::lookup(state.type_name()).unwrap_or_default();
+        single_resource_stack::template(&schema, &self.key.stack, address, state, state.properties())
+    }
+
+    /// Asks CloudFormation to create, update or delete the stack `name`. The inner result is CloudFormation's response: the id or name of
+    /// the stack, or a failure. The outer error means that the template could not be stored.
+    async fn request_operation(
+        &self,
+        intent: &Intent,
+        operation: Operation,
+        name: &str,
+        mut template: Value,
+    ) -> ProviderResult<Result<String, Failure>> {
+        let driver = self.driver_with_role(name).with_client_token(&intent.client_token);
+        let default_settings = &StackSettings::default();
+        let options = UpdateOptions {
+            policy_during_update: intent.denies_replacement.then_some(NO_REPLACEMENT),
+            ..UpdateOptions::default()
+        };
+
+        loop {
+            let response = match operation {
+                Operation::Create => {
+                    let source = self.template_source(name, &template).await?;
+                    driver.create(source, default_settings, OnFailure::Delete).await
+                }
+                Operation::Update => {
+                    let source = self.template_source(name, &template).await?;
+                    driver.update(source, default_settings, options).await
+                }
+                Operation::Delete => driver.delete().await.map(|()| name.to_owned()),
+            };
+            let Err(failure) = &response else { return Ok(response) };
+
+            // If CloudFormation refuses an output because the type lacks that attribute, the request is repeated without it.
+            match single_resource_stack::without_refused(template, &failure.message) {
+                Some(without_output) => template = without_output,
+                None => return Ok(response),
+            }
+        }
+    }
+
+    /// Whether an earlier try of the call with this client token has created a stack.
+    async fn was_created_by(&self, stack: &str, client_token: &str) -> ProviderResult<bool> {
+        let description = self.describe(stack).await?;
+        let description_field = description["Description"].as_str().unwrap_or_default();
+        Ok(description_field.ends_with(&single_resource_stack::made_by(mark(client_token))))
+    }
+
+    /// Polls the status of an operation.
+    pub async fn follow(&self, request_token: &str) -> ProviderResult<Progress> {
+        // The first part is `REQUEST_TOKEN_PREFIX`, whose comment shows the format.
+        let mut parts = request_token.splitn(4, '|').skip(1);
+        let mut next_part = || parts.next().unwrap_or_default();
+        let operation = Operation::parse(next_part()).unwrap_or(Operation::Create);
+        let type_name = next_part();
+        let stack = next_part();
+
+        let description = self.describe(stack).await?;
+        let stack_id = description["StackId"].as_str().unwrap_or(stack);
+        let stack_status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
+
+        // Reading the reason takes requests, so first find out without it whether the operation has failed.
+        let has_failed = matches!(outcome(operation, stack_status, String::new), Status::Failed { .. });
+        let reason = if has_failed { self.failure_reason(stack_id, operation).await } else { String::new() };
+        let status = outcome(operation, stack_status, || reason);
+
+        // CloudFormation deletes what a create has left, unless that fails as well. A failed update leaves nothing new.
+        let is_failed_update = has_failed && operation == Operation::Update;
+        let has_resource = stack_status != "DELETE_COMPLETE" && !is_failed_update;
+        let has_ended = status != Status::InProgress;
+
+        // The id is `arn:…:stack/{name}/{uuid}`. The stack's name serves as the identifier of the resource.
+        let name = stack_id.split('/').nth(1).unwrap_or(stack_id).to_owned();
+        Ok(Progress {
+            request_token: format_request_token(operation, type_name, stack_id),
+            identifier: (has_ended && has_resource).then_some(name.into()),
+            model: Some(self.attributes(&type_name.into(), &description).await?),
+            retry_after: Some(settings::now() + NEXT_POLL),
+            status,
+        })
+    }
+
     /// Refuses an update that requires a replacement, as Cloud Control does. CloudFormation would delete the old resource at once, and
     /// a rollback could not bring it back.
     ///
@@ -128,18 +255,6 @@ impl SingleResourceStacks<'_> {
         Err(refused(&Failure::new(400, code, message), &format!("update a resource of type {type_name}")))
     }
 
-    /// Returns the name of the stack in which a call creates or changes a resource. That is the fixed name to which EC2 instances
-    /// refer, as with `cfn-signal` (`known_name`), or else the identifier of the call, which is a stack name, or else a new name.
-    fn stack_name_for(&self, intent: &Intent, desired: &Value) -> String {
-        let Intent { type_name, address: logical_id, client_token, .. } = intent;
-        let existing_name = single_resource_stack::known_name(type_name, desired);
-        let existing_name = existing_name.or(intent.identifier.as_deref());
-        existing_name.map_or_else(
-            || single_resource_stack::name(&self.key.stack, logical_id, mark(client_token)),
-            str::to_owned,
-        )
-    }
-
     /// Imports an existing resource into a single-resource stack, so that CloudFormation can update it. Does nothing if it is imported
     /// already. `state` is the current state of the resource. Returns the name of the stack.
     pub async fn import(
@@ -148,91 +263,96 @@ impl SingleResourceStacks<'_> {
         desired: &Value,
         state: &ResourceState,
     ) -> ProviderResult<String> {
-        let Intent { type_name, address: logical_id, .. } = intent;
-        // The name depends only on the resource, so that a retry finds the same stack.
-        let identifier_digest: String =
-            Digest::compute(state.id().as_bytes()).to_string().chars().take(8).collect();
-        let name = &single_resource_stack::known_name(type_name, desired).map_or_else(
-            || single_resource_stack::name(&self.key.stack, logical_id, &identifier_digest),
-            str::to_owned,
-        );
+        let type_name = &intent.type_name;
+        let name = &self.stack_name_for_import(intent, desired, state);
 
-        let doing = format!(
-            "import a resource of type {type_name} into CloudFormation, through which cdkd changes it"
-        );
-        let cannot_import = |status: u16, message: String| {
-            Err(refused(&Failure::new(status, "CannotImport", message), &doing))
-        };
-        let has_time = || !self.invocation.time_left(self.margin).is_zero();
-
-        // Each round takes the next step that the stack's status calls for: create the change set, execute it, or
-        // wait. A stack that does not exist counts as deleted.
-        while has_time() {
+        // Each round takes the next step that the stack's status calls for: create the change set, execute it, or wait.
+        while self.has_time() {
             let description = self.describe(name).await?;
+            // A stack that does not exist counts as deleted.
             match description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
-                "DELETE_COMPLETE" => {
-                    let Some(resource) = import_of(logical_id, state) else {
-                        return cannot_import(
-                            400,
-                            format!(
-                                "to update this type, cdkd has to import the resource into a \
-                                 CloudFormation stack, but the identifier of `{logical_id}` is not \
-                                 known. To replace the resource with a new one instead, add \
-                                 `--recreate`"
-                            ),
-                        );
-                    };
-                    // The import may apply the template to the resource, so the template must not have placeholders for secrets.
-                    if let Some(property) = properties_with_placeholders(state, desired).first() {
-                        let message = format!(
-                            "{property} of `{logical_id}` contains a secret that a CloudFormation \
-                             template cannot refer to, and cdkd can update this type only through \
-                             CloudFormation. To replace the resource with a new one instead, add \
-                             `--recreate`"
-                        );
-                        return cannot_import(400, message);
-                    }
-                    let template = self.template_source(name, &template_of_import(logical_id, state)).await?;
-                    let kind = ChangeSetKind::Import(&[resource]);
-                    let created = self
-                        .driver_with_role(name)
-                        .create_change_set("import", kind, template, &StackSettings::default())
-                        .await;
-                    created.map_err(|failure| refused(&failure, &doing))?;
-                }
-                "REVIEW_IN_PROGRESS" => {
-                    let change_set_state = self.driver(name).wait_for_change_set("import", has_time).await;
-                    match change_set_state.map_err(|failure| refused(&failure, &doing))? {
-                        ChangeSetState::Created(description)
-                            if description["ExecutionStatus"] == "AVAILABLE" =>
-                        {
-                            let begun = self.driver(name).execute_change_set("import").await;
-                            begun.map_err(|failure| refused(&failure, &doing))?;
-                        }
-                        ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
-                            let reason = self.explain(name, Some("import"), reason).await;
-                            self.delete_empty_stack(name).await;
-                            return cannot_import(400, reason);
-                        }
-                        ChangeSetState::Created(_) | ChangeSetState::Pending => {}
-                    }
-                }
+                "DELETE_COMPLETE" => self.create_import_change_set(name, intent, desired, state).await?,
+                "REVIEW_IN_PROGRESS" => self.execute_import_change_set(name, type_name).await?,
                 "IMPORT_IN_PROGRESS" | "IMPORT_ROLLBACK_IN_PROGRESS" | "DELETE_IN_PROGRESS" => {}
                 "IMPORT_ROLLBACK_COMPLETE" | "ROLLBACK_COMPLETE" => {
                     let reason = self.failure_reason(name, Operation::Create).await;
                     self.delete_empty_stack(name).await;
-                    return cannot_import(400, reason);
+                    return cannot_import(type_name, reason);
                 }
                 _ => return Ok(name.clone()),
             }
             system::sleep(settings::jitter(Duration::from_secs(1))).await;
         }
 
-        // The next invocation goes on from here.
-        cannot_import(
-            500,
-            "CloudFormation is still working on the import. The next attempt continues from there".to_owned(),
-        )
+        // The status 500 makes the error retryable, so the next invocation goes on from here.
+        let message = "CloudFormation is still working on the import. The next attempt continues from there";
+        Err(refused(&Failure::new(500, "CannotImport", message), &import_description(type_name)))
+    }
+
+    /// Returns the name of the stack into which a resource is imported. It depends only on the resource, so that a retry finds the same
+    /// stack.
+    fn stack_name_for_import(&self, intent: &Intent, desired: &Value, state: &ResourceState) -> String {
+        if let Some(fixed_name) = single_resource_stack::known_name(&intent.type_name, desired) {
+            return fixed_name.to_owned();
+        }
+        let identifier_digest: String =
+            Digest::compute(state.id().as_bytes()).to_string().chars().take(8).collect();
+        single_resource_stack::name(&self.key.stack, &intent.address, &identifier_digest)
+    }
+
+    async fn create_import_change_set(
+        &self,
+        name: &str,
+        intent: &Intent,
+        desired: &Value,
+        state: &ResourceState,
+    ) -> ProviderResult<()> {
+        let Intent { type_name, address: logical_id, .. } = intent;
+        let Some(resource) = import_of(logical_id, state) else {
+            let message = format!(
+                "to update this type, cdkd has to import the resource into a \
+                 CloudFormation stack, but the identifier of `{logical_id}` is not \
+                 known. To replace the resource with a new one instead, add \
+                 `--recreate`"
+            );
+            return cannot_import(type_name, message);
+        };
+        // The import may apply the template to the resource, so the template must not have placeholders for secrets.
+        if let Some(property) = properties_with_placeholders(state, desired).first() {
+            let message = format!(
+                "{property} of `{logical_id}` contains a secret that a CloudFormation \
+                 template cannot refer to, and cdkd can update this type only through \
+                 CloudFormation. To replace the resource with a new one instead, add \
+                 `--recreate`"
+            );
+            return cannot_import(type_name, message);
+        }
+
+        let template = self.template_source(name, &template_of_import(logical_id, state)).await?;
+        let kind = ChangeSetKind::Import(&[resource]);
+        let created = self
+            .driver_with_role(name)
+            .create_change_set("import", kind, template, &StackSettings::default())
+            .await;
+        created.map(drop).map_err(|failure| refused(&failure, &import_description(type_name)))
+    }
+
+    /// Waits for the change set of an import, and executes it if it is ready. If it has failed, the empty stack is deleted.
+    async fn execute_import_change_set(&self, name: &str, type_name: &ResourceType) -> ProviderResult<()> {
+        let doing = import_description(type_name);
+        let change_set_state = self.driver(name).wait_for_change_set("import", || self.has_time()).await;
+        match change_set_state.map_err(|failure| refused(&failure, &doing))? {
+            ChangeSetState::Created(description) if description["ExecutionStatus"] == "AVAILABLE" => {
+                let begun = self.driver(name).execute_change_set("import").await;
+                begun.map_err(|failure| refused(&failure, &doing))
+            }
+            ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
+                let reason = self.explain(name, Some("import"), reason).await;
+                self.delete_empty_stack(name).await;
+                cannot_import(type_name, reason)
+            }
+            ChangeSetState::Created(_) | ChangeSetState::Pending => Ok(()),
+        }
     }
 
     /// Makes a wait condition fail, by sending a signal to the URL of its handle.
@@ -267,12 +387,11 @@ impl SingleResourceStacks<'_> {
     pub async fn leave_resource(&self, stack: &str) -> ProviderResult<bool> {
         let doing =
             format!("retain the resource that cdkd provisions through the CloudFormation stack `{stack}`");
-        let has_time = || !self.invocation.time_left(self.margin).is_zero();
         let mut has_sent_retaining_update = false;
 
         // Each step can be repeated.
-        while has_time() {
-            let stack_state = self.driver(stack).wait_while(has_time).await;
+        while self.has_time() {
+            let stack_state = self.driver(stack).wait_while(|| self.has_time()).await;
             let description = match stack_state.map_err(|failure| refused(&failure, &doing))? {
                 StackState::Idle(description) => description,
                 StackState::Gone => return Ok(true),
@@ -280,13 +399,8 @@ impl SingleResourceStacks<'_> {
             };
             let status = description["StackStatus"].as_str().unwrap_or_default();
 
-            // The original template is needed, because the result of a macro could not be deployed again.
-            let input = json!({ "StackName": stack, "TemplateStage": "Original" });
-            let response = self.ask("GetTemplate", input).await;
-            let response = response.map_err(|failure| refused(&failure, &doing))?;
-            let template = response["TemplateBody"].as_str().unwrap_or_default();
-            let template: Value =
-                serde_json::from_str(template).map_err(|_| refused(&Failure::unreadable(), &doing))?;
+            let template =
+                self.original_template(stack).await.map_err(|failure| refused(&failure, &doing))?;
             if find_resource_with_macro(&template).is_some() {
                 let message = "to retain the resource, cdkd has to delete that stack, which would also delete a \
                  Lambda function that a transform created for the resource. So the resource stays in \
@@ -294,13 +408,15 @@ impl SingleResourceStacks<'_> {
                 return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
             }
 
-            // The stack is first updated to retain its resource, and is deleted in the next round. If the template still does not
-            // retain the resource after that update, the update has failed.
-            let sent = if is_retained(&template) && status != "DELETE_FAILED" {
+            // The stack is first updated to retain its resource, and is deleted in the next round.
+            let has_delete_failed = status == "DELETE_FAILED";
+            let sent = if is_retained(&template) && !has_delete_failed {
                 self.driver(stack).delete().await
-            } else if has_sent_retaining_update || status == "DELETE_FAILED" {
-                let operation = if has_sent_retaining_update { Operation::Update } else { Operation::Delete };
-                Err(Failure::new(400, status, self.failure_reason(stack, operation).await))
+            } else if has_sent_retaining_update {
+                // The stack still cannot be deleted, so the update has failed.
+                Err(Failure::new(400, status, self.failure_reason(stack, Operation::Update).await))
+            } else if has_delete_failed {
+                Err(Failure::new(400, status, self.failure_reason(stack, Operation::Delete).await))
             } else {
                 has_sent_retaining_update = true;
                 self.driver_with_role(stack)
@@ -311,6 +427,19 @@ impl SingleResourceStacks<'_> {
             system::sleep(settings::jitter(Duration::from_secs(1))).await;
         }
         Ok(false)
+    }
+
+    /// Reads the template of a stack as it was before its macros ran, because the result of a macro could not be deployed again.
+    async fn original_template(&self, stack: &str) -> Result<Value, Failure> {
+        let input = json!({ "StackName": stack, "TemplateStage": "Original" });
+        let response = self.ask("GetTemplate", input).await?;
+        let text = response["TemplateBody"].as_str().unwrap_or_default();
+        serde_json::from_str(text).map_err(|_| Failure::unreadable())
+    }
+
+    /// Whether the invocation has time left to wait for CloudFormation.
+    pub(super) fn has_time(&self) -> bool {
+        !self.invocation.time_left(self.margin).is_zero()
     }
 
     /// Returns a client for one CloudFormation stack, with the function's own role.
@@ -335,114 +464,10 @@ impl SingleResourceStacks<'_> {
         single_resource_stack::template(&schema, &self.key.stack, &intent.address, &state, desired)
     }
 
-    /// Begins an operation. `desired` are the properties that the resource should have.
-    ///
-    /// For a wait condition, `handle` is its wait condition handle. The condition is then added to the stack of that handle.
-    pub async fn send(
-        &self,
-        intent: &Intent,
-        desired: &Value,
-        handle: Option<&(ResourceAddress, ResourceState)>,
-    ) -> ProviderResult<Progress> {
-        let Intent { operation, type_name, client_token, .. } = intent;
-        let stack_of_handle = handle.and_then(|(_, handle_state)| handle_state.stack());
-        let own_stack_name = self.stack_name_for(intent, desired);
-        let name = stack_of_handle.unwrap_or(&own_stack_name);
-
-        let mut template = self.template(intent, desired);
-        let operation = if let Some((handle_logical_id, handle_state)) = handle {
-            let schema = schema::lookup(handle_state.type_name()).unwrap_or_default();
-            let handle_template = single_resource_stack::template(
-                &schema,
-                &self.key.stack,
-                handle_logical_id,
-                handle_state,
-                handle_state.properties(),
-            );
-            template = single_resource_stack::with_condition(handle_template, &template, mark(client_token));
-            // The stack of the handle exists already, so adding the condition is an update of that stack.
-            &Operation::Update
-        } else {
-            operation
-        };
-
-        let driver = self.driver_with_role(name).with_client_token(client_token);
-        let default_settings = &StackSettings::default();
-        let options = UpdateOptions {
-            policy_during_update: intent.denies_replacement.then_some(NO_REPLACEMENT),
-            ..UpdateOptions::default()
-        };
-
-        // If CloudFormation refuses an output because the type lacks that attribute, the request is repeated without it.
-        let response = loop {
-            let begun = match operation {
-                Operation::Create => {
-                    driver
-                        .create(
-                            self.template_source(name, &template).await?,
-                            default_settings,
-                            OnFailure::Delete,
-                        )
-                        .await
-                }
-                Operation::Update => {
-                    driver
-                        .update(self.template_source(name, &template).await?, default_settings, options)
-                        .await
-                }
-                Operation::Delete => driver.delete().await.map(|()| name.to_owned()),
-            };
-            match begun {
-                Err(failure) => match single_resource_stack::without_refused(template, &failure.message) {
-                    Some(without_output) => template = without_output,
-                    None => break Err(failure),
-                },
-                response => break response,
-            }
-        };
-
-        let request_token_for =
-            |stack: &str| format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{stack}", operation.name());
-        match response {
-            Ok(stack) => Ok(Progress {
-                request_token: request_token_for(&stack),
-                status: Status::InProgress,
-                identifier: None,
-                model: None,
-                retry_after: Some(settings::now() + NEXT_POLL),
-            }),
-            // An earlier try has begun the same update. Only cdkd changes these stacks.
-            Err(failure) if failure.stack_message() == StackMessage::Busy => {
-                self.follow(&request_token_for(name)).await
-            }
-            Err(mut failure) if failure.code == "AlreadyExistsException" => {
-                let description = self.describe(name).await?;
-                let description_field = description["Description"].as_str().unwrap_or_default();
-                if description_field.ends_with(&single_resource_stack::made_by(mark(client_token))) {
-                    return self.follow(&request_token_for(name)).await;
-                }
-
-                // The stack is not from an earlier try of this call. It has a resource that was retained.
-                "AlreadyExists".clone_into(&mut failure.code);
-                Err(refused(&failure, &format!("create a resource of type {type_name}")))
-            }
-            Err(failure) if failure.stack_message() == StackMessage::NoUpdates => Ok(Progress {
-                request_token: request_token_for(name),
-                status: Status::Success,
-                identifier: Some(name.into()),
-                model: self.read(type_name, name).await?,
-                retry_after: None,
-            }),
-            Err(failure) => {
-                Err(refused(&failure, &format!("{} a resource of type {type_name}", operation.name())))
-            }
-        }
-    }
-
     /// Waits for a request to Cloud Control that reverts the drift of a resource in a single-resource stack.
     pub async fn wait(&self, cloud: &CloudControl, mut progress: Progress) -> ProviderResult<Status> {
         while progress.status == Status::InProgress {
-            if self.invocation.time_left(self.margin).is_zero() {
+            if !self.has_time() {
                 // The next invocation sends the same request again.
                 let failure = Failure::new(
                     503,
@@ -474,49 +499,13 @@ impl SingleResourceStacks<'_> {
         }
     }
 
-    /// Polls the status of an operation.
-    pub async fn follow(&self, request_token: &str) -> ProviderResult<Progress> {
-        // The first part is `REQUEST_TOKEN_PREFIX`, whose comment shows the format.
-        let mut parts = request_token.splitn(4, '|').skip(1);
-        let mut next_part = || parts.next().unwrap_or_default();
-        let operation = Operation::parse(next_part());
-        let type_name = next_part();
-        let stack = next_part();
-        let operation = operation.unwrap_or(Operation::Create);
-
-        let description = self.describe(stack).await?;
-        let stack_id = description["StackId"].as_str().unwrap_or(stack);
-        let stack_status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
-
-        // Reading the reason takes requests, so first find out without it whether the operation has failed.
-        let has_failed = matches!(outcome(operation, stack_status, String::new), Status::Failed { .. });
-        let reason = if has_failed { self.failure_reason(stack_id, operation).await } else { String::new() };
-        let status = outcome(operation, stack_status, || reason);
-
-        // CloudFormation deletes what a create has left, unless that fails as well. A failed update leaves nothing new.
-        let has_resource =
-            stack_status != "DELETE_COMPLETE" && !(has_failed && operation == Operation::Update);
-
-        // The id is `arn:…:stack/{name}/{uuid}`. The stack's name serves as the identifier of the resource.
-        let name = stack_id.split('/').nth(1).unwrap_or(stack_id).to_owned();
-        Ok(Progress {
-            request_token: format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{stack_id}", operation.name()),
-            identifier: (has_resource && status != Status::InProgress).then_some(name.into()),
-            model: Some(self.attributes(&type_name.into(), &description).await?),
-            retry_after: Some(settings::now() + NEXT_POLL),
-            status,
-        })
-    }
-
     /// Finds a delete that has begun. Returns `None` if the stack is not being deleted.
     pub async fn find_delete(
         &self,
         type_name: &ResourceType,
         stack: &str,
     ) -> ProviderResult<Option<Progress>> {
-        let progress = self
-            .follow(&format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{stack}", Operation::Delete.name()))
-            .await?;
+        let progress = self.follow(&format_request_token(Operation::Delete, type_name, stack)).await?;
         let description = self.describe(stack).await?;
         Ok((description["StackStatus"] == "DELETE_IN_PROGRESS").then_some(progress))
     }
@@ -565,9 +554,7 @@ impl SingleResourceStacks<'_> {
                 reason.clone_from(&failed_event.resource_status_reason);
             }
 
-            let has_nested_stack =
-                failed_event.resource_type == NESTED && !failed_event.physical_resource_id.is_empty();
-            if !has_nested_stack || failed_event.is_about_stack() {
+            if !is_about_nested_stack(failed_event) {
                 return self.explain(&stack, None, reason).await;
             }
             stack.clone_from(&failed_event.physical_resource_id);
@@ -579,4 +566,57 @@ impl SingleResourceStacks<'_> {
         let operation = FailedOperation { region: &self.key.region, stack, change_set };
         self.invocation.aws.own_service_apis().explain(operation, reason).await
     }
+}
+
+impl CloudFormation {
+    /// Reads the schema of a type from the account's CloudFormation registry. Returns `None` if the type is unknown or not activated.
+    pub async fn registered_type(
+        &self,
+        region: &Region,
+        type_name: &ResourceType,
+    ) -> ProviderResult<Option<TypeSchema>> {
+        let input = json!({ "Type": "RESOURCE", "TypeName": type_name });
+        let request = Service::CloudFormation.idempotent("DescribeType").with(input);
+        let doing = format!("ask CloudFormation for the type {type_name}");
+        match self.aws.own_service_apis().ask(&request, region).await {
+            Ok(response) if response["IsActivated"] == "false" => Ok(None),
+            Ok(response) => {
+                let schema = serde_json::from_str(response["Schema"].as_str().unwrap_or_default());
+                let schema = schema.map_err(|_| refused(&Failure::unreadable(), &doing))?;
+                Ok(Some(TypeSchema::from_schema(&schema).unwrap_or_default()))
+            }
+            Err(failure) if failure.code.contains("TypeNotFound") => Ok(None),
+            Err(failure) => Err(refused(&failure, &doing)),
+        }
+    }
+}
+
+fn format_request_token(operation: Operation, type_name: &str, stack: &str) -> String {
+    format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{stack}", operation.name())
+}
+
+/// Returns the words that complete the message "could not …" of a failed import.
+fn import_description(type_name: &ResourceType) -> String {
+    format!("import a resource of type {type_name} into CloudFormation, through which cdkd changes it")
+}
+
+/// Fails an import with an error that is not retried.
+fn cannot_import<T>(type_name: &ResourceType, message: String) -> ProviderResult<T> {
+    Err(refused(&Failure::new(400, "CannotImport", message), &import_description(type_name)))
+}
+
+/// Whether an event is about a nested stack that has been created. The events about a stack itself have the same resource type.
+fn is_about_nested_stack(event: &StackEvent) -> bool {
+    event.resource_type == NESTED && !event.physical_resource_id.is_empty() && !event.is_about_stack()
+}
+
+/// Returns the outputs in the description of a stack by their names.
+pub(super) fn outputs(stack_description: &Value) -> Map<String, Value> {
+    let mut values = Map::new();
+    for output in stack_description["Outputs"].as_array().into_iter().flatten() {
+        if let Some(name) = output["OutputKey"].as_str() {
+            values.insert(name.to_owned(), output["OutputValue"].clone());
+        }
+    }
+    values
 }

@@ -20,10 +20,12 @@ impl Invocation {
     /// Returns a copy of the invocation whose clients change resources with `role`. Without a role, or with one that the
     /// installation does not allow, the copy is unchanged.
     ///
-    /// If the role's trust policy does not let cdkd assume it, cdkd cannot call services directly, and passes it to Cloud Control.
+    /// If the role's trust policy does not let cdkd assume it, cdkd cannot call services directly, and passes the role to Cloud Control.
     pub async fn acting_as(&self, role: Option<&RoleArn>) -> Result<Self> {
-        let role = role.filter(|role| is_allowed(role, &self.settings.stack_roles));
         let (Some(role), Some(services)) = (role, &self.aws.services) else { return Ok(self.clone()) };
+        if !is_allowed(role, &self.settings.stack_roles) {
+            return Ok(self.clone());
+        }
 
         let config = self.aws.config.clone();
         let services = services.for_stack(&config, role).await?;

@@ -3,6 +3,8 @@
 //! Each result is cached in the *runs bucket*, where runs keep their documents. So the deploy of a saved plan uses exactly the templates
 //! that the plan has shown, even if their source has changed since.
 
+use aws_sdk_s3::error::SdkError;
+use aws_sdk_s3::operation::get_object::GetObjectError;
 use cdkd_core::assembly::templates::template_url::TemplateUrl;
 use cdkd_core::digest::Digest;
 use cdkd_core::json::to_utf8;
@@ -25,16 +27,13 @@ struct CachedTemplate {
 }
 
 /// Fetches a template only once: returns the one that is cached under `object_key`, or else awaits `fetch` and caches its result.
-pub(super) async fn once(
+pub(super) async fn cached_or_fetch(
     invocation: &Invocation,
     object_key: &str,
     fetch: Pending<'_, Result<Vec<u8>>>,
 ) -> Result<Vec<u8>> {
-    let cached = invocation.aws.store.get(&invocation.settings.runs_bucket, object_key).await?;
-    let cached = cached.and_then(|object| serde_json::from_slice::<CachedTemplate>(&object.body).ok());
-    let template = match cached.filter(|cached| Digest::compute(cached.template.as_bytes()) == cached.digest)
-    {
-        Some(cached) => cached.template,
+    let template = match read_cache(invocation, object_key).await? {
+        Some(template) => template,
         None => String::from_utf8_lossy(&to_utf8(fetch.await?)).into_owned(),
     };
 
@@ -42,6 +41,16 @@ pub(super) async fn once(
     let cached = CachedTemplate { digest: Digest::compute(template.as_bytes()), template };
     invocation.runs.write_json(object_key, &cached).await?;
     Ok(cached.template.into_bytes())
+}
+
+/// Returns the cached template, unless it is missing, unreadable or has been altered.
+async fn read_cache(invocation: &Invocation, object_key: &str) -> Result<Option<String>> {
+    let Some(object) = invocation.aws.store.get(&invocation.settings.runs_bucket, object_key).await? else {
+        return Ok(None);
+    };
+    let Ok(cached) = serde_json::from_slice::<CachedTemplate>(&object.body) else { return Ok(None) };
+    let is_unaltered = Digest::compute(cached.template.as_bytes()) == cached.digest;
+    Ok(is_unaltered.then_some(cached.template))
 }
 
 /// Returns a nested template or an included file for the stack `key` from S3. `planning_run` is the run that has made the plan: this
@@ -59,7 +68,7 @@ pub async fn download(
     let source_digest = Digest::compute(format!("{planning_run} {url} {version}").as_bytes());
     let object_key = format!("runs/~{source_digest}/{}/{}/nested.json", key.stack, key.region);
     let region = url.region.clone().unwrap_or_else(|| key.region.clone());
-    once(invocation, &object_key, Box::pin(read_from_s3(invocation, url, region))).await
+    cached_or_fetch(invocation, &object_key, Box::pin(read_from_s3(invocation, url, region))).await
 }
 
 /// Reads a template from S3. The owner of the bucket is not checked, because it may be anybody, as with AWS Solutions.
@@ -71,10 +80,9 @@ async fn read_from_s3(invocation: &Invocation, url: &TemplateUrl, region: Region
 
     // If the bucket is in another region, the error response names that region.
     let mut response = get_object_in(&region).await;
-    let error_response = response.as_ref().err().and_then(|error| error.raw_response());
-    let bucket_region =
-        error_response.and_then(|raw| raw.headers().get("x-amz-bucket-region")?.parse::<Region>().ok());
-    if let Some(bucket_region) = bucket_region.filter(|bucket_region| *bucket_region != region) {
+    if let Some(bucket_region) = response.as_ref().err().and_then(bucket_region_in)
+        && bucket_region != region
+    {
         response = get_object_in(&bucket_region).await;
     }
 
@@ -90,15 +98,18 @@ async fn read_from_s3(invocation: &Invocation, url: &TemplateUrl, region: Region
     })?;
 
     if object.content_length.is_some_and(|length| length > MAX_TEMPLATE_BYTES) {
-        return Err(Error::new(Code::InvalidTemplate, format!("the template `{url}` is longer than 1 MB"))
-            .hint(
-                "split the template \
-            into several nested stacks; CloudFormation has the same limit",
-            ));
+        let message = format!("the template `{url}` is longer than 1 MB");
+        return Err(Error::new(Code::InvalidTemplate, message)
+            .hint("split the template into several nested stacks; CloudFormation has the same limit"));
     }
     let body = object.body.collect().await;
     let body = body.map_err(|_| {
         Error::new(Code::ServiceUnavailable, format!("could not {doing}: the download was interrupted"))
     })?;
     Ok(body.to_vec())
+}
+
+/// Returns the region of the bucket, if an error response of S3 names it.
+fn bucket_region_in(error: &SdkError<GetObjectError>) -> Option<Region> {
+    error.raw_response()?.headers().get("x-amz-bucket-region")?.parse().ok()
 }

@@ -8,9 +8,10 @@ use cdkd_core::assembly::stack_policy::ONLY_MODIFY;
 use cdkd_core::direct_calls::Operation;
 use cdkd_core::protocol::stack_update::{Action, Stage};
 use cdkd_core::provider::temporary_stack::{CANNOT_IMPORT, TemporaryStack};
-use cdkd_core::provider::{ProviderResult, refusal};
+use cdkd_core::provider::{ProviderResult, Refused, refusal};
 use cdkd_http::Failure;
 use cdkd_http::stacks::{ChangeSetKind, ChangeSetState, StackMessage, StackSettings, UpdateOptions};
+use serde_json::Value;
 
 use super::cloud_control::refused;
 use super::single_resource_stacks::SingleResourceStacks;
@@ -37,8 +38,7 @@ impl StackUpdate<'_> {
     pub async fn advance(&self, stage: &Stage) -> ProviderResult<Option<Stage>> {
         let stack_name = &self.stack.name;
         let description = self.stacks.describe(stack_name).await?;
-        // A stack that does not exist has no status, and counts as deleted.
-        let status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
+        let status = status_of(&description);
 
         let request_result = match stage.next(status) {
             Action::End => return Ok(None),
@@ -47,31 +47,43 @@ impl StackUpdate<'_> {
             Action::NoteSuccess => return Ok(Some(Stage::Changed)),
             Action::NoteFailure => {
                 let operation = if *stage == Stage::Deleting { Operation::Delete } else { Operation::Update };
-                return Ok(Some(Stage::failed(
-                    status,
-                    self.stacks.failure_reason(stack_name, operation).await,
-                )));
+                let reason = self.stacks.failure_reason(stack_name, operation).await;
+                return Ok(Some(Stage::failed(status, reason)));
             }
             // If this fails, the call stays unfinished in the journal, so that the next run deletes the stack.
-            Action::DeleteStack => return self.delete(status).await.map(|()| Some(stage.clone())),
+            Action::DeleteStack => {
+                self.delete(status).await?;
+                return Ok(Some(stage.clone()));
+            }
             Action::Wait => Ok(()),
             Action::CreateChangeSet => self.create_change_set().await,
             Action::ExecuteChangeSet => self.execute_change_set().await,
             Action::Update => self.update().await,
         };
 
-        let Err(error) = request_result else { return Ok(Some(stage.clone())) };
-        if error.is_retryable() {
-            return Err(error);
+        match request_result {
+            Ok(()) => Ok(Some(stage.clone())),
+            Err(error) if error.is_retryable() => Err(error),
+            Err(error) => self.stage_after_refusal(stage, &description, &error).await.map(Some),
         }
+    }
+
+    /// Returns the stage after CloudFormation has refused a request. `description_before` shows the stack before that request.
+    async fn stage_after_refusal(
+        &self,
+        stage: &Stage,
+        description_before: &Value,
+        error: &Refused,
+    ) -> ProviderResult<Stage> {
         if StackMessage::parse(&error.message) == StackMessage::NoUpdates {
-            return Ok(Some(Stage::Changed));
+            return Ok(Stage::Changed);
         }
         // If the status has changed, an earlier try of the same request has probably arrived.
-        if self.stacks.describe(stack_name).await?["StackStatus"] != description["StackStatus"] {
-            return Ok(Some(stage.clone()));
+        let description_now = self.stacks.describe(&self.stack.name).await?;
+        if description_now["StackStatus"] != description_before["StackStatus"] {
+            return Ok(stage.clone());
         }
-        Ok(Some(Stage::failed(status, error.message)))
+        Ok(Stage::failed(status_of(description_before), error.message.clone()))
     }
 
     async fn create_change_set(&self) -> ProviderResult<()> {
@@ -91,8 +103,10 @@ impl StackUpdate<'_> {
         let name = &self.stack.name;
         let driver = self.stacks.driver(name);
 
-        // `|| false` says that there is no time left, so this does not wait. The caller polls again after it has stored the stage.
-        match self.with_context(driver.wait_for_change_set(CHANGE_SET_NAME, || false).await, "describe")? {
+        // This does not wait. The caller polls again after it has stored the stage.
+        let has_time = || false;
+        let change_set_state = driver.wait_for_change_set(CHANGE_SET_NAME, has_time).await;
+        match self.with_context(change_set_state, "describe")? {
             ChangeSetState::Created(description) if description["ExecutionStatus"] == "AVAILABLE" => {
                 self.with_context(driver.execute_change_set(CHANGE_SET_NAME).await, "import into")
             }
@@ -121,10 +135,8 @@ impl StackUpdate<'_> {
     async fn delete(&self, status: &str) -> ProviderResult<()> {
         let retained_logical_id =
             (status == "DELETE_FAILED").then_some(self.stack.resource.logical_id.as_str());
-        self.with_context(
-            self.stacks.driver(&self.stack.name).delete_retaining(retained_logical_id).await,
-            "delete",
-        )
+        let deleted = self.stacks.driver(&self.stack.name).delete_retaining(retained_logical_id).await;
+        self.with_context(deleted, "delete")
     }
 
     /// Converts a failed request into an error that says what cdkd tried to do.
@@ -133,4 +145,9 @@ impl StackUpdate<'_> {
             refused(&failure, &format!("{verb} the temporary CloudFormation stack `{}`", self.stack.name))
         })
     }
+}
+
+/// Returns the status in the description of a stack. A stack that does not exist has no status, and counts as deleted.
+fn status_of(description: &Value) -> &str {
+    description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE")
 }

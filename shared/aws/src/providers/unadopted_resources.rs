@@ -59,6 +59,15 @@ impl HostStack {
         has_failed_rollback(self.status())
     }
 
+    fn has_in_template(&self, logical_id: &str) -> bool {
+        self.template["Resources"].get(logical_id).is_some()
+    }
+
+    /// Whether this is a proxy stack of the cdkd installation with this state prefix.
+    fn is_proxy_of(&self, prefix: &str) -> bool {
+        proxy::is_proxy(&self.template) && proxy::owner(&self.template) == Some(prefix)
+    }
+
     /// Whether this is a proxy stack with no unadopted resources, outputs or imports left.
     fn is_empty(&self) -> bool {
         proxy::is_proxy(&self.template)
@@ -123,12 +132,9 @@ impl UnadoptedResource<'_> {
         // A *probe* copies an attribute that the app uses into a secret, from which cdkd reads it.
         self.address.add_probes(&mut resource_template, &intent.used_attributes);
 
-        // If CloudFormation refuses an output because the type lacks that attribute, the update is repeated without
-        // it.
+        // If CloudFormation refuses an output because the type lacks that attribute, the update is repeated without it.
         loop {
-            let Some(mut stack) =
-                self.wait_until_changeable().await?.filter(|stack| stack.unadopted.has(logical_id))
-            else {
+            let Some(mut stack) = self.changeable_stack_with_resource().await? else {
                 return self.refuse(
                     404,
                     "NotFound",
@@ -144,8 +150,10 @@ impl UnadoptedResource<'_> {
             let Err(refusal) = self.begin_update(&stack, intent.denies_replacement).await else {
                 return Ok(());
             };
-            resource_template =
-                single_resource_stack::without_refused(resource_template, &refusal.message).ok_or(refusal)?;
+            match single_resource_stack::without_refused(resource_template, &refusal.message) {
+                Some(without_output) => resource_template = without_output,
+                None => return Err(refusal),
+            }
         }
     }
 
@@ -154,9 +162,7 @@ impl UnadoptedResource<'_> {
     async fn remove_from_template(&self, deletion_policy: &str) -> ProviderResult<()> {
         let logical_id = self.address.logical_id;
         let mut last_sent_resources = None;
-        while let Some(mut stack) =
-            self.wait_until_changeable().await?.filter(|stack| stack.unadopted.has(logical_id))
-        {
+        while let Some(mut stack) = self.changeable_stack_with_resource().await? {
             // This makes the next of the two edits: it sets the policy, or removes the resource if that has the policy already.
             stack.unadopted.take_out(logical_id, deletion_policy);
 
@@ -164,7 +170,8 @@ impl UnadoptedResource<'_> {
             if last_sent_resources.as_ref() == Some(&stack.unadopted) {
                 return self.refuse(400, "GeneralServiceException", &self.failure_reason().await);
             }
-            self.begin_update(&stack, false).await?;
+            let denies_replacement = false;
+            self.begin_update(&stack, denies_replacement).await?;
             if !stack.unadopted.has(logical_id) {
                 break;
             }
@@ -177,10 +184,10 @@ impl UnadoptedResource<'_> {
     /// Removes the resource from the stack, and retains it in AWS. A stack that is being released to CloudFormation keeps it.
     pub async fn leave(&self) -> ProviderResult<()> {
         let _turn = self.turn.lock().await;
-        let Some(stack) = self.wait_until_idle().await?.filter(|stack| proxy::is_proxy(&stack.template))
-        else {
+        let Some(stack) = self.wait_until_idle().await? else { return Ok(()) };
+        if !proxy::is_proxy(&stack.template) {
             return Ok(());
-        };
+        }
         if stack.unadopted.has_macro_for(self.address.logical_id) {
             return self.refuse(
                 400,
@@ -209,55 +216,55 @@ impl UnadoptedResource<'_> {
 
     /// Polls the status of a call.
     pub async fn follow(&self, call: Call<'_>) -> ProviderResult<Progress> {
-        let stack = self.describe().await?;
-        let logical_id = self.address.logical_id;
-        if stack.as_ref().is_some_and(HostStack::is_busy) {
+        let Some(stack) = self.describe().await? else {
+            // The stack is gone, which only a delete can have intended.
+            if call.operation == Operation::Delete {
+                return Ok(call.progress(Status::Success, None));
+            }
+            let no_status = "";
+            return Ok(call.progress(failure_in(no_status, self.failure_reason().await), None));
+        };
+        if stack.is_busy() {
             return Ok(call.progress(Status::InProgress, None));
         }
-
-        let has_succeeded = match (&stack, call.operation) {
-            (None, operation) => operation == Operation::Delete,
-            (Some(stack), Operation::Delete) => !self.resource_exists(stack).await?,
-            (Some(stack), _) => {
-                !stack.has_failed_rollback() && stack.unadopted.is_written_by(logical_id, call.mark)
-            }
-        };
-        if !has_succeeded {
-            let status = stack.as_ref().map_or("", HostStack::status);
-            return Ok(call.progress(failure_in(status, self.failure_reason().await), None));
+        if !self.has_succeeded(call, &stack).await? {
+            return Ok(call.progress(failure_in(stack.status(), self.failure_reason().await), None));
         }
 
         // The template was read after the status, so it may be that of an update that is still under way. Therefore
         // `delete_empty_stack` waits until the stack is idle, and checks again that it is empty.
-        if stack.as_ref().is_some_and(HostStack::is_empty) {
+        if stack.is_empty() {
             self.delete_empty_stack().await?;
         }
-        let attributes = match &stack {
-            Some(stack) => Some(self.attributes(&call.type_name.into(), stack).await?),
-            None => None,
-        };
-        Ok(call.progress(Status::Success, attributes))
+        let attributes = self.attributes(&call.type_name.into(), &stack).await?;
+        Ok(call.progress(Status::Success, Some(attributes)))
+    }
+
+    /// Whether a call has had its effect on a stack that is no longer busy.
+    async fn has_succeeded(&self, call: Call<'_>, stack: &HostStack) -> ProviderResult<bool> {
+        if call.operation == Operation::Delete {
+            return Ok(!self.resource_exists(stack).await?);
+        }
+        Ok(!stack.has_failed_rollback() && stack.unadopted.is_written_by(self.address.logical_id, call.mark))
     }
 
     /// Returns the attributes that the stack shows, or `None` if it does not have the resource.
     pub async fn read(&self, type_name: &ResourceType) -> ProviderResult<Option<Value>> {
-        // An update that is under way may be rolled back.
-        let has_resource =
-            |stack: &HostStack| stack.template["Resources"].get(self.address.logical_id).is_some();
-        let Some(stack) = self.wait_until_idle().await?.filter(has_resource) else { return Ok(None) };
+        // This waits, because an update that is under way may be rolled back.
+        let Some(stack) = self.wait_until_idle().await? else { return Ok(None) };
+        if !stack.has_in_template(self.address.logical_id) {
+            return Ok(None);
+        }
         self.attributes(type_name, &stack).await.map(Some)
     }
 
     /// Whether the resource still exists. An update of the stack succeeds even if a removed resource could not be deleted.
     async fn resource_exists(&self, stack: &HostStack) -> ProviderResult<bool> {
-        if stack.template["Resources"].get(self.address.logical_id).is_some() {
+        if stack.has_in_template(self.address.logical_id) {
             return Ok(true);
         }
-        Ok(self
-            .resource_events()
-            .await?
-            .first()
-            .is_some_and(|newest_event| newest_event["ResourceStatus"] == "DELETE_FAILED"))
+        let events = self.resource_events().await?;
+        Ok(events.first().is_some_and(|newest_event| newest_event["ResourceStatus"] == "DELETE_FAILED"))
     }
 
     async fn attributes(&self, type_name: &ResourceType, stack: &HostStack) -> ProviderResult<Value> {
@@ -266,7 +273,7 @@ impl UnadoptedResource<'_> {
         let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &own_outputs));
         if let Some(nested) = single_resource_stack::nested_stack(type_name, &attributes) {
             let described = self.ask("DescribeStacks", json!({ "StackName": nested })).await;
-            let described = described.map_err(|failure| refused(&failure, &self.action_description()))?;
+            let described = self.with_context(described)?;
             for (name, value) in outputs(&described["Stacks"][0]) {
                 attributes[format!("Outputs.{name}")] = value;
             }
@@ -277,7 +284,7 @@ impl UnadoptedResource<'_> {
     /// Deletes the stack if nothing is left in it. The caller must hold `turn`.
     async fn delete_if_empty(&self) -> ProviderResult<()> {
         if self.wait_until_idle().await?.is_some_and(|stack| stack.is_empty()) {
-            self.driver().delete().await.map_err(|failure| refused(&failure, &self.action_description()))?;
+            self.with_context(self.driver().delete().await)?;
         }
         Ok(())
     }
@@ -300,14 +307,17 @@ impl UnadoptedResource<'_> {
         }
     }
 
+    /// Waits until the stack can be changed. Returns `None` if it does not exist, or no longer has the resource.
+    async fn changeable_stack_with_resource(&self) -> ProviderResult<Option<HostStack>> {
+        let stack = self.wait_until_changeable().await?;
+        Ok(stack.filter(|stack| stack.unadopted.has(self.address.logical_id)))
+    }
+
     /// Like [`Self::wait_until_idle`], but refuses a stack that cdkd may not change, and continues a failed rollback.
     async fn wait_until_changeable(&self) -> ProviderResult<Option<HostStack>> {
         let prefix = self.stacks.invocation.settings.prefix.as_str();
-        let is_proxy_of_this_installation = |stack: &HostStack| {
-            proxy::is_proxy(&stack.template) && proxy::owner(&stack.template) == Some(prefix)
-        };
         match self.wait_until_idle().await? {
-            Some(stack) if !is_proxy_of_this_installation(&stack) => {
+            Some(stack) if !stack.is_proxy_of(prefix) => {
                 let message = "the stack's move from CloudFormation to cdkd (adopt) or back (release) is \
                      unfinished; run that command again to finish it, and then repeat this one";
                 self.refuse(400, "DeployedByCloudFormation", message)
@@ -320,10 +330,7 @@ impl UnadoptedResource<'_> {
     /// Continues a failed rollback, because CloudFormation refuses all updates until it has succeeded. A rollback fails, for example, if a
     /// broken handler also rejects the earlier properties.
     async fn continue_rollback(&self) -> ProviderResult<Option<HostStack>> {
-        self.driver()
-            .continue_rollback()
-            .await
-            .map_err(|failure| refused(&failure, &self.action_description()))?;
+        self.with_context(self.driver().continue_rollback().await)?;
 
         let stack = self.wait_until_idle().await?;
         if !stack.as_ref().is_some_and(HostStack::has_failed_rollback) {
@@ -344,13 +351,8 @@ impl UnadoptedResource<'_> {
 
     /// Waits until no operation on the stack is in progress. Returns `None` if the stack does not exist.
     async fn wait_until_idle(&self) -> ProviderResult<Option<HostStack>> {
-        let has_time = || !self.stacks.invocation.time_left(self.stacks.margin).is_zero();
-        match self
-            .driver()
-            .wait_while(has_time)
-            .await
-            .map_err(|failure| refused(&failure, &self.action_description()))?
-        {
+        let stack_state = self.driver().wait_while(|| self.stacks.has_time()).await;
+        match self.with_context(stack_state)? {
             StackState::Idle(description) => self.read_template(description).await,
             StackState::Gone => Ok(None),
             StackState::Busy => self.still_busy(),
@@ -359,11 +361,7 @@ impl UnadoptedResource<'_> {
 
     /// Reads the stack without waiting for it. Returns `None` if it does not exist.
     async fn describe(&self) -> ProviderResult<Option<HostStack>> {
-        let description = self
-            .driver()
-            .describe()
-            .await
-            .map_err(|failure| refused(&failure, &self.action_description()))?;
+        let description = self.with_context(self.driver().describe().await)?;
         if description.is_null() || description["StackStatus"] == "DELETE_COMPLETE" {
             return Ok(None);
         }
@@ -385,7 +383,7 @@ impl UnadoptedResource<'_> {
     /// Returns the latest events of the resource. The newest comes first.
     async fn resource_events(&self) -> ProviderResult<Vec<Value>> {
         let response = self.ask("DescribeStackEvents", json!({})).await;
-        let response = response.map_err(|failure| refused(&failure, &self.action_description()))?;
+        let response = self.with_context(response)?;
         let events = response["StackEvents"].as_array().into_iter().flatten();
         Ok(events.filter(|event| event["LogicalResourceId"] == self.address.logical_id).cloned().collect())
     }
@@ -414,6 +412,11 @@ impl UnadoptedResource<'_> {
     /// Describes the action for error messages.
     fn action_description(&self) -> String {
         format!("change `{}` in the CloudFormation stack `{}`", self.address.logical_id, self.address.stack)
+    }
+
+    /// Converts a failed request into an error that says what cdkd tried to do.
+    fn with_context<T>(&self, response: Result<T, Failure>) -> ProviderResult<T> {
+        response.map_err(|failure| refused(&failure, &self.action_description()))
     }
 
     fn refuse<T>(&self, status: u16, code: &str, message: &str) -> ProviderResult<T> {

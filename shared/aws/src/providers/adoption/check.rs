@@ -27,16 +27,7 @@ impl CloudFormation {
         // A tree without `last_update` is already in cdkd's state, and its stacks retain their resources already.
         let trees = trees.iter().filter(|tree| tree.last_update.is_some());
         let stacks = trees.flat_map(|tree| tree.ids.iter().map(move |id| (tree, id)));
-        let checks = stacks.map(|(tree, id)| async move {
-            let client = &self.client(&tree.region);
-            let Some(stack) = &describe(client, id).await? else { return Ok(()) };
-            let update = Update { region: &tree.region, cloudformation: self, client, run, stack, texts };
-            if tree.ids.first() == Some(id) {
-                update.check_as_root().await
-            } else {
-                update.check_as_nested().await
-            }
-        });
+        let checks = stacks.map(|(tree, stack_id)| self.check_retention(run, tree, stack_id, texts));
 
         let mut obstacles = Vec::new();
         for result in concurrently(IN_FLIGHT, checks).await {
@@ -47,5 +38,20 @@ impl CloudFormation {
             }
         }
         Ok(obstacles)
+    }
+
+    /// Previews the update of one stack of `tree`, and fails if it would change a resource.
+    async fn check_retention(
+        &self,
+        run: &Run,
+        tree: &StackTreeIds,
+        stack_id: &str,
+        texts: &[String],
+    ) -> Result<()> {
+        let client = &self.client(&tree.region);
+        let Some(stack) = &describe(client, stack_id).await? else { return Ok(()) };
+        let update = Update { region: &tree.region, cloudformation: self, client, run, stack, texts };
+        let is_root = tree.ids.first().is_some_and(|root_id| root_id == stack_id);
+        if is_root { update.check_as_root().await } else { update.check_as_nested().await }
     }
 }

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use aws_sdk_cloudformation::Client;
+use aws_sdk_cloudformation::types::Stack;
 use cdkd_core::assembly::stack_policy;
 use cdkd_core::name::{ExportName, RecordKey, Region};
 use cdkd_core::protocol::stack_status::is_busy;
@@ -18,7 +20,7 @@ use cdkd_core::{Code, Error, Result};
 use cdkd_http::stacks::{StackSettings, UpdateOptions};
 use serde_json::Value;
 
-use super::{StackProgress, describe, managed_again, proxy_with_outputs, status, template};
+use super::{StackProgress, describe, managed_again_error, proxy_with_outputs, read_template, status};
 use crate::references::cloudformation::CloudFormation;
 
 impl CloudFormation {
@@ -45,27 +47,18 @@ impl CloudFormation {
             return Ok(StackProgress::UnderWay);
         }
         if status == "DELETE_FAILED" {
-            let message = format!(
-                "cdkd has adopted the resources, but CloudFormation could not delete the stack `{stack_id}`"
-            );
-            return Err(Error::new(Code::CannotAdopt, message).hint(
-                "delete the stack in the CloudFormation console, and choose to retain all remaining resources",
-            ));
+            return Err(delete_failed_error(stack_id));
         }
 
-        let template = template(&client, stack_id).await?;
+        let template = read_template(&client, stack_id).await?;
         if is_proxy(&template) {
             return Ok(StackProgress::Done);
         }
         if !is_retained(&template) {
-            return Err(managed_again(&stack));
+            return Err(managed_again_error(&stack));
         }
         let Some(record) = record.filter(|record| record.was_deployed()) else {
-            let message = format!(
-                "the state of `{stack_id}` was removed from cdkd during its adoption, so the adoption has \
-                 stopped. The resources are still in the CloudFormation stack"
-            );
-            return Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"));
+            return Err(record_removed_error(stack_id));
         };
         let unadopted =
             UnadoptedResources::after_adoption(stack.stack_name().unwrap_or_default(), &template, record)?;
@@ -78,26 +71,15 @@ impl CloudFormation {
         }
 
         // `proxy` is what has to stay in CloudFormation: the kept outputs, and with `keeps_id` the stack itself, which preserves its
-        // `AWS::StackId`. If other stacks import any other export, CloudFormation accepts the delete but does nothing
-        // (<https://github.com/aws/aws-cdk/issues/604>). So the importers are checked first.
+        // `AWS::StackId`.
         let key = RecordKey::new(stack.stack_name().unwrap_or_default().parse()?, region.clone());
         let keeps_id =
             record.proxy_keeps_id() && record.deploy().is_some_and(|deploy| deploy.stack_id == stack_id);
         let mut proxy = Proxy { keeps_id, ..proxy_with_outputs(&stack, kept_outputs) };
-        let removed_outputs = stack
-            .outputs()
-            .iter()
-            .filter(|output| !proxy.outputs.contains_key(output.output_key().unwrap_or_default()));
-        let removed_exports =
-            removed_outputs.filter_map(|output| output.export_name().map(ExportName::from)).collect();
 
-        let mut consumers = BTreeSet::new();
-        for Consumer { key: consumer_key, .. } in self.importers(&key, removed_exports).await?.consumers {
-            // The list may still have a stack that was just deleted.
-            if describe(&client, consumer_key.stack.as_str()).await?.is_some() {
-                consumers.insert(consumer_key.stack.to_string());
-            }
-        }
+        // If other stacks import an export that does not stay, CloudFormation accepts the delete but does nothing
+        // (<https://github.com/aws/aws-cdk/issues/604>). So the importers are checked first.
+        let consumers = self.existing_importers(&client, &key, removed_exports(&stack, &proxy)).await?;
         if !consumers.is_empty() {
             let consumer_names = Vec::from_iter(consumers).join(", ");
             return Ok(StackProgress::Imported(format!("{consumer_names} from `{}`", key.stack)));
@@ -105,28 +87,39 @@ impl CloudFormation {
 
         // Something has to stay in CloudFormation, so the stack is reduced instead of deleted.
         if !proxy.is_empty() || !unadopted.is_empty() {
-            if !updated_stack_ids.insert(stack_id.to_owned()) {
-                let message = format!(
-                    "cdkd has adopted the resources of {key}, but the adoption is unfinished: the \
-                     update that removes them from the old CloudFormation stack did not succeed. That \
-                     stack is {status}"
-                );
-                let hint = "correct the cause that the stack's events in CloudFormation show, and start the adoption again";
-                return Err(Error::new(Code::CannotAdopt, message).hint(hint));
+            let is_first_try = updated_stack_ids.insert(stack_id.to_owned());
+            if !is_first_try {
+                return Err(reduction_failed_error(&key, status));
             }
 
             // Prefer the literal values in the template to those of `DescribeStacks`, because they are exact also outside ASCII.
             for (name, literal) in Proxy::from_template(&template).outputs {
                 proxy.outputs.entry(name).and_modify(|output| output.value = literal.value);
             }
-            return self
-                .reduce_to_proxy(run, &key, &unadopted.add_to(proxy.template(&self.settings.prefix)))
-                .await;
+            let proxy_template = unadopted.add_to(proxy.template(&self.settings.prefix));
+            return self.reduce_to_proxy(run, &key, &proxy_template).await;
         }
 
         let response = self.driver(region, stack_id).delete().await;
         response.map_err(|failure| failure.into_error(&format!("delete the stack `{stack_id}`")))?;
         Ok(StackProgress::UnderWay)
+    }
+
+    /// Returns the names of the CloudFormation stacks that import any of these exports.
+    async fn existing_importers(
+        &self,
+        client: &Client,
+        producer: &RecordKey,
+        exports: Vec<ExportName>,
+    ) -> Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for Consumer { key, .. } in self.importers(producer, exports).await?.consumers {
+            // The list may still have a stack that was just deleted.
+            if describe(client, key.stack.as_str()).await?.is_some() {
+                names.insert(key.stack.to_string());
+            }
+        }
+        Ok(names)
     }
 
     /// Begins the update that reduces a stack to a proxy stack. The removed resources are retained.
@@ -148,4 +141,42 @@ impl CloudFormation {
         })?;
         Ok(StackProgress::UnderWay)
     }
+}
+
+/// Returns the exports of a stack that `proxy` does not keep.
+fn removed_exports(stack: &Stack, proxy: &Proxy) -> Vec<ExportName> {
+    let mut removed = Vec::new();
+    for output in stack.outputs() {
+        let is_kept = proxy.outputs.contains_key(output.output_key().unwrap_or_default());
+        if !is_kept && let Some(export) = output.export_name() {
+            removed.push(ExportName::from(export));
+        }
+    }
+    removed
+}
+
+fn delete_failed_error(stack_id: &str) -> Error {
+    let message =
+        format!("cdkd has adopted the resources, but CloudFormation could not delete the stack `{stack_id}`");
+    Error::new(Code::CannotAdopt, message)
+        .hint("delete the stack in the CloudFormation console, and choose to retain all remaining resources")
+}
+
+fn record_removed_error(stack_id: &str) -> Error {
+    let message = format!(
+        "the state of `{stack_id}` was removed from cdkd during its adoption, so the adoption has \
+         stopped. The resources are still in the CloudFormation stack"
+    );
+    Error::new(Code::CannotAdopt, message).hint("start the adoption again")
+}
+
+fn reduction_failed_error(key: &RecordKey, status: &str) -> Error {
+    let message = format!(
+        "cdkd has adopted the resources of {key}, but the adoption is unfinished: the \
+         update that removes them from the old CloudFormation stack did not succeed. That \
+         stack is {status}"
+    );
+    let hint =
+        "correct the cause that the stack's events in CloudFormation show, and start the adoption again";
+    Error::new(Code::CannotAdopt, message).hint(hint)
 }

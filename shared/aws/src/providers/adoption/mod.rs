@@ -80,18 +80,7 @@ impl CloudFormation {
         }
 
         let mut description = describe_tree(client, stack).await?;
-
-        // For a few EC2 types, CloudFormation's physical id is only a part of the Cloud Control identifier.
-        let mut has_incomplete_ids = false;
-        visit_incomplete_ids(&mut description, &mut |_| has_incomplete_ids = true);
-        if has_incomplete_ids {
-            let identifiers = self.read_complete_ids(region).await?;
-            visit_incomplete_ids(&mut description, &mut |id| {
-                if let Some(complete) = identifiers.get(id) {
-                    id.clone_from(complete);
-                }
-            });
-        }
+        self.complete_physical_ids(region, &mut description).await?;
         Ok(Some(description))
     }
 
@@ -129,32 +118,53 @@ impl CloudFormation {
         Ok(parse_template(text).is_ok_and(|template| is_being_adopted(&template)))
     }
 
-    /// Returns the Cloud Control identifiers of a region's Elastic IP addresses by their IP addresses, and those of the default VPC's
-    /// security groups by their names.
-    async fn read_complete_ids(&self, region: &Region) -> Result<BTreeMap<String, String>> {
-        let describe_in_ec2 = async |action: &str, list_element: &str, filter_name_and_value: &[&str]| {
-            let filter_parameters = ["Filter.1.Name", "Filter.1.Value.1"].map(str::to_owned);
-            let filter: Vec<_> =
-                filter_parameters.into_iter().zip(filter_name_and_value.iter().copied()).collect();
-            ec2::describe(&self.aws.config, region, action, &filter, &[list_element, "item"]).await
-        };
-
-        let mut ids = BTreeMap::new();
-        for address in describe_in_ec2("DescribeAddresses", "addressesSet", &[]).await? {
-            let ip_and_allocation = address.get("publicIp").zip(address.get("allocationId"));
-            ids.extend(ip_and_allocation.map(|(ip, allocation)| (ip.clone(), format!("{ip}|{allocation}"))));
+    /// For a few EC2 types, CloudFormation's physical id is only a part of the Cloud Control identifier. This replaces such ids, and asks
+    /// EC2 only if there are any.
+    async fn complete_physical_ids(&self, region: &Region, description: &mut StackDescription) -> Result<()> {
+        let mut has_incomplete_ids = false;
+        visit_incomplete_ids(description, &mut |_| has_incomplete_ids = true);
+        if !has_incomplete_ids {
+            return Ok(());
         }
 
-        let vpcs = describe_in_ec2("DescribeVpcs", "vpcSet", &["is-default", "true"]).await?;
-        for vpc in vpcs
-            .iter()
-            .filter(|vpc| vpc.get("isDefault").is_some_and(|value| value == "true"))
-            .filter_map(|vpc| vpc.get("vpcId"))
-        {
-            for group in
-                describe_in_ec2("DescribeSecurityGroups", "securityGroupInfo", &["vpc-id", vpc]).await?
-            {
-                ids.extend(group.get("groupName").cloned().zip(group.get("groupId").cloned()));
+        let mut complete_ids = self.elastic_ip_identifiers(region).await?;
+        complete_ids.extend(self.default_vpc_security_group_ids(region).await?);
+        visit_incomplete_ids(description, &mut |id| {
+            if let Some(complete) = complete_ids.get(id) {
+                id.clone_from(complete);
+            }
+        });
+        Ok(())
+    }
+
+    /// Returns the Cloud Control identifiers of a region's Elastic IP addresses, by their IP addresses.
+    async fn elastic_ip_identifiers(&self, region: &Region) -> Result<BTreeMap<String, String>> {
+        let path = ["addressesSet", "item"];
+        let mut identifiers = BTreeMap::new();
+        for address in ec2::describe(&self.aws.config, region, "DescribeAddresses", &[], &path).await? {
+            if let (Some(ip), Some(allocation)) = (address.get("publicIp"), address.get("allocationId")) {
+                identifiers.insert(ip.clone(), format!("{ip}|{allocation}"));
+            }
+        }
+        Ok(identifiers)
+    }
+
+    /// Returns the ids of the security groups in a region's default VPC, by their names.
+    async fn default_vpc_security_group_ids(&self, region: &Region) -> Result<BTreeMap<String, String>> {
+        let config = &self.aws.config;
+        let only_default = ec2_filter("is-default", "true");
+        let vpcs = ec2::describe(config, region, "DescribeVpcs", &only_default, &["vpcSet", "item"]).await?;
+        let default_vpcs =
+            vpcs.iter().filter(|vpc| vpc.get("isDefault").is_some_and(|value| value == "true"));
+
+        let mut ids = BTreeMap::new();
+        for vpc_id in default_vpcs.filter_map(|vpc| vpc.get("vpcId")) {
+            let in_vpc = ec2_filter("vpc-id", vpc_id);
+            let path = ["securityGroupInfo", "item"];
+            for group in ec2::describe(config, region, "DescribeSecurityGroups", &in_vpc, &path).await? {
+                if let (Some(name), Some(id)) = (group.get("groupName"), group.get("groupId")) {
+                    ids.insert(name.clone(), id.clone());
+                }
             }
         }
         Ok(ids)
@@ -175,23 +185,8 @@ impl CloudFormation {
             }
 
             let client = &self.client(&producer.region);
-            let importer_queries = exports.into_iter().map(|export| async move {
-                let imports = client.list_imports().export_name(&export).into_paginator().items().send();
-                let names: Vec<String> = match imports.try_collect().await {
-                    Ok(names) => names,
-                    // CloudFormation answers with an error if no stack imports the export.
-                    Err(error) if Failure::from_sdk(&error).message.contains("not imported") => Vec::new(),
-                    Err(error) => return Err(sdk_error(&error, &format!("list the imports of `{export}`"))),
-                };
-                let importer = |name: &String| {
-                    Ok(Consumer {
-                        key: RecordKey::new(name.parse()?, producer.region.clone()),
-                        export: export.clone(),
-                    })
-                };
-                names.iter().map(importer).collect::<Result<Vec<_>>>()
-            });
-
+            let importer_queries =
+                exports.into_iter().map(|export| list_importers(client, &producer.region, export));
             let importers_per_export = try_concurrently(IN_FLIGHT, importer_queries).await?;
             let mut consumers = importers_per_export.concat();
             consumers.sort();
@@ -228,6 +223,29 @@ impl CloudFormation {
     }
 }
 
+/// Returns the parameters of an EC2 request that filter its results by one field.
+fn ec2_filter<'f>(name: &'f str, value: &'f str) -> [(String, &'f str); 2] {
+    [("Filter.1.Name".to_owned(), name), ("Filter.1.Value.1".to_owned(), value)]
+}
+
+/// Returns the CloudFormation stacks that import one export.
+async fn list_importers(client: &Client, region: &Region, export: ExportName) -> Result<Vec<Consumer>> {
+    let imports = client.list_imports().export_name(&export).into_paginator().items().send();
+    let names: Vec<String> = match imports.try_collect().await {
+        Ok(names) => names,
+        // CloudFormation answers with an error if no stack imports the export.
+        Err(error) if Failure::from_sdk(&error).message.contains("not imported") => Vec::new(),
+        Err(error) => return Err(sdk_error(&error, &format!("list the imports of `{export}`"))),
+    };
+
+    let mut importers = Vec::new();
+    for name in names {
+        let key = RecordKey::new(name.parse()?, region.clone());
+        importers.push(Consumer { key, export: export.clone() });
+    }
+    Ok(importers)
+}
+
 /// Returns a proxy stack that has the outputs of `stack` with these names.
 fn proxy_with_outputs(stack: &Stack, names: &[String]) -> Proxy {
     let mut proxy = Proxy::default();
@@ -261,16 +279,16 @@ fn hint_for_unusable_status(status: &str) -> Option<&'static str> {
 }
 
 /// Returns the error for a stack that somebody has updated with CloudFormation after an interrupted adoption.
-fn managed_again(stack: &Stack) -> Error {
+fn managed_again_error(stack: &Stack) -> Error {
     let name = stack.stack_name().unwrap_or_default();
     let message = format!(
         "`{name}` was updated in CloudFormation after an interrupted adoption. CloudFormation manages its resources again, \
             but they are still in cdkd's state"
     );
     let region = stack.stack_id().and_then(|arn| arn.split(':').nth(3));
-    let forget = NextCommand::destroy_named([name], region).retaining_all();
+    let remove_from_state = NextCommand::destroy_named([name], region).retaining_all();
     Error::new(Code::CannotAdopt, message).hint(format!(
-        "remove them from cdkd's state with {forget}, which deletes nothing in AWS. Then adopt the stack again"
+        "remove them from cdkd's state with {remove_from_state}, which deletes nothing in AWS. Then adopt the stack again"
     ))
 }
 
@@ -278,8 +296,8 @@ fn managed_again(stack: &Stack) -> Error {
 fn visit_incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut String)) {
     for (logical_id, physical_id) in &mut stack.resources {
         let type_name = stack.template["Resources"][logical_id.as_str()]["Type"].as_str();
-        if facts(type_name.unwrap_or_default()).migration.needs_lookup.is_some_and(|needs| needs(physical_id))
-        {
+        let migration = &facts(type_name.unwrap_or_default()).migration;
+        if migration.needs_lookup.is_some_and(|needs_lookup| needs_lookup(physical_id)) {
             let mut id_text = physical_id.to_string();
             visit(&mut id_text);
             *physical_id = id_text.into();
@@ -305,12 +323,15 @@ fn rollback_triggers_of(configuration: &RollbackConfiguration) -> Option<Rollbac
 }
 
 /// Reads the template and the resources of a stack, and its nested stacks.
+///
+/// The description leaves out what an earlier adoption has added to the template: the parameters that freeze values from Parameter Store
+/// ([pins]), and the outputs and the temporary secret through which cdkd reads attributes ([probes]).
 fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDescription>> {
     Box::pin(async move {
         let stack_id = stack.stack_id().unwrap_or_default().to_owned();
-        let template = template(&client, &stack_id).await?;
-        let resource_summaries = resources(&client, &stack_id, &template).await?;
-        let policy = stack_policy::set_by_owner(&policy(&client, &stack_id).await?, &template);
+        let template = read_template(&client, &stack_id).await?;
+        let resource_summaries = list_resources(&client, &stack_id, &template).await?;
+        let policy = stack_policy::set_by_owner(&read_policy(&client, &stack_id).await?, &template);
         let termination_protection = stack.enable_termination_protection().unwrap_or_default()
             || StackProtection::from_template(&template).termination_protection;
 
@@ -318,75 +339,94 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
         let fetched = ssm_parameter_values(&stack, &template)
             .filter_map(|(parameter, value)| Some((parameter.parameter_value.clone()?, value)))
             .collect();
-        let rollback_triggers = stack.rollback_configuration().and_then(rollback_triggers_of);
 
         let nested_descriptions = nested_stacks(&resource_summaries).map(|(logical_id, nested_stack_id)| {
-            let client = client.clone();
-            async move {
-                let stack = describe(&client, nested_stack_id).await?.ok_or_else(|| {
-                    let message = format!("the nested stack `{nested_stack_id}` does not exist any more");
-                    Error::new(Code::CannotAdopt, message)
-                        .hint("remove the nested stack from the app, run `cdk deploy`, and start the adoption again")
-                })?;
-                Ok::<_, Error>((logical_id.to_owned(), describe_tree(client, stack).await?))
-            }
+            describe_nested(client.clone(), logical_id, nested_stack_id)
         });
+        let nested = try_concurrently(UNLIMITED, nested_descriptions).await?.into_iter().collect();
 
-        // CloudFormation hides the values of `NoEcho` parameters. What an earlier adoption has added to the template is left out
-        // below: *pins*, the parameters that freeze values from Parameter Store, and *probes*, the outputs and the temporary
-        // secret through which cdkd reads attributes.
-        let (hidden_parameters, visible_parameters): (Vec<&Parameter>, Vec<&Parameter>) =
-            stack.parameters().iter().partition(|parameter| parameter.parameter_value() == Some(HIDDEN));
-        let parameter_values = visible_parameters
-            .into_iter()
-            .filter(|parameter| !parameter.parameter_key().is_some_and(pins::is_pin))
-            .filter_map(|parameter| {
-                Some((parameter.parameter_key()?.to_owned(), json!(parameter.parameter_value()?)))
-            });
-
-        let tags = stack.tags().iter();
-        let tags = tags.filter_map(|tag| Some((tag.key()?.to_owned(), json!(tag.value()?))));
-        let exports = stack
-            .outputs()
-            .iter()
-            .filter_map(|output| output.export_name.clone().zip(output.output_key.clone()));
-        let outputs = stack.outputs().iter().filter_map(|output| output.output_key.clone());
-
+        let output_names = stack.outputs().iter().filter_map(|output| output.output_key.clone());
         Ok(StackDescription {
             template,
-            parameters: parameter_values.collect(),
-            hidden_parameters: hidden_parameters
-                .into_iter()
-                .filter_map(|parameter| parameter.parameter_key.clone())
-                .collect(),
-            tags: tags.collect::<Map<_, _>>(),
+            parameters: visible_parameters(&stack),
+            hidden_parameters: hidden_parameter_names(&stack),
+            tags: tag_values(&stack),
             termination_protection,
             policy,
             fetched,
             notification_arns: stack.notification_arns().to_vec(),
             role: stack.role_arn.clone(),
-            outputs: outputs.filter(|name| !probes::is_probe(name)).collect(),
-            exports: exports.collect(),
-            rollback_triggers,
-            nested: try_concurrently(UNLIMITED, nested_descriptions).await?.into_iter().collect(),
-            resources: resource_summaries
-                .iter()
-                .filter(|summary| summary.logical_resource_id() != Some(probes::SECRET))
-                .filter_map(|summary| {
-                    Some((
-                        summary.logical_resource_id()?.to_owned(),
-                        concealed(summary.resource_type()?, summary.physical_resource_id()?).into(),
-                    ))
-                })
-                .collect(),
+            outputs: output_names.filter(|name| !probes::is_probe(name)).collect(),
+            exports: output_names_by_export(&stack),
+            rollback_triggers: stack.rollback_configuration().and_then(rollback_triggers_of),
+            nested,
+            resources: resource_summaries.iter().filter_map(logical_and_physical_id).collect(),
             last_update: updated_at(&stack),
             stack_id,
         })
     })
 }
 
+/// Returns the description of a nested stack, together with its logical id.
+async fn describe_nested(
+    client: Client,
+    logical_id: &str,
+    nested_stack_id: &str,
+) -> Result<(String, StackDescription)> {
+    let Some(stack) = describe(&client, nested_stack_id).await? else {
+        let message = format!("the nested stack `{nested_stack_id}` does not exist any more");
+        return Err(Error::new(Code::CannotAdopt, message)
+            .hint("remove the nested stack from the app, run `cdk deploy`, and start the adoption again"));
+    };
+    Ok((logical_id.to_owned(), describe_tree(client, stack).await?))
+}
+
+/// Returns the values of the app's parameters that CloudFormation shows.
+fn visible_parameters(stack: &Stack) -> Map<String, Value> {
+    let mut values = Map::new();
+    for parameter in stack.parameters() {
+        let (Some(name), Some(value)) = (parameter.parameter_key(), parameter.parameter_value()) else {
+            continue;
+        };
+        if value != HIDDEN && !pins::is_pin(name) {
+            values.insert(name.to_owned(), json!(value));
+        }
+    }
+    values
+}
+
+/// Returns the names of the `NoEcho` parameters, whose values CloudFormation hides.
+fn hidden_parameter_names(stack: &Stack) -> Vec<String> {
+    let hidden = stack.parameters().iter().filter(|parameter| parameter.parameter_value() == Some(HIDDEN));
+    hidden.filter_map(|parameter| parameter.parameter_key.clone()).collect()
+}
+
+fn tag_values(stack: &Stack) -> Map<String, Value> {
+    stack.tags().iter().filter_map(|tag| Some((tag.key()?.to_owned(), json!(tag.value()?)))).collect()
+}
+
+fn output_names_by_export(stack: &Stack) -> BTreeMap<String, String> {
+    let mut output_names = BTreeMap::new();
+    for output in stack.outputs() {
+        if let (Some(export), Some(name)) = (&output.export_name, &output.output_key) {
+            output_names.insert(export.clone(), name.clone());
+        }
+    }
+    output_names
+}
+
+/// Returns the ids of a resource of the app. A credential in the physical id is concealed.
+fn logical_and_physical_id(resource: &StackResourceSummary) -> Option<(String, PhysicalId)> {
+    let logical_id = resource.logical_resource_id()?;
+    if logical_id == probes::SECRET {
+        return None;
+    }
+    let physical_id = concealed(resource.resource_type()?, resource.physical_resource_id()?);
+    Some((logical_id.to_owned(), physical_id.into()))
+}
+
 /// Returns the stack policy, or an empty string if there is none.
-async fn policy(client: &Client, stack_id: &str) -> Result<String> {
+async fn read_policy(client: &Client, stack_id: &str) -> Result<String> {
     let response = client.get_stack_policy().stack_name(stack_id).send().await;
     let response =
         response.map_err(|error| sdk_error(&error, &format!("read the stack policy of `{stack_id}`")))?;
@@ -413,8 +453,12 @@ fn status(stack: &Stack) -> &str {
     stack.stack_status().map_or("", StackStatus::as_str)
 }
 
-/// Lists the existing resources of a stack. Nested stacks that macros have made are left out, as they are in its [`template`].
-async fn resources(client: &Client, stack_id: &str, template: &Value) -> Result<Vec<StackResourceSummary>> {
+/// Lists the existing resources of a stack. Nested stacks that macros have made are left out, as they are in [`read_template`].
+async fn list_resources(
+    client: &Client,
+    stack_id: &str,
+    template: &Value,
+) -> Result<Vec<StackResourceSummary>> {
     let pages = client.list_stack_resources().stack_name(stack_id).into_paginator().items().send();
     let listed: Result<Vec<StackResourceSummary>, _> = pages.try_collect().await;
     let mut listed =
@@ -427,7 +471,10 @@ async fn resources(client: &Client, stack_id: &str, template: &Value) -> Result<
     listed.retain(|summary| {
         summary.resource_status().is_none_or(|status| !status.as_str().starts_with("DELETE_"))
     });
-    listed.retain(|summary| summary.resource_type() != Some(NESTED) || !declared_type(summary).is_null());
+    listed.retain(|summary| {
+        let is_made_by_macro = summary.resource_type() == Some(NESTED) && declared_type(summary).is_null();
+        !is_made_by_macro
+    });
 
     // A serverless application keeps the type that the template declares.
     for resource in &mut listed {
@@ -461,15 +508,14 @@ async fn template_text(client: &Client, stack_id: &str, stage: TemplateStage) ->
 }
 
 /// Returns the processed template of a stack, without the nested stacks that [macros] have made.
-async fn template(client: &Client, stack_id: &str) -> Result<Value> {
-    let processed = parse_template(template_text(client, stack_id, TemplateStage::Processed).await?)
-        .map_err(|why| {
-            Error::new(
-                Code::CannotAdopt,
-                format!("`{stack_id}` cannot be adopted, because cdkd cannot parse its template: {why}"),
-            )
+async fn read_template(client: &Client, stack_id: &str) -> Result<Value> {
+    let text = template_text(client, stack_id, TemplateStage::Processed).await?;
+    let processed = parse_template(text).map_err(|why| {
+        let message =
+            format!("`{stack_id}` cannot be adopted, because cdkd cannot parse its template: {why}");
+        Error::new(Code::CannotAdopt, message)
             .hint("deploy the stack with a JSON template, as `cdk deploy` does, and start the adoption again")
-        })?;
+    })?;
     if !macros::has_nested_stacks(&processed) {
         return Ok(processed);
     }

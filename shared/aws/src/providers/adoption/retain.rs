@@ -14,7 +14,7 @@ use aws_sdk_cloudformation::types::Stack;
 use cdkd_core::assembly::stack_policy;
 use cdkd_core::name::Region;
 use cdkd_core::protocol::stack_status::is_busy;
-use cdkd_core::references::proxy::is_proxy;
+use cdkd_core::references::proxy::{Proxy, is_proxy};
 use cdkd_core::run::Run;
 use cdkd_core::run::adoption::survey::{ProbedAttributes, Survey};
 use cdkd_core::run::documents::config::StackTreeIds;
@@ -27,8 +27,8 @@ use serde_json::Value;
 
 use super::update::Update;
 use super::{
-    StackProgress, describe, managed_again, nested_stacks, policy, proxy_with_outputs, resources, status,
-    template, updated_at,
+    StackProgress, describe, list_resources, managed_again_error, nested_stacks, proxy_with_outputs,
+    read_policy, read_template, status, updated_at,
 };
 use crate::references::cloudformation::CloudFormation;
 use crate::settings;
@@ -89,7 +89,7 @@ impl<'r> Retention<'r> {
             if is_busy(status(&stack)) {
                 return Ok(StackProgress::UnderWay);
             }
-            let mut template = template(client, &stack_id).await?;
+            let mut template = read_template(client, &stack_id).await?;
             if is_proxy(&template) {
                 continue;
             }
@@ -106,14 +106,15 @@ impl<'r> Retention<'r> {
                 texts: &survey.texts,
             };
             let tree_if_root = (tree.ids.first() == Some(&stack_id)).then_some(tree);
-            if self.begin_retaining(&update, &template, tree_if_root).await?
-                || self.begin_probing(&update, &template).await?
-            {
+            let has_begun_update = self.begin_retaining(&update, &template, tree_if_root).await?
+                || self.begin_probing(&update, &template).await?;
+            if has_begun_update {
                 return Ok(StackProgress::UnderWay);
             }
 
+            let stack_resources = list_resources(client, &stack_id, &template).await?;
             to_visit.extend(
-                nested_stacks(&resources(client, &stack_id, &template).await?).map(|(_, id)| id.to_owned()),
+                nested_stacks(&stack_resources).map(|(_, nested_stack_id)| nested_stack_id.to_owned()),
             );
             ready_stack_ids.push(stack_id);
         }
@@ -142,31 +143,22 @@ impl<'r> Retention<'r> {
         // A stack is on record if an earlier, interrupted adoption has already written its state record.
         let is_on_record = tree_if_root.is_some_and(|tree| tree.last_update.is_none());
 
-        let kept_outputs =
-            if is_on_record { None } else { tree_if_root.map(|tree| tree.kept_outputs.as_slice()) };
-        let mut kept_proxy = proxy_with_outputs(stack, kept_outputs.unwrap_or_default());
-        // Only exports need literal values now. CloudFormation lets other outputs change later.
-        kept_proxy.outputs.retain(|_, output| output.export.is_some());
+        let kept_proxy = match tree_if_root {
+            Some(tree) if !is_on_record => proxy_with_exports(stack, &tree.kept_outputs),
+            _ => Proxy::default(),
+        };
         let with_literal_exports = with_literals(
             template,
             kept_proxy.outputs.iter().map(|(name, output)| (name.as_str(), output.value.as_str())),
         );
 
-        // An earlier version of cdkd did not mark the template as being adopted if it already retained everything.
+        // A stack on record may lack the mark of an adoption: older versions of cdkd omit it if the template retains everything anyway.
         let is_marked = is_being_adopted(template) || is_on_record;
         let is_ready = is_marked && is_retained(template) && with_literal_exports == *template;
 
-        // If this invocation has updated the stack and it is still not ready, CloudFormation has not applied the
-        // update.
-        if !status.ends_with("_COMPLETE") || (!is_ready && self.updated_stack_ids.contains(stack_id)) {
-            let literals_text =
-                if kept_proxy.is_empty() { "" } else { " and give the imported exports literal values" };
-            let message = format!(
-                "the adoption stopped at its first step: CloudFormation could not set `DeletionPolicy` to `Retain`{literals_text} in \
-                 `{stack_id}`, which is {status}"
-            );
-            return Err(Error::new(Code::CannotAdopt, message)
-                .hint("correct the cause that the stack's events in CloudFormation show, and start the adoption again"));
+        let is_update_without_effect = !is_ready && self.updated_stack_ids.contains(stack_id);
+        if !status.ends_with("_COMPLETE") || is_update_without_effect {
+            return Err(retention_failed_error(stack_id, status, &kept_proxy));
         }
         if is_ready {
             return Ok(false);
@@ -177,7 +169,7 @@ impl<'r> Retention<'r> {
         }
         // The adoption changes both settings, so it saves the user's in the template, from which they can be restored.
         let protection = StackProtection {
-            policy: stack_policy::set_by_owner(&policy(update.client, stack_id).await?, template),
+            policy: stack_policy::set_by_owner(&read_policy(update.client, stack_id).await?, template),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
         };
         let mut retaining_template = retained(&with_literal_exports);
@@ -201,7 +193,8 @@ impl<'r> Retention<'r> {
         // A refusal of the template is ignored here. It has the same effect as a failed update: the stack does not get the probes.
         update.begin(&probes::with(template, &batch, &secret_name)).await?;
         probing.note_sent(batch);
-        self.save().await.map(|_| true)
+        self.save().await?;
+        Ok(true)
     }
 }
 
@@ -216,10 +209,30 @@ impl CloudFormation {
     }
 }
 
+/// Returns a proxy stack with those of `kept_outputs` that are exports. Only exports need literal values in this step, because
+/// CloudFormation lets other outputs change later.
+fn proxy_with_exports(stack: &Stack, kept_outputs: &[String]) -> Proxy {
+    let mut proxy = proxy_with_outputs(stack, kept_outputs);
+    proxy.outputs.retain(|_, output| output.export.is_some());
+    proxy
+}
+
+fn retention_failed_error(stack_id: &str, status: &str, kept_proxy: &Proxy) -> Error {
+    let literals_text =
+        if kept_proxy.is_empty() { "" } else { " and give the imported exports literal values" };
+    let message = format!(
+        "the adoption stopped at its first step: CloudFormation could not set `DeletionPolicy` to `Retain`{literals_text} in \
+         `{stack_id}`, which is {status}"
+    );
+    Error::new(Code::CannotAdopt, message).hint(
+        "correct the cause that the stack's events in CloudFormation show, and start the adoption again",
+    )
+}
+
 /// Refuses a stack that has been updated since this run read it, or since an earlier run recorded it.
 fn check_unchanged(stack: &Stack, tree: &StackTreeIds) -> Result<()> {
     match tree.last_update {
-        None => Err(managed_again(stack)),
+        None => Err(managed_again_error(stack)),
         Some(last_update) if last_update == updated_at(stack) => Ok(()),
         Some(_) => {
             let message = format!(

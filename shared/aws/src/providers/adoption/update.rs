@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use aws_sdk_cloudformation::Client;
 use aws_sdk_cloudformation::types::{
-    ChangeAction, EvaluationType, Parameter, ResourceAttribute, ResourceChange, Stack,
+    ChangeAction, EvaluationType, Parameter, ResourceAttribute, ResourceChange, Stack, Tag,
 };
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
 use cdkd_core::name::Region;
@@ -22,7 +22,8 @@ use cdkd_http::validation::FailedOperation;
 use serde_json::Value;
 
 use super::{
-    IN_FLIGHT, describe, nested_stacks, policy, resources, sdk_error, ssm_parameter_values, template,
+    IN_FLIGHT, describe, list_resources, nested_stacks, read_policy, read_template, sdk_error,
+    ssm_parameter_values,
 };
 use crate::clients::failure::Failure;
 use crate::references::cloudformation::CloudFormation;
@@ -69,7 +70,7 @@ impl Update<'_> {
     }
 
     /// Returns the words that complete the message "could not …".
-    fn doing(&self) -> String {
+    fn action_description(&self) -> String {
         format!("update the CloudFormation stack `{}`", self.name())
     }
 
@@ -83,31 +84,38 @@ impl Update<'_> {
         // Executing the change set is enough, unless the stack policy forbids modifying a resource.
         let first_preview = self.preview(template).await?;
         if let Preview::Harmless { change_set, is_empty: false } = &first_preview
-            && stack_policy::frozen(&policy(self.client, self.id()).await?, template).is_empty()
+            && self.policy_allows_modifying(template).await?
         {
             let response = self.driver().execute_change_set(change_set).await;
-            return response.map(|()| None).map_err(|failure| failure.into_error(&self.doing()));
+            response.map_err(|failure| failure.into_error(&self.action_description()))?;
+            return Ok(None);
         }
 
         // If properties would change, the cause may be new values in Parameter Store. So the deployed values are pinned.
         let (template, preview) = if let Preview::Changes(_) = first_preview {
-            let pinned = self.pinned(template);
+            let pinned = self.pin_parameters(template);
             let pinned_preview = self.preview(&pinned).await?;
             (pinned, pinned_preview)
         } else {
             (template.clone(), first_preview)
         };
         match preview {
-            Preview::Harmless { change_set, .. } => self.discard(&change_set).await?,
+            Preview::Harmless { change_set, .. } => self.delete_change_set(&change_set).await?,
             Preview::Changes(changed) => return Err(self.would_change_error(&changed)),
             Preview::Refused(refusal) => return Ok(Some(refusal)),
         }
         self.update_directly(&template).await
     }
 
+    /// Whether the stack policy allows modifying every resource of a template.
+    async fn policy_allows_modifying(&self, template: &Value) -> Result<bool> {
+        let current_policy = read_policy(self.client, self.id()).await?;
+        Ok(stack_policy::frozen(&current_policy, template).is_empty())
+    }
+
     /// Returns a template in which the parameters of Parameter Store keep the values that were deployed. Each is replaced in the
     /// references by a *pin*, another parameter with that value as its default.
-    fn pinned(&self, template: &Value) -> Value {
+    fn pin_parameters(&self, template: &Value) -> Value {
         let values = ssm_parameter_values(self.stack, template);
         let values =
             values.filter_map(|(parameter, value)| Some((parameter.parameter_key.clone()?, value))).collect();
@@ -116,7 +124,7 @@ impl Update<'_> {
 
     /// Returns the template of the stack, with the non-ASCII characters that CloudFormation does not return.
     async fn restored_template(&self) -> Result<Value> {
-        let mut template = template(self.client, self.id()).await?;
+        let mut template = read_template(self.client, self.id()).await?;
         texts::restore(&mut template, self.texts);
         Ok(template)
     }
@@ -124,10 +132,11 @@ impl Update<'_> {
     /// Fails as [`Self::begin`] would for the stack itself, but changes nothing.
     pub(crate) async fn check_as_root(&self) -> Result<()> {
         let template = retained(&self.restored_template().await?);
-        match self.preview(&template).await? {
-            Preview::Changes(_) => self.require_harmless(self.preview(&self.pinned(&template)).await?).await,
-            preview => self.require_harmless(preview).await,
+        let mut preview = self.preview(&template).await?;
+        if let Preview::Changes(_) = preview {
+            preview = self.preview(&self.pin_parameters(&template)).await?;
         }
+        self.require_harmless(preview).await
     }
 
     /// Checks a nested stack. An update of its parent also updates it, with the template that it had before the adoption.
@@ -139,7 +148,7 @@ impl Update<'_> {
     /// Fails unless the preview shows no change. Deletes its change set.
     async fn require_harmless(&self, preview: Preview) -> Result<()> {
         match preview {
-            Preview::Harmless { change_set, .. } => self.discard(&change_set).await,
+            Preview::Harmless { change_set, .. } => self.delete_change_set(&change_set).await,
             Preview::Changes(changed) => Err(self.would_change_error(&changed)),
             Preview::Refused(refusal) => Err(self.refusal_error(&refusal)),
         }
@@ -150,9 +159,10 @@ impl Update<'_> {
         let mut parents_to_visit = vec![(self.id().to_owned(), parent_template.clone())];
         let mut children = Vec::new();
         while let Some((parent_id, parent_template)) = parents_to_visit.pop() {
-            for (_, child_id) in nested_stacks(&resources(self.client, &parent_id, &parent_template).await?) {
+            let resources = list_resources(self.client, &parent_id, &parent_template).await?;
+            for (_, child_id) in nested_stacks(&resources) {
                 let Some(child) = describe(self.client, child_id).await? else { continue };
-                let template = template(self.client, child_id).await?;
+                let template = read_template(self.client, child_id).await?;
                 self.restore_policy(child_id, &template).await?;
                 parents_to_visit.push((child_id.to_owned(), template));
                 children.push(child);
@@ -183,11 +193,14 @@ impl Update<'_> {
         if failure.message.starts_with("Template") {
             return Ok(Refusal(failure.message));
         }
-        Err(failure.into_error(&self.doing()))
+        Err(failure.into_error(&self.action_description()))
     }
 
-    async fn discard(&self, change_set: &str) -> Result<()> {
-        self.driver().delete_change_set(change_set).await.map_err(|failure| failure.into_error(&self.doing()))
+    async fn delete_change_set(&self, change_set: &str) -> Result<()> {
+        self.driver()
+            .delete_change_set(change_set)
+            .await
+            .map_err(|failure| failure.into_error(&self.action_description()))
     }
 
     /// Returns the template in the form for a request: inline, or as a URL in S3 if it is too long.
@@ -201,11 +214,7 @@ impl Update<'_> {
     fn previous_settings(&self, template: &Value) -> StackSettings {
         let names = self.stack.parameters().iter().filter_map(Parameter::parameter_key);
         let declared = names.filter(|name| template["Parameters"].get(name).is_some());
-        let tags = self
-            .stack
-            .tags
-            .clone()
-            .map(|tags| tags.into_iter().filter_map(|tag| tag.key.zip(tag.value)).collect());
+        let tags = self.stack.tags.as_deref().map(|tags| tags.iter().filter_map(key_and_value).collect());
         StackSettings {
             // `None` keeps the previous value of a parameter.
             parameters: declared.map(|name| (name.to_owned(), None)).collect(),
@@ -227,15 +236,17 @@ impl Update<'_> {
             Err(failure) => return self.as_refusal(failure).map(Preview::Refused),
         };
 
+        // This waits without a time limit.
         let has_time = || true;
         let state = self.driver().wait_for_change_set(&change_set, has_time).await;
-        let resource_changes = match state.map_err(|failure| failure.into_error(&self.doing()))? {
+        let state = state.map_err(|failure| failure.into_error(&self.action_description()))?;
+        let resource_changes = match state {
             ChangeSetState::Failed { reason } => {
                 return Ok(Preview::Refused(self.explain(&change_set, reason).await));
             }
             ChangeSetState::NoChanges { .. } => Vec::new(),
             ChangeSetState::Created(_) | ChangeSetState::Pending => {
-                changes(self.client, self.id(), &change_set).await?
+                list_changes(self.client, self.id(), &change_set).await?
             }
         };
 
@@ -245,7 +256,7 @@ impl Update<'_> {
             return Ok(Preview::Harmless { change_set, is_empty: resource_changes.is_empty() });
         }
         // The change set is deleted, so that nobody executes it by mistake.
-        self.discard(&change_set).await?;
+        self.delete_change_set(&change_set).await?;
         Ok(Preview::Changes(changed))
     }
 
@@ -257,11 +268,12 @@ impl Update<'_> {
     }
 
     pub fn refusal_error(&self, Refusal(reason): &Refusal) -> Error {
-        Error::new(
-            Code::CannotAdopt,
-            format!("the adoption has to set `DeletionPolicy` to `Retain`, but CloudFormation cannot update the stack `{}`: \
-                {reason}", self.id()),
-).hint("correct that cause, check that `cdk deploy` succeeds, and start the adoption again")
+        let message = format!(
+            "the adoption has to set `DeletionPolicy` to `Retain`, but CloudFormation cannot update the stack `{}`: {reason}",
+            self.id()
+        );
+        Error::new(Code::CannotAdopt, message)
+            .hint("correct that cause, check that `cdk deploy` succeeds, and start the adoption again")
     }
 
     fn would_change_error(&self, changed: &[String]) -> Error {
@@ -281,19 +293,23 @@ impl Update<'_> {
     /// Restores the user's stack policy on a nested stack. An earlier adoption may have replaced it, and saved the original in the
     /// template's metadata, which the update of the parent removes.
     async fn restore_policy(&self, stack_id: &str, template: &Value) -> Result<()> {
-        let current_policy = policy(self.client, stack_id).await?;
+        let current_policy = read_policy(self.client, stack_id).await?;
         let original = stack_policy::set_by_owner(&current_policy, template);
         if original == current_policy {
             return Ok(());
         }
-        self.cloudformation
-            .set_policy(self.region, stack_id, if original.is_empty() { ALLOW_ALL } else { &original })
-            .await
+        // CloudFormation cannot remove a stack policy, so one that allows everything stands for none.
+        let restored = if original.is_empty() { ALLOW_ALL } else { &original };
+        self.cloudformation.set_policy(self.region, stack_id, restored).await
     }
 }
 
+fn key_and_value(tag: &Tag) -> Option<(String, String)> {
+    Some((tag.key.clone()?, tag.value.clone()?))
+}
+
 /// Returns what a change set would change.
-async fn changes(client: &Client, stack_id: &str, change_set: &str) -> Result<Vec<ResourceChange>> {
+async fn list_changes(client: &Client, stack_id: &str, change_set: &str) -> Result<Vec<ResourceChange>> {
     let mut changes = Vec::new();
     let mut next_page_token = None;
     loop {
@@ -331,7 +347,7 @@ fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> 
         let is_property =
             matches!(target.attribute(), Some(ResourceAttribute::Properties | ResourceAttribute::Tags));
 
-        if is_certain && !is_no_change(template, id, name, detail.causing_entity()) && is_property {
+        if is_certain && is_property && !is_no_change(template, id, name, detail.causing_entity()) {
             names.insert(name);
         }
     }
