@@ -3,6 +3,8 @@
 //! has cdkd's own storage, which a *marker* in the state bucket names, the assets go there instead.
 //!
 //! If the assets stay where the assembly says, the templates keep every byte.
+//!
+//! The state machine of a deploy invokes this function after `read-assembly`. Start with `step`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -164,16 +166,24 @@ async fn cdk_gc_notices(
 async fn adoption_notices(invocation: &Invocation, run: &Run, config: &RunConfig) -> Result<Vec<String>> {
     let adopted = config.deploy()?.stacks.iter().filter(|stack| stack.adopted.is_some());
 
-    let notice_reads = adopted.map(|stack| async move {
-        let key = stack.key();
-        let inputs = invocation.runs.documents(run).inputs(config, &key).await?;
-        let templates = inputs.documents().map(|(_, template)| template);
-        let Some(notice) = adoption_notice(&key, templates) else { return Ok(None) };
-
-        let has_own_storage = invocation.assets.read_marker(&key.region).await?.is_some();
-        Ok::<_, Error>(has_own_storage.then_some(notice))
-    });
+    let notice_reads = adopted.map(|stack| notice_for_adopted_stack(invocation, run, config, stack));
     Ok(try_concurrently(STACKS_AT_ONCE, notice_reads).await?.into_iter().flatten().collect())
+}
+
+/// Returns `None` if the stack has nothing to redirect, or if its region has no storage of cdkd's own.
+async fn notice_for_adopted_stack(
+    invocation: &Invocation,
+    run: &Run,
+    config: &RunConfig,
+    stack: &StackConfig,
+) -> Result<Option<String>> {
+    let key = stack.key();
+    let inputs = invocation.runs.documents(run).inputs(config, &key).await?;
+    let templates = inputs.documents().map(|(_, template)| template);
+    let Some(notice) = adoption_notice(&key, templates) else { return Ok(None) };
+
+    let has_own_storage = invocation.assets.read_marker(&key.region).await?.is_some();
+    Ok(has_own_storage.then_some(notice))
 }
 
 /// Reads the markers of the regions that may have storage of cdkd's own.
@@ -254,7 +264,10 @@ async fn rewrite_stack(
     // The name of a bucket may be put together from parameters, whose previous values are in the record.
     let inputs = invocation.runs.documents(run).inputs(&assembly.config, &key).await?;
     let stored = if inputs.needs_record() { invocation.state.records().read(&key).await? } else { None };
-    let record = stored.map_or_else(|| Record::new(&key), |stored| stored.record);
+    let record = match stored {
+        Some(stored) => stored.record,
+        None => Record::new(&key),
+    };
     let stack_id = placeholder_stack_id(&invocation.settings.account, &key);
     let lookups = assembly.config.early_lookups(&key);
 

@@ -28,7 +28,8 @@
 //! | `sweep` | unlocks the stacks of one execution, or of any, that ended without doing so |
 //! | `notify` | tells topics that a run has ended |
 //!
-//! [`cdkd_core::run`] decides what each action does. This function carries it out.
+//! [`cdkd_core::run`] decides what each action does. This function carries it out. Start with `carry_out`, which
+//! leads from each action to its module.
 
 mod ending;
 mod locking;
@@ -120,6 +121,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     with_wave_queue(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
 }
 
+/// Checks and parses the payload, and carries out its action.
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     // People invoke these actions too, and may misspell a field. The state machines write the payloads of all others.
     let warnings = match payload["action"].as_str() {

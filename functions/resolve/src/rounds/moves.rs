@@ -2,7 +2,8 @@
 //! kept instead of being deleted and created again. A move is either listed in the input, or detected because a removed
 //! resource equals an added one (a *newcomer*).
 //!
-//! The core's `Mover` decides. This file evaluates the templates and plans for it, which needs reads from AWS.
+//! The core's `Mover` decides. This file evaluates the templates and plans for it, which needs reads from AWS. The
+//! module `run` calls [`search`] before it plans the stacks.
 //!
 //! `PlannedStacks` collects the outputs and exports that each stack will have (its *listing*), so that later stacks can import them.
 
@@ -51,7 +52,7 @@ pub(super) async fn search(
     mover.move_listed()?;
     move_equal_in_rounds(reader, view, stacks, &mut mover).await?;
 
-    // `unmade` are the listed moves that were not made. One that looks like a mistake is an error.
+    // A listed move that was not made is an error if it looks like a mistake.
     let unmade = mover.account_for_entries(account)?;
 
     // If automatic moves are off, find the moves that they would make, to suggest them to the user.
@@ -62,7 +63,7 @@ pub(super) async fn search(
         let mut trial_mover = mover.clone();
         trial_mover.is_auto = true;
 
-        // The plan reports what is wrong with a stack.
+        // Other errors are ignored here, because the plan reports what is wrong with a stack.
         if let Err(error) = move_equal_in_rounds(reader, view, stacks, &mut trial_mover).await
             && error.kind() == Kind::Retryable
         {
@@ -104,7 +105,8 @@ async fn move_equal_in_rounds(
             break;
         }
         take_records(stacks, mover);
-        if !mover.move_after_plans(&newcomers, &Box::pin(trial_plans(reader, view, stacks)).await?) {
+        let plans = Box::pin(trial_plans(reader, view, stacks)).await?;
+        if !mover.move_after_plans(&newcomers, &plans) {
             break;
         }
     }

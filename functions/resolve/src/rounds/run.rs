@@ -1,6 +1,6 @@
 //! Plans all stacks of a run before any of them is deployed, for the actions `check` and `prepare` and for dry runs.
 //! Each stack is planned as if the stacks before it were already deployed. A later stack's plan can affect an earlier
-//! one, so the whole pass repeats until the plans agree.
+//! one, so the whole pass repeats until the plans agree. Start with [`deploy`].
 //!
 //! An `UnplannedStack` has everything from which a stack's plan is made. `PlanFeedback` is what one pass has
 //! learned for the next, for example that one stack writes an SSM parameter which a later stack has looked up with its old value.
@@ -78,8 +78,9 @@ async fn plan_in_rounds<'c>(
         }
 
         let mut plan = Box::pin(plan_stacks(reader, view, run, config, unplanned)).await?;
+        let needs_another_round = feedback.learn(&mut plan);
         // Each round makes at least one more stack's plan final, so the number of stacks limits the rounds.
-        if !feedback.learn(&mut plan) || round > stacks.len() {
+        if !needs_another_round || round > stacks.len() {
             return Ok(plan);
         }
         round += 1;
@@ -98,7 +99,8 @@ async fn plan_stacks<'c>(
     let mut record_digests = BTreeMap::new();
 
     // A saved plan is valid only for these records, so take their digests before the moves change them.
-    if task.guards.approved.is_some() || task.to_save.is_some() {
+    let uses_or_saves_plan = task.guards.approved.is_some() || task.to_save.is_some();
+    if uses_or_saves_plan {
         record_digests.extend(stacks.iter().map(|stack| (stack.key().clone(), stack.digest_of_records())));
     }
 
@@ -110,6 +112,7 @@ async fn plan_stacks<'c>(
     let moves = Box::pin(moves::search(reader, run, view, task, &allowed_data_loss, &mut stacks)).await?;
     // A new stack inherits the expiry date of the stacks from which its resources move.
     expiring_stacks::inherit(&mut stacks, &moves.decided);
+
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
     // The input may allow the delete of a leftover. One that stays keeps the resources of other stacks whose values it has imported.
     mark_allowed_leftovers(&task.guards.data.allowed, &mut stacks, &paths);
@@ -163,10 +166,13 @@ async fn find_retired_exports(
 /// Returns the construct paths for each stack. A resource that has left the app keeps its path from the last deploy.
 async fn construct_paths(reader: &Reader, run: &Run, stacks: &[UnplannedStack]) -> Result<Vec<Paths>> {
     let constructs = reader.constructs(run).await?;
-    Ok(stacks
-        .iter()
-        .map(|stack| stack.deployed_paths().into_iter().chain(constructs.paths(stack.key())).collect())
-        .collect())
+
+    let mut paths_per_stack = Vec::new();
+    for stack in stacks {
+        let paths: Paths = stack.deployed_paths().into_iter().chain(constructs.paths(stack.key())).collect();
+        paths_per_stack.push(paths);
+    }
+    Ok(paths_per_stack)
 }
 
 /// Returns the unchanged stacks, which can skip their deploy steps.
@@ -189,7 +195,8 @@ pub(crate) async fn unchanged(
     unchanged_stacks(run, plan, stacks, idle_commits)
 }
 
-/// Plans a destroy, also of resources that are only in the journal of a run that died.
+/// Plans a destroy. The plan includes resources that are only in the journal (the write-ahead log of AWS calls) of a run
+/// that died.
 pub(crate) async fn destroy<'c>(reader: &Reader, config: &'c RunConfig) -> Result<RunPlan<'c>> {
     let settings = reader.settings();
     let keys = config.stacks();

@@ -36,7 +36,8 @@ pub(super) async fn unplanned(
     let (mut inputs, stored) = Box::pin(reader.stored_stack(run, stack, config)).await?;
     stored.check(&inputs)?;
 
-    // If the record's parameter values need a repair, take the original ones from the revision.
+    // If the record's parameter values need a repair, take the original ones from the revision, which has the templates
+    // and settings of the last deploy.
     let repaired_record = match (&stored.records.root, &stored.revision) {
         (Some(record), Some(revision)) => with_original_parameters(record, revision, &inputs)?,
         _ => None,
@@ -79,6 +80,7 @@ pub(super) async fn unplanned(
 pub(super) async fn plan(reader: &Reader, stack: &UnplannedStack, imported: &Imported) -> Result<Planned> {
     let planned = reader.with_lookups(stack, || stack.plan(imported)).await?;
 
+    // Only the plan shows which facts about the account are needed to judge it.
     let others = reader.other_stacks();
     let mut facts = AccountFacts::default();
     if planned.needs_resources_of_others() {
@@ -90,6 +92,8 @@ pub(super) async fn plan(reader: &Reader, stack: &UnplannedStack, imported: &Imp
 }
 
 /// Plans a single stack of a run. `staged` has the outputs of earlier stacks that are not in their state records yet.
+/// `prepared` is what the step `prepare` has decided for this stack, and `dropped` are the exports whose names another
+/// stack of the run may take.
 pub(crate) async fn plan_alone(
     reader: &Reader,
     run: &Run,

@@ -85,7 +85,7 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
     let error = payload.error.explain();
 
     if let Some(stack) = payload.stack {
-        let (summary, stack, error) = end_stack(invocation, run, stack, error).await?;
+        let EndedStack { summary, stack, error } = end_stack(invocation, run, stack, error).await?;
         let response = AbortResponse::new(&error, &[]);
         return Ok(AbortResponse { outcome: Some(summary.outcome), stack: Some(stack), ..response });
     }
@@ -112,14 +112,22 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
     Ok(AbortResponse::new(&error, &summaries))
 }
 
-/// Ends the run in one stack, while it continues in the others. Returns the stack's summary, its reference for the next
-/// step, and the error with its location added.
+/// A stack in which the run has ended with an error.
+pub(crate) struct EndedStack {
+    pub summary: StackSummary,
+    /// The reference to the stack for the next step.
+    pub stack: StackRef,
+    /// The error, with its location added.
+    pub error: Error,
+}
+
+/// Ends the run in one stack, while it continues in the others.
 pub(crate) async fn end_stack(
     invocation: &Invocation,
     run: &Run,
     stack: StackRef,
     mut error: Error,
-) -> Result<(StackSummary, StackRef, Error)> {
+) -> Result<EndedStack> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
 
@@ -131,7 +139,7 @@ pub(crate) async fn end_stack(
     // A commit whose response was lost, or an earlier try of this step, has already ended the stack. Its result counts.
     if let Some((ended, stack)) = documents.read_earlier_try::<Ended>(&stack).await? {
         close_unfinished(invocation, run, &stack, Keep::JournalWithoutClaims).await?;
-        return Ok((ended.summary, stack, error));
+        return Ok(EndedStack { summary: ended.summary, stack, error });
     }
 
     let state = UnfinishedState::from_error(&error);
@@ -146,13 +154,13 @@ pub(crate) async fn end_stack(
     warnings.extend(report.steps.iter().filter_map(|step| step.warning.clone()));
 
     // A stack that was not started gets no error, which would only repeat that another stack has failed.
-    let cause = (state != UnfinishedState::NotStarted).then(|| Cause::from(&error));
+    let cause = if state == UnfinishedState::NotStarted { None } else { Some(Cause::from(&error)) };
     let report = StackReport { warnings, error: cause, ..report };
 
     let summary = StackSummary::new(&key, state.outcome());
     let ended = Ended { execution: run.execution.clone(), summary, report, without_handlers: false };
     let stack = documents.write_of(&stack, &ended).await?;
-    Ok((ended.summary, stack, error))
+    Ok(EndedStack { summary: ended.summary, stack, error })
 }
 
 /// Ends the run in all of its stacks, whether it still holds their locks or not, and writes its result.
@@ -171,8 +179,13 @@ pub(crate) async fn abort_all(
 
     // This must not depend on locks, because a retry does not find those that the first try has removed.
     let progress_reads = each(stacks, |stack| read_progress(invocation, run, stack, &unchanged)).await;
-    let (progress, reports): (Vec<StackProgress>, Vec<Option<StackReport>>) =
-        progress_reads.into_iter().collect::<Result<Vec<_>>>()?.into_iter().unzip();
+    let mut progress = Vec::new();
+    let mut reports = Vec::new();
+    for read in progress_reads {
+        let found = read?;
+        progress.push(found.progress);
+        reports.push(found.report);
+    }
 
     // The core decides the outcome of each stack, and what its record keeps of this run.
     let (summaries, keep): (Vec<StackSummary>, Vec<Keep>) =
@@ -182,37 +195,42 @@ pub(crate) async fn abort_all(
 
     if !summaries.is_empty() {
         let stacks = summaries.iter().cloned().zip(reports).collect();
-        write_result(
-            invocation,
-            run,
-            config,
-            &Ending { run, config, stacks, cdkd_version: cdkd_version::RELEASE }.failed(cause),
-        )
-        .await?;
+        let result = Ending { run, config, stacks, cdkd_version: cdkd_version::RELEASE }.failed(cause);
+        write_result(invocation, run, config, &result).await?;
     }
     Ok(summaries)
 }
 
-/// Returns how far the run came in a stack, and its report if its part there has ended.
+struct ProgressAndReport {
+    progress: StackProgress,
+    /// A stack has a report only if the run has already ended there.
+    report: Option<StackReport>,
+}
+
+/// Finds out from the run's documents how far the run came in a stack.
 async fn read_progress(
     invocation: &Invocation,
     run: &Run,
     stack: &StackRef,
     unchanged: &UnchangedStacks,
-) -> Result<(StackProgress, Option<StackReport>)> {
+) -> Result<ProgressAndReport> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
     let ended_document = ignore_if_changed(documents.read_own_for_stack::<Ended>(&key).await)?.flatten();
-    let summary_and_report = ended_document
-        .map(|ended| (ended.summary, ended.report))
-        .or_else(|| unchanged.result_for(&key).cloned());
+    let summary_and_report = match ended_document {
+        Some(ended) => Some((ended.summary, ended.report)),
+        None => unchanged.result_for(&key).cloned(),
+    };
+    if let Some((summary, report)) = summary_and_report {
+        let progress = StackProgress { key, ended: Some(summary), started: true };
+        return Ok(ProgressAndReport { progress, report: Some(report) });
+    }
 
-    let started = summary_and_report.is_some()
-        || ignore_if_changed(documents.read_own_for_stack::<PlanDocument>(&key).await)?.flatten().is_some()
-        || ignore_if_changed(documents.has_started_early(&key).await)? == Some(true);
-
-    let (summary, report) = summary_and_report.unzip();
-    Ok((StackProgress { key, ended: summary, started }, report))
+    // A stack without a plan may still have made early creates, before the stacks that it depends on had ended.
+    let has_plan =
+        ignore_if_changed(documents.read_own_for_stack::<PlanDocument>(&key).await)?.flatten().is_some();
+    let started = has_plan || ignore_if_changed(documents.has_started_early(&key).await)? == Some(true);
+    Ok(ProgressAndReport { progress: StackProgress { key, ended: None, started }, report: None })
 }
 
 /// Returns the run's configuration, if this execution has written it and it can still be read.
@@ -247,10 +265,10 @@ pub(crate) async fn close_unfinished(
 
     // The nonce comes from the lock itself, because the payload has none if `begin` has failed.
     let locked_stack = StackRef { nonce: Some(nonce.clone()), ..stack.clone() };
-    let kept = Session::work_and_close(invocation, run, &locked_stack, async |session| {
+    let save_and_unlock = Session::work_and_close(invocation, run, &locked_stack, async |session| {
         save_actual_state(session, stack, keep).await
     });
-    match kept.await {
+    match save_and_unlock.await {
         // Another run holds the lock by now.
         Err(error) if error.code() == Code::LockLostError => Ok(()),
         // Somebody has to restore the record first. The journal stays, and the next run after that applies it.
@@ -263,6 +281,7 @@ pub(crate) async fn close_unfinished(
 
 /// Writes the actual state of the stack to its records.
 async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
+    // `session.found` is the journal as this invocation found it.
     let state = match keep {
         Keep::Journal if session.found.changes.is_empty() => return Ok(()),
         Keep::Journal => return session.record_of_any_run().await?.save().await.map(drop),
@@ -314,7 +333,9 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
 
     // Delete unused revisions (stored templates). The run may have written one without publishing it, or replaced an
     // earlier one.
-    revisions.delete(&revisions.obsolete(revisions.list_all().await?, &records).await?).await?;
+    let stored_revisions = revisions.list_all().await?;
+    let obsolete = revisions.obsolete(stored_revisions, &records).await?;
+    revisions.delete(&obsolete).await?;
 
     if matches!(state, Some(UnfinishedState::RolledBack | UnfinishedState::Failed)) {
         futures::try_join!(revisions.mark_failure(), keep_attempt(session, &records))?;

@@ -60,9 +60,10 @@ pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<
     let reading_ends = read_ends(invocation, &run, &stacks, &summaries);
     let config_and_ends = futures::try_join!(documents.read::<RunConfig>(), Box::pin(reading_ends));
     // The responses of handlers are deleted even if the documents could not be read.
-    let may_have_called_handlers = config_and_ends
-        .as_ref()
-        .map_or(true, |(_, ends)| ends.iter().any(|end| end.may_have_called_handlers));
+    let may_have_called_handlers = match &config_and_ends {
+        Ok((_, ends)) => ends.iter().any(|end| end.may_have_called_handlers),
+        Err(_) => true,
+    };
     let keys: Vec<_> = summaries.iter().map(StackSummary::key).collect();
 
     // Three independent tasks run concurrently: deleting those responses, writing the result, and updating the log.
@@ -89,7 +90,7 @@ async fn read_ends(
     let documents = invocation.runs.documents(run);
     let unchanged = &documents.read_if_written::<UnchangedStacks>().await?.unwrap_or_default();
 
-    let ends = each(summaries, |summary| end_of(invocation, run, stacks, unchanged, summary)).await;
+    let ends = each(summaries, |summary| read_stack_end(invocation, run, stacks, unchanged, summary)).await;
     ends.into_iter().collect()
 }
 
@@ -105,6 +106,7 @@ async fn conclude(
     let stacks = summaries.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
     let ending = Ending { run, config: Some(config), stacks, cdkd_version: cdkd_version::RELEASE };
     if let Some(error) = error.as_ref().map(CaughtError::explain) {
+        // The error also tells how a rollback after an alarm went, and how to roll back what is still live.
         let error = Box::pin(alarm_monitoring::report(invocation, run, error, summaries)).await?;
         let error = Box::pin(with_way_back(invocation, run, summaries, error)).await;
         write_result(invocation, run, Some(config), &ending.failed(Cause::from(&error))).await?;
@@ -143,7 +145,7 @@ pub(crate) async fn write_result(
 
 /// Returns how the run ended in one stack. If aborting the stack has failed too, the report has only the steps that
 /// were done.
-async fn end_of(
+async fn read_stack_end(
     invocation: &Invocation,
     run: &Run,
     stacks: &[StackRef],
@@ -158,11 +160,14 @@ async fn end_of(
     }
 
     let stack = stacks.iter().find(|stack| stack.key() == key);
-    if let Some(stack) = stack.filter(|stack| stack.documents.contains_key(Ended::NAME)) {
+    if let Some(stack) = stack
+        && stack.documents.contains_key(Ended::NAME)
+    {
         let Ended { report, without_handlers, .. } = documents.read_of(stack).await?;
         return Ok(StackEnd { report: Some(report), may_have_called_handlers: !without_handlers });
     }
 
+    // No step has returned the digest of this stack's `Ended` document, so it is read without one, if it exists.
     let report = if summary.outcome == Outcome::NotStarted {
         None
     } else if let Some(ended) = documents.read_own_for_stack::<Ended>(&key).await? {

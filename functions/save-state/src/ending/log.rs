@@ -38,8 +38,8 @@ pub(crate) async fn note_confirmation(
     summaries: &[StackSummary],
 ) {
     let is_deploy = !config.run.dry_run && config.deploy().is_ok_and(|task| task.kind == RunKind::Deploy);
-    let is_unchanged = |summary: &StackSummary| summary.outcome == Outcome::Unchanged;
-    if !is_deploy || summaries.is_empty() || !summaries.iter().all(is_unchanged) {
+    let are_all_unchanged = summaries.iter().all(|summary| summary.outcome == Outcome::Unchanged);
+    if !is_deploy || summaries.is_empty() || !are_all_unchanged {
         return;
     }
 
@@ -63,9 +63,8 @@ pub(crate) async fn with_way_back(
 ) -> Error {
     let finished_before_cancel =
         if cancellation::is_cause_of(&error) { cancellation::to_roll_back(summaries) } else { Vec::new() };
-    if finished_before_cancel.is_empty()
-        && summaries.iter().all(|summary| summary.outcome != Outcome::RolledBack)
-    {
+    let has_rolled_back_stack = summaries.iter().any(|summary| summary.outcome == Outcome::RolledBack);
+    if finished_before_cancel.is_empty() && !has_rolled_back_stack {
         return error;
     }
 
@@ -98,6 +97,7 @@ pub(crate) async fn with_way_back(
     error.hint(clauses.join("; ")).detail(WayBack::DETAIL, json!(way_back))
 }
 
+/// What the log of deploys says about the attempts before this run.
 #[derive(Default)]
 struct FoundInLog {
     /// The first earlier attempt whose changes are still live.

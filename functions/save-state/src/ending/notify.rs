@@ -31,27 +31,10 @@ pub(crate) struct Notified {
 /// Sends the notice about an ended execution to all topics.
 pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<Notified> {
     let execution = &payload.execution;
-    // A large run deploys its stacks in waves, each a child execution. The end of a wave is not the end of the run.
-    let machine = Arn::parse(execution).and_then(|arn| arn.resource_name());
-    if machine.is_some_and(|machine| machine.contains('/')) {
+    if is_wave(execution) {
         return Ok(Notified { notified: 0 });
     }
-
-    let run = if is_ours(execution, invocation.settings.account.as_str()) {
-        Run::from_execution(execution)
-    } else {
-        None
-    };
-
-    let Some(run) = run else {
-        return Err(Error::new(
-            Code::InvalidInput,
-            format!("`{execution}` is not an execution of cdkd in this account"),
-        )
-        .hint(
-            "give the ARN of an execution of `cdkd-deploy` or `cdkd-destroy` as `execution` in the payload",
-        ));
-    };
+    let run = run_of_execution(invocation, execution)?;
 
     let Some(ended) = wait_for_end(invocation, execution).await? else {
         return Err(Error::new(
@@ -82,6 +65,7 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
     if let Some(deploy) = config.as_ref().and_then(|config| config.deploy().ok()) {
         topics.extend(deploy.stacks.iter().flat_map(|stack| stack.notification_arns.iter().cloned()));
     }
+
     // One topic that refuses the message must not keep the others from getting it.
     let mut errors = Vec::new();
     for topic in &topics {
@@ -89,4 +73,25 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
     }
     let notified = topics.len() - errors.len();
     Error::first(errors).map(|()| Notified { notified })
+}
+
+/// Whether the execution is a wave: a child execution that deploys some of the stacks of a large run. The end of a wave
+/// is not the end of the run.
+fn is_wave(execution: &str) -> bool {
+    let machine = Arn::parse(execution).and_then(|arn| arn.resource_name());
+    machine.is_some_and(|machine| machine.contains('/'))
+}
+
+/// Returns the run of an execution. Fails if that is not an execution of cdkd in this account.
+fn run_of_execution(invocation: &Invocation, execution: &str) -> Result<Run> {
+    if is_ours(execution, invocation.settings.account.as_str())
+        && let Some(run) = Run::from_execution(execution)
+    {
+        return Ok(run);
+    }
+
+    let message = format!("`{execution}` is not an execution of cdkd in this account");
+    Err(Error::new(Code::InvalidInput, message).hint(
+        "give the ARN of an execution of `cdkd-deploy` or `cdkd-destroy` as `execution` in the payload",
+    ))
 }

@@ -1,5 +1,5 @@
 //! Deletes the responses that custom resource handlers have uploaded to S3, because they may contain secrets.
-//! `provision` normally deletes each one after use. This catches the rest at the end of a run.
+//! `provision` normally deletes each one after use. `finish`, `abort` and `sweep` call [`tidy`] for the rest.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::each;
 ///
 /// Fails only with retryable errors. After any other error, the remaining responses are left to expire.
 pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
-    match forget_responses(invocation, run, keys).await {
+    match delete_unawaited_responses(invocation, run, keys).await {
         Err(error) if error.kind() != Kind::Retryable => {
             tracing::warn!(
                 error = error.message(),
@@ -30,13 +30,14 @@ pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey])
     }
 }
 
-async fn forget_responses(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
+async fn delete_unawaited_responses(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
     let handlers = Handlers::new(invocation);
     let responses = handlers.responses(run, keys.iter().map(|key| &key.region).collect()).await?;
     if responses.is_empty() {
         return Ok(());
     }
 
+    // A stack's journal is its write-ahead log of AWS calls. A call is *open* while the journal has no outcome for it.
     let journals = each(keys, |key| read_journal(invocation, key)).await;
     let journals = journals.into_iter().collect::<Result<Vec<_>>>()?;
     let open_tokens: BTreeSet<&str> = journals
@@ -44,9 +45,14 @@ async fn forget_responses(invocation: &Invocation, run: &Run, keys: &[RecordKey]
         .flat_map(|journal| &journal.open)
         .map(|call| call.intent.client_token.as_str())
         .collect();
-    let obsolete: Vec<&String> = responses
-        .iter()
-        .filter(|key| !open_tokens.contains(key.rsplit('/').next().unwrap_or_default()))
-        .collect();
+
+    let mut obsolete: Vec<&String> = Vec::new();
+    for object_key in &responses {
+        // The key of a response ends with the client token of its call.
+        let client_token = object_key.rsplit('/').next().unwrap_or_default();
+        if !open_tokens.contains(client_token) {
+            obsolete.push(object_key);
+        }
+    }
     each(&obsolete, |key| handlers.forget_response(key)).await.into_iter().collect()
 }

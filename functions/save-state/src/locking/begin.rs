@@ -35,7 +35,7 @@ use serde_json::Value;
 
 use super::destroy::write_run_documents;
 use crate::each;
-use crate::locking::line::{Attempt, Line, give_back};
+use crate::locking::line::{Attempt, Line, unlock_all};
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -147,17 +147,15 @@ async fn begin_deploy(
             }
         };
 
-    // The clean-up of a stack comes after that of the stacks which use it. `and` adds two more kinds of dependencies to the
-    // imports: those of removed stacks that may move resources to another stack (`emptied_stacks`), and indirect ones.
-    let clean_up_order =
-        imports_among_stacks(invocation, &locked).await.and(task.emptied_stacks(config.order()));
-    let clean_up_order = clean_up_order.and(shortcuts(&View::new(invocation), &task.leaving_stacks()).await);
+    // The clean-up of a stack comes after that of the stacks which use it. Besides the imports, two kinds of dependencies
+    // count: those of removed stacks that may move resources to another stack, and indirect ones.
+    let imports = imports_among_stacks(invocation, &locked).await;
+    let move_dependencies = task.emptied_stacks(config.order());
+    let indirect_dependencies = shortcuts(&View::new(invocation), &task.leaving_stacks()).await;
+    let clean_up_order = imports.and(move_dependencies).and(indirect_dependencies);
 
     let recover = locked.iter().any(|stack| stack.recover);
-    let concerns_others = |stack: &LockedStack| {
-        stack.record.has_unfinished_moves() || !stack.record.retired_exports().is_empty()
-    };
-    let reviews = task.needs_preparing() || locked.iter().any(concerns_others);
+    let reviews = task.needs_preparing() || locked.iter().any(LockedStack::concerns_other_stacks);
 
     // `publish-assets` may have written documents about some of the stacks. The response has to pass their digests on.
     let mut earlier_documents: BTreeMap<RecordKey, _> =
@@ -268,6 +266,14 @@ struct LockedStack {
     record: Record,
 }
 
+impl LockedStack {
+    /// Whether the stack has unfinished moves, or *retired* exports, which have left its template but stay for the stacks
+    /// that import them.
+    fn concerns_other_stacks(&self) -> bool {
+        self.record.has_unfinished_moves() || !self.record.retired_exports().is_empty()
+    }
+}
+
 /// Locks all stacks if it is the run's turn, and then reads their records. Only a deploy has `configs`. A failure unlocks the stacks,
 /// unless it only means that an earlier invocation is still alive.
 async fn lock_and_load_all(
@@ -314,7 +320,7 @@ async fn lock_and_load_all(
             locked.iter().filter(|loaded| !loaded.recover).collect();
         let _cleared =
             each(&with_obsolete_journal, |loaded| remove_journal(invocation, loaded.stack.key())).await;
-        give_back(invocation, run, &taken_locks).await;
+        unlock_all(invocation, run, &taken_locks).await;
         return Err(error);
     }
 
@@ -330,8 +336,8 @@ async fn lock_and_load_all(
 /// Removes a journal that nobody needs any more.
 async fn remove_journal(invocation: &Invocation, key: RecordKey) -> Result<()> {
     let settings = &invocation.settings;
-    // The `false` makes `purge` remove the current versions too.
-    invocation.aws.store.purge(&settings.state_bucket, &key.journal(&settings.prefix), false).await
+    let keep_current = false;
+    invocation.aws.store.purge(&settings.state_bucket, &key.journal(&settings.prefix), keep_current).await
 }
 
 /// Stores a fence, reads the record under the lock (requirement L7), and applies the changes in the journal of an
@@ -361,12 +367,10 @@ async fn load_stack(
             let new_expiry = config.and_then(|config| config.extended_expiry(&records.record));
             let earlier_expiry = match new_expiry {
                 // An earlier try of this step has extended it, so only the `Begun` of that try has the earlier expiry.
-                Some(_) if new_expiry == records.record.expiry() => invocation
-                    .runs
-                    .documents(run)
-                    .read_own_for_stack::<Begun>(key)
-                    .await?
-                    .and_then(|begun| begun.earlier_expiry),
+                Some(_) if new_expiry == records.record.expiry() => {
+                    let earlier_try = invocation.runs.documents(run).read_own_for_stack::<Begun>(key).await?;
+                    earlier_try.and_then(|begun| begun.earlier_expiry)
+                }
                 Some(_) => records.record.expiry(),
                 None => None,
             };
@@ -404,12 +408,17 @@ async fn imports_among_stacks(invocation: &Invocation, locked: &[LockedStack]) -
         return Uses::on_record(keys, [], RunOperation::Deploy);
     }
 
-    let has_nested =
-        |stack: &LockedStack| stack.record.resource_states().any(|(_, state)| state.type_name() == NESTED);
-    let parents: Vec<&RecordKey> =
-        keys.iter().zip(locked).filter(|(_, stack)| has_nested(stack)).map(|(key, _)| key).collect();
-    let nested_keys =
-        each(&parents, |key| invocation.state.records().nested(key)).await.into_iter().flatten().flatten();
+    let mut parents: Vec<&RecordKey> = Vec::new();
+    for (key, stack) in keys.iter().zip(locked) {
+        let has_nested_stacks = stack.record.resource_states().any(|(_, state)| state.type_name() == NESTED);
+        if has_nested_stacks {
+            parents.push(key);
+        }
+    }
+
+    // The first `flatten` drops the listings that have failed.
+    let listings = each(&parents, |key| invocation.state.records().nested(key)).await;
+    let nested_keys = listings.into_iter().flatten().flatten();
     let nested_reads = invocation.state.records().read_all(nested_keys.collect()).await;
 
     let roots = keys.iter().zip(locked).map(|(key, stack)| (key, &stack.record));

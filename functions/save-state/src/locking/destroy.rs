@@ -1,12 +1,12 @@
 //! The first part of the action `begin` for a destroy. A destroy has no cloud assembly, so this finds the named stacks
-//! in cdkd's state, orders them, and writes the run's configuration.
+//! in cdkd's state, orders them, and writes the run's configuration. Start with [`write_run_documents`].
 //!
 //! It also refuses the destroy early, before anything is locked, if other stacks (*consumers*) still import from these
 //! stacks. CloudFormation stacks can do so through a *proxy stack*, in which cdkd repeats a stack's exports.
 
 use super::begin::shortcuts;
 use crate::each;
-use crate::locking::line::{holds_any, lock_refusal, with_person};
+use crate::locking::line::{holds_any, lock_refusal, with_blocking_run};
 use cdkd_aws::references::View;
 use cdkd_aws::store::catalog::StackCatalog;
 use cdkd_aws::{Invocation, settings};
@@ -48,7 +48,7 @@ pub(super) async fn write_run_documents(
     }
 
     let catalog = invocation.catalog.list().await?;
-    let (keys, notices) = find_stacks(invocation, &catalog, &input, awaited).await?;
+    let FoundStacks { keys, notices } = find_stacks(invocation, &catalog, &input, awaited).await?;
     let records = read_records(invocation, &catalog, &keys).await;
     check_resources_to_retain(invocation, &keys, &records, &input.retain).await?;
 
@@ -64,7 +64,7 @@ pub(super) async fn write_run_documents(
     if run.dry_run {
         let lock_refusals = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
         for refusal in lock_refusals.into_iter().flatten() {
-            let refusal = with_person(invocation, refusal).await;
+            let refusal = with_blocking_run(invocation, refusal).await;
             if input.lock_wait_seconds == 0 {
                 refusals.push(Cause::from(&refusal));
             } else {
@@ -108,21 +108,29 @@ fn matches_input(earlier: &RunConfig, input: &DestroyInput) -> bool {
         input.stacks.contains(&key.stack) && input.region.as_ref().is_none_or(|region| *region == key.region)
     };
     let has_same_options = |task: &DestroyTask| {
-        (&task.retain, task.retain_all, task.hand_over) == (&input.retain, input.retain_all, input.hand_over)
+        task.retain == input.retain
+            && task.retain_all == input.retain_all
+            && task.hand_over == input.hand_over
             && task.conditions == input.conditions
     };
     earlier.stacks().iter().all(is_named) && earlier.destroy().is_ok_and(has_same_options)
 }
 
-/// Returns the stacks that a destroy names, each once, and notices about those that an earlier destroy has
-/// removed. So a destroy that ended half way can be started again with the same input. The error combines
-/// everything that is wrong with the names.
+struct FoundStacks {
+    /// The stacks to destroy, each once.
+    keys: Vec<RecordKey>,
+    /// A notice for each named stack that an earlier destroy has removed.
+    notices: Vec<String>,
+}
+
+/// Finds the stacks that a destroy names. It skips those that an earlier destroy has removed, so that a destroy that
+/// ended half way can be started again with the same input. The error combines everything that is wrong with the names.
 async fn find_stacks(
     invocation: &Invocation,
     catalog: &StackCatalog,
     input: &DestroyInput,
     awaited: &[RecordKey],
-) -> Result<(Vec<RecordKey>, Vec<String>)> {
+) -> Result<FoundStacks> {
     let names: Vec<&StackName> = input.stacks.iter().collect::<BTreeSet<_>>().into_iter().collect();
     let search_results =
         each(&names, |name| find_stack(invocation, catalog, name, input.region.as_ref())).await;
@@ -159,7 +167,7 @@ async fn find_stacks(
     // Errors that may pass by themselves come first.
     errors.sort_by_key(|error| error.kind() != Kind::Retryable);
     Error::all(errors)?;
-    Ok((keys, notices))
+    Ok(FoundStacks { keys, notices })
 }
 
 /// Whether a stack was ever on record. The bucket keeps old versions of its record, whereas a mistyped name
@@ -193,27 +201,7 @@ async fn find_stack(
         .hint(format!("destroy `{}`; its nested stacks are destroyed with it", name.root())));
     }
 
-    let records_with_name = catalog.records.iter().filter(|(key, _)| key.stack == *name);
-    let mut regions: Vec<Region> = records_with_name.map(|(key, _)| key.region.clone()).collect();
-    // The catalog lacks stacks whose first deploy died before it saved a record. What such a deploy created is
-    // in its journal.
-    let likely_region = asked_region.unwrap_or(&invocation.settings.region);
-    if !regions.contains(likely_region)
-        && invocation.state.records().knows(&RecordKey::new(name.clone(), likely_region.clone())).await?
-    {
-        regions.push(likely_region.clone());
-    }
-
-    if regions.is_empty() {
-        regions.extend(invocation.state.records().regions_with_journal(name).await?);
-    }
-
-    // A first deploy that was stopped before the turn of a stack has left only its lock.
-    if regions.is_empty() {
-        let locked = catalog.locks.iter().filter(|(key, _)| key.stack == *name);
-        regions.extend(locked.map(|(key, _)| key.region.clone()));
-    }
-
+    let mut regions = regions_of_stack(invocation, catalog, name, asked_region).await?;
     if let Some(region) = asked_region {
         regions.retain(|known| known == region);
     }
@@ -244,6 +232,37 @@ async fn find_stack(
     }
 }
 
+/// Returns the regions in which a stack has a record, or else a journal (the write-ahead log of AWS calls) or a lock.
+/// These may be other regions than `asked_region`.
+async fn regions_of_stack(
+    invocation: &Invocation,
+    catalog: &StackCatalog,
+    name: &StackName,
+    asked_region: Option<&Region>,
+) -> Result<Vec<Region>> {
+    let records_with_name = catalog.records.iter().filter(|(key, _)| key.stack == *name);
+    let mut regions: Vec<Region> = records_with_name.map(|(key, _)| key.region.clone()).collect();
+    // The catalog lacks stacks whose first deploy died before it saved a record. What such a deploy created is
+    // in its journal.
+    let likely_region = asked_region.unwrap_or(&invocation.settings.region);
+    if !regions.contains(likely_region)
+        && invocation.state.records().knows(&RecordKey::new(name.clone(), likely_region.clone())).await?
+    {
+        regions.push(likely_region.clone());
+    }
+
+    if regions.is_empty() {
+        regions.extend(invocation.state.records().regions_with_journal(name).await?);
+    }
+
+    // A first deploy that was stopped before the turn of a stack has left only its lock.
+    if regions.is_empty() {
+        let locked = catalog.locks.iter().filter(|(key, _)| key.stack == *name);
+        regions.extend(locked.map(|(key, _)| key.region.clone()));
+    }
+    Ok(regions)
+}
+
 /// Returns a stack that does not exist yet, if the destroy waits for a deploy that is going to create it.
 fn find_awaited<'k>(
     awaited: &'k [RecordKey],
@@ -253,6 +272,7 @@ fn find_awaited<'k>(
     awaited.iter().find(|key| key.stack == *name && asked_region.is_none_or(|region| *region == key.region))
 }
 
+/// Returns the error for an unknown stack, with a hint at the region or the name that the user may have meant.
 fn not_found(catalog: &StackCatalog, name: &StackName, region: Option<&Region>) -> Error {
     let place = region.map_or_else(String::new, |region| format!(" in {region}"));
     let error = Error::new(Code::StackNotFound, format!("cdkd manages no stack `{name}`{place}"));
@@ -307,8 +327,11 @@ async fn check_other_stacks(
     // With `retain_all`, cdkd only forgets the stack, and leaves its proxy stack alone.
     if !input.retain_all {
         refuse_if_proxies_are_imported(invocation, keys, records).await?;
-        let roots = keys.iter().filter_map(|key| Some((key, records.get(key)?.as_ref().ok()?)));
-        warnings.extend(roots.filter_map(|(key, record)| warning_of_proxy_readers(key, record)));
+        for key in keys {
+            if let Some(Ok(record)) = records.get(key) {
+                warnings.extend(warning_of_proxy_readers(key, record));
+            }
+        }
     }
     Ok(warnings)
 }
@@ -329,9 +352,13 @@ fn intents_of_producers(
         let mut are_all_readable = true;
         for (record_key, record) in records.iter().filter(|(record_key, _)| root_stack_of(record_key) == *key)
         {
-            are_all_readable &= record.is_ok();
-            let path = StackPath::below(key, record_key).unwrap_or_default().clone();
-            readable.extend(record.iter().map(|record| (path.clone(), record.clone())));
+            match record {
+                Ok(record) => {
+                    let path = StackPath::below(key, record_key).unwrap_or_default().clone();
+                    readable.insert(path, record.clone());
+                }
+                Err(_) => are_all_readable = false,
+            }
         }
 
         let intent = destroy_intent(key, &readable, retained);
@@ -343,7 +370,7 @@ fn intents_of_producers(
     Ok(producers)
 }
 
-/// Fails if CloudFormation stacks import from the proxy stacks.
+/// Fails if CloudFormation stacks outside the run import from the proxy stacks.
 async fn refuse_if_proxies_are_imported(
     invocation: &Invocation,
     keys: &[RecordKey],
@@ -357,8 +384,10 @@ async fn refuse_if_proxies_are_imported(
             .filter_map(|(_, record)| record.as_ref().ok());
         let importers =
             invocation.cloudformation.importers(key, proxy::exports_of(records_with_nested)).await?;
-        refusals
-            .extend(proxy::refuse(key, &importers.without(|importer| keys.contains(&importer.key))).err());
+        let outside_importers = importers.without(|importer| keys.contains(&importer.key));
+        if let Err(refusal) = proxy::refuse(key, &outside_importers) {
+            refusals.push(refusal);
+        }
     }
     scan::together(refusals)
 }

@@ -30,6 +30,8 @@ pub(crate) async fn await_consumers(payload: Payload, invocation: &Invocation) -
     let Payload { run, stack, turn, token } = payload;
     let succeeded = false;
     turn.signal(invocation, &run, &stack, succeeded).await?;
+
+    // The consumers are the stacks that the run deploys after this one.
     let documents = invocation.runs.documents(&run);
     let config = documents.read::<RunConfig>().await?;
     let mut consumers = config.stacks();
@@ -37,9 +39,12 @@ pub(crate) async fn await_consumers(payload: Payload, invocation: &Invocation) -
     let started = Error::collect(each(&consumers, |key| documents.has_started_early(key)).await)?;
 
     // Do not wait for a consumer that has not started: it may itself be waiting for this stack's concurrency slot.
-    let started_consumers =
-        consumers.iter().zip(started).filter(|(_, has_started)| *has_started).map(|(key, _)| id_in_run(key));
-    let after = started_consumers.collect();
+    let mut after = Vec::new();
+    for (key, has_started) in consumers.iter().zip(started) {
+        if has_started {
+            after.push(id_in_run(key));
+        }
+    }
     wait(WaitPayload { run, stack, phase: Phase::Undo, after, token }, invocation).await
 }
 

@@ -44,11 +44,18 @@ pub(crate) struct Line {
     own_document: Option<WaitingRun>,
     /// The `ETag` of that document.
     own_document_etag: Option<String>,
-    /// The documents of the runs that were started before it, with their `ETag`s.
-    earlier_runs: Vec<(String, WaitingRun)>,
+    /// The runs that were started before it.
+    earlier_runs: Vec<EarlierRun>,
     /// Whether the run selected its stacks while other runs held them or were ahead in line, so that the selection may
     /// be outdated.
     pub has_stale_selection: bool,
+}
+
+/// A waiting run that was started before this one.
+struct EarlierRun {
+    document: WaitingRun,
+    /// The `ETag` of the document, for a conditional write.
+    etag: String,
 }
 
 impl Line {
@@ -78,7 +85,7 @@ impl Line {
                 line.own_document = Some(waiting_run);
                 line.own_document_etag = Some(object.etag);
             } else {
-                line.earlier_runs.push((object.etag, waiting_run));
+                line.earlier_runs.push(EarlierRun { document: waiting_run, etag: object.etag });
             }
         }
         Ok(line)
@@ -93,7 +100,7 @@ impl Line {
             write_waiting_run(invocation, &this_run, Condition::Always).await?;
         }
 
-        if self.earlier_runs.iter().any(|(_, other)| this_run.is_behind(other, now)) {
+        if self.earlier_runs.iter().any(|other| this_run.is_behind(&other.document, now)) {
             return Ok(true);
         }
         Ok(first_lock_refusal(invocation, run, &this_run.stacks).await?.is_some())
@@ -101,8 +108,9 @@ impl Line {
 
     /// Returns the stacks that the deploys before this run are going to create or to change.
     pub fn awaited_stacks(&self) -> Vec<RecordKey> {
-        let deploys = self.earlier_runs.iter().filter(|(_, other)| other.operation == RunOperation::Deploy);
-        deploys.flat_map(|(_, other)| other.stacks.clone()).collect()
+        let deploys =
+            self.earlier_runs.iter().filter(|other| other.document.operation == RunOperation::Deploy);
+        deploys.flat_map(|other| other.document.stacks.clone()).collect()
     }
 
     /// Locks all stacks if it is this run's turn and they are free. Otherwise the run stands in line, if it
@@ -125,7 +133,7 @@ impl Line {
         };
 
         let mut earlier_runs: Vec<WaitingRun> =
-            self.earlier_runs.iter().map(|(_, other)| other.clone()).collect();
+            self.earlier_runs.iter().map(|other| other.document.clone()).collect();
         let mut liveness_by_run = BTreeMap::new();
         let mut refusal = None;
 
@@ -160,7 +168,7 @@ impl Line {
                     Err(error) => return Err(error),
                     Ok(held) => {
                         if let Err(error) = self.supersede(invocation, &this_run).await {
-                            give_back(invocation, run, &held).await;
+                            unlock_all(invocation, run, &held).await;
                             return Err(error);
                         }
                         return Ok(Attempt::Locked(held));
@@ -170,7 +178,7 @@ impl Line {
                     self.stay_in_line(invocation, run, this_run, reason).await?;
                     return Ok(Attempt::Waits { seconds });
                 }
-                Turn::End(error) => return Err(with_person(invocation, error).await),
+                Turn::End(error) => return Err(with_blocking_run(invocation, error).await),
             }
         }
     }
@@ -190,12 +198,9 @@ impl Line {
             let condition = self.own_document_etag.as_deref().map_or(Condition::Always, Condition::Matches);
             write_waiting_run(invocation, &this_run, condition).await?;
 
-            let reason = with_person(invocation, reason).await.message().to_owned();
-            invocation
-                .runs
-                .documents(run)
-                .write(&WaitNotice { execution: run.execution.clone(), reason })
-                .await?;
+            let reason = with_blocking_run(invocation, reason).await.message().to_owned();
+            let notice = WaitNotice { execution: run.execution.clone(), reason };
+            invocation.runs.documents(run).write(&notice).await?;
         }
         self.supersede(invocation, &this_run).await
     }
@@ -204,9 +209,9 @@ impl Line {
     /// have finished before they poll again.
     async fn supersede(&self, invocation: &Invocation, this_run: &WaitingRun) -> Result<()> {
         let replaced: Vec<_> =
-            self.earlier_runs.iter().filter(|(_, other)| this_run.replaces(other)).collect();
-        let writes = each(&replaced, |(etag, other)| {
-            mark_superseded(invocation, other.clone(), etag.clone(), &this_run.position)
+            self.earlier_runs.iter().filter(|other| this_run.replaces(&other.document)).collect();
+        let writes = each(&replaced, |other| {
+            mark_superseded(invocation, other.document.clone(), other.etag.clone(), &this_run.position)
         });
         all_of(writes.await)
     }
@@ -254,7 +259,7 @@ fn holder(refusal: &Error) -> Option<&str> {
 }
 
 /// Adds to a `StackLocked` error the name of the blocking run, and who started it.
-pub(crate) async fn with_person(invocation: &Invocation, refusal: Error) -> Error {
+pub(crate) async fn with_blocking_run(invocation: &Invocation, refusal: Error) -> Error {
     let Some(other) = holder(&refusal).and_then(Run::from_execution) else { return refusal };
     let claims = invocation.aws.executions.claims(&other.execution).await.unwrap_or_default();
 
@@ -291,8 +296,8 @@ pub(crate) async fn remove_ended(invocation: &Invocation) -> Result<()> {
 
 async fn remove_position(invocation: &Invocation, position: &Position) -> Result<()> {
     let settings = &invocation.settings;
-    // The `false` makes `purge` remove the current version too.
-    invocation.aws.store.purge(&settings.state_bucket, &position.key(&settings.prefix), false).await
+    let keep_current = false;
+    invocation.aws.store.purge(&settings.state_bucket, &position.key(&settings.prefix), keep_current).await
 }
 
 async fn write_waiting_run(
@@ -312,7 +317,7 @@ pub(crate) async fn holds_any(invocation: &Invocation, run: &Run, stacks: &[Reco
     Ok(nonces.into_iter().collect::<Result<Vec<_>>>()?.iter().any(Option::is_some))
 }
 
-/// Returns the nonce of the lock if the run holds it.
+/// Returns the nonce (the random id) of the lock if the run holds it.
 pub(crate) async fn held_by(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Option<String>> {
     let lock = invocation.state.records().read_lock(key).await?;
     let own_lock = lock.filter(|lock| lock.execution() == Some(run.execution.as_str()));
@@ -330,10 +335,12 @@ pub(crate) async fn lock_refusal(
         Some(execution) => Some((execution, invocation.aws.executions.liveness(execution).await?)),
         None => None,
     };
-    Ok(match lock::decide(Some(&current_lock), &lock_owner(run)?, key, settings::now(), holder_liveness) {
-        Decision::Refuse(error) if !is_soon_free(&error) => Some(error),
-        _ => None,
-    })
+
+    let owner = lock_owner(run)?;
+    match lock::decide(Some(&current_lock), &owner, key, settings::now(), holder_liveness) {
+        Decision::Refuse(error) if !is_soon_free(&error) => Ok(Some(error)),
+        _ => Ok(None),
+    }
 }
 
 /// Returns the refusal for the first of these stacks whose lock the run could not take now.
@@ -361,15 +368,16 @@ fn is_soon_free(refused: &Error) -> bool {
 async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> Result<Held> {
     if keys.len() > 1 {
         let attempts = each(&keys, |key| lock_one(invocation, run, key)).await;
-        let held: Held = keys
-            .iter()
-            .zip(attempts)
-            .filter_map(|(key, attempt)| Some((key.clone(), attempt.ok()?)))
-            .collect();
+        let mut held: Held = Vec::new();
+        for (key, attempt) in keys.iter().zip(attempts) {
+            if let Ok(taken) = attempt {
+                held.push((key.clone(), taken));
+            }
+        }
         if held.len() == keys.len() {
             return Ok(held);
         }
-        give_back(invocation, run, &held).await;
+        unlock_all(invocation, run, &held).await;
     }
 
     let mut held = Vec::new();
@@ -377,7 +385,7 @@ async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> R
         match lock_one(invocation, run, &key).await {
             Ok(taken) => held.push((key, taken)),
             Err(error) => {
-                give_back(invocation, run, &held).await;
+                unlock_all(invocation, run, &held).await;
                 return Err(error);
             }
         }
@@ -387,7 +395,7 @@ async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> R
 
 /// Unlocks the stacks that were locked. If this fails for one, `abort` finds it, because it looks at every
 /// lock of the run.
-pub(crate) async fn give_back(invocation: &Invocation, run: &Run, held: &[(RecordKey, Taken)]) {
+pub(crate) async fn unlock_all(invocation: &Invocation, run: &Run, held: &[(RecordKey, Taken)]) {
     let _unlocked =
         each(held, |(key, taken)| unlock_stack(invocation, key, &run.execution, &taken.nonce)).await;
 }
@@ -402,7 +410,8 @@ async fn lock_one(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result
             other => return other,
         };
 
-        if !is_soon_free(&refused) || invocation.time_left(Duration::from_secs(10)) == Duration::ZERO {
+        let is_out_of_time = invocation.time_left(Duration::from_secs(10)) == Duration::ZERO;
+        if !is_soon_free(&refused) || is_out_of_time {
             return Err(refused);
         }
         system::sleep(settings::jitter(Duration::from_millis(200))).await;

@@ -42,6 +42,14 @@ pub(crate) struct Turn {
     pub followers: Vec<String>,
 }
 
+/// The signal that this invocation has just stored, and so need not read again.
+#[derive(Clone, Copy)]
+struct OwnSignal<'a> {
+    /// The id of the stack in the run.
+    id: &'a str,
+    succeeded: bool,
+}
+
 /// Stores the task token of a stack, and hands it back at once if there is nothing to wait for.
 pub(crate) async fn wait(payload: WaitPayload, invocation: &Invocation) -> Result<()> {
     let WaitPayload { run, stack, phase, after, token } = payload;
@@ -50,6 +58,7 @@ pub(crate) async fn wait(payload: WaitPayload, invocation: &Invocation) -> Resul
     resume_if_wait_is_over(invocation, &run, phase, &waiter, None).await
 }
 
+/// Tells the waiting stacks how a stack has ended a phase.
 pub(crate) async fn signal(payload: &SignalPayload, invocation: &Invocation) -> Result<()> {
     payload.turn.signal(invocation, &payload.run, &payload.stack, payload.succeeded).await
 }
@@ -67,15 +76,17 @@ impl Turn {
             return Ok(());
         }
         let documents = invocation.runs.documents(run);
-        let own_id = &id_in_run(&stack.key());
+        let own_id = id_in_run(&stack.key());
         let signal = Signal { execution: run.execution.clone(), succeeded };
         documents.write_named(stack, &self.phase.name::<Signal>(), &signal).await?;
+
+        let own_signal = OwnSignal { id: &own_id, succeeded };
         let wake_ups = each(&self.followers, |follower| async move {
             match read_waiter_or_signal::<Waiter>(documents, follower, self.phase).await? {
                 Some(waiter) => {
-                    resume_if_wait_is_over(invocation, run, self.phase, &waiter, Some((own_id, succeeded)))
-                        .await
+                    resume_if_wait_is_over(invocation, run, self.phase, &waiter, Some(own_signal)).await
                 }
+                // That stack does not wait yet. It finds the signal when it starts to.
                 None => Ok(()),
             }
         });
@@ -83,22 +94,22 @@ impl Turn {
     }
 }
 
-/// Returns the task token to Step Functions if the wait is over. `just_signalled` is the id and success of a stack
-/// whose signal need not be read.
+/// Returns the task token to Step Functions if the wait is over.
 async fn resume_if_wait_is_over(
     invocation: &Invocation,
     run: &Run,
     phase: Phase,
     waiter: &Waiter,
-    just_signalled: Option<(&String, bool)>,
+    own_signal: Option<OwnSignal<'_>>,
 ) -> Result<()> {
     let signals = each(&waiter.after, |id| async move {
-        match just_signalled {
-            Some((signalled_id, succeeded)) if signalled_id == id => Ok(Some(succeeded)),
-            _ => Ok(read_waiter_or_signal::<Signal>(invocation.runs.documents(run), id, phase)
-                .await?
-                .map(|signal| signal.succeeded)),
+        if let Some(own_signal) = own_signal
+            && own_signal.id == id.as_str()
+        {
+            return Ok(Some(own_signal.succeeded));
         }
+        let signal = read_waiter_or_signal::<Signal>(invocation.runs.documents(run), id, phase).await?;
+        Ok::<_, Error>(signal.map(|signal| signal.succeeded))
     });
 
     let outcomes = Error::collect(signals.await)?;

@@ -45,8 +45,11 @@ pub(crate) async fn watch(
     let now = settings::now();
     let (config, prepared) = futures::try_join!(documents.read::<RunConfig>(), documents.read::<Prepared>())?;
     let task = config.deploy()?;
+
+    // The triggers name the alarms and the monitoring time. Those from the step `prepare` take precedence.
     let triggers = prepared.triggers.as_ref().or(task.guards.triggers.as_ref()).cloned().unwrap_or_default();
     let until = until.unwrap_or(now + Duration::from_mins(triggers.monitoring_time_minutes.into()));
+
     if invocation.runs.cancelled_at(&run).await.is_some() {
         return Ok(Watched {
             until,
@@ -56,6 +59,7 @@ pub(crate) async fn watch(
         });
     }
 
+    // If an alarm has already interrupted a stack, CloudWatch need not be asked.
     let mut alarm = error.map(|error| error.explain()).filter(|error| error.code() == Code::AlarmTriggered);
     if alarm.is_none() {
         let problem = alarms::first_problem(invocation, &triggers, prepared.watched_since).await?;

@@ -92,7 +92,8 @@ pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()
 
     publish::publish(&mut records, &plan, &evaluation);
     let exports_before = importable(&records);
-    if records.save().await? && exports_before != importable(&records) {
+    let changed = records.save().await?;
+    if changed && exports_before != importable(&records) {
         records.index().await;
     }
     Ok(())
@@ -142,8 +143,8 @@ async fn check_unclaimed_exports(
 pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitResponse> {
     let Payload { run, stack, cleaned, turn } = payload;
     if let Some(error) = cause_of_rollback(invocation, &run, &stack).await? {
-        let (summary, stack, _) = Box::pin(abort::end_stack(invocation, &run, stack, error)).await?;
-        return Ok(CommitResponse { summary, stack });
+        let ended = Box::pin(abort::end_stack(invocation, &run, stack, error)).await?;
+        return Ok(CommitResponse { summary: ended.summary, stack: ended.stack });
     }
 
     let documents = invocation.runs.documents(&run);
@@ -160,11 +161,10 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     };
 
     let save_and_unlock = Session::work_and_close(invocation, &run, &stack, async |session| {
-        // Both are the number of the next journal object: as the previous step reported it, and as this invocation found it.
-        // An earlier try of this commit would have added a fence, so its result is looked for only if they differ.
-        if stack.journal != Some(session.found.next)
-            && let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await?
-        {
+        // Each invocation adds an entry (a *fence*) to the stack's journal. So an earlier try of this commit is possible only
+        // if the number of the next journal object is not the one that the previous step has reported.
+        let may_be_retry = stack.journal != Some(session.found.next);
+        if may_be_retry && let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? {
             return Ok(earlier);
         }
 
@@ -218,12 +218,15 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
 
 /// Returns the error with which the stack has to end, if an alarm has interrupted or rolled back its deploy.
 async fn cause_of_rollback(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Option<Error>> {
-    if !stack.documents.contains_key(RolledBackStack::NAME) {
-        return Ok(stack.documents.contains_key(Interrupted::NAME).then(error_after_alarm));
+    if stack.documents.contains_key(RolledBackStack::NAME) {
+        let rolled_back = invocation.runs.documents(run).read_of::<RolledBackStack>(stack).await?;
+        return Ok(Some(Error::from_cause(&rolled_back.error)));
     }
 
-    let rolled_back = invocation.runs.documents(run).read_of::<RolledBackStack>(stack).await?;
-    Ok(Some(Error::from_cause(&rolled_back.error)))
+    if stack.documents.contains_key(Interrupted::NAME) {
+        return Ok(Some(error_after_alarm()));
+    }
+    Ok(None)
 }
 
 /// Saves the records after a deploy. Returns how the stack has ended, and the revisions and templates that it no longer needs.
@@ -251,7 +254,6 @@ async fn commit_deploy(
     let plan = &planned.plan;
     let mut warnings = commit::warnings(plan, &planned.stack, &evaluation, &records.record, &steps);
 
-    // `has_pending_deletes` says whether resources still wait to be deleted.
     let has_pending_deletes = commit::commit(&mut records, plan, &evaluation, cleaned);
     // The handlers meant here are those of custom resources.
     let without_handlers = !begun.may_call_handlers(plan);
@@ -284,8 +286,8 @@ async fn commit_deploy(
         async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
     let (changed, root_objects, nested_objects) = futures::join!(saving, revision_listing, listing_of_nested);
     let changed = changed?;
-    let obsolete =
-        revisions.obsolete_after_success([root_objects?, nested_objects?].concat(), &records).await?;
+    let stored_objects = [root_objects?, nested_objects?].concat();
+    let obsolete = revisions.obsolete_after_success(stored_objects, &records).await?;
 
     let summary =
         Committed { plan, steps: &steps, cleaned, left_over: has_pending_deletes, changed, migrated }

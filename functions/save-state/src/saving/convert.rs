@@ -25,6 +25,7 @@ pub(crate) struct ConvertResponse {
     summaries: Vec<StackSummary>,
 }
 
+/// Converts the records of each stack under its lock.
 pub(crate) async fn convert(
     Payload { run, stacks }: Payload,
     invocation: &Invocation,
@@ -34,7 +35,7 @@ pub(crate) async fn convert(
         let key = stack.key();
         // The tool uses the same lock.
         let taken = take_lock(invocation, &key, &lock_owner(run)?).await?;
-        let written = write(invocation, &key).await;
+        let written = convert_records(invocation, &key).await;
         unlock_stack(invocation, &key, &run.execution, &taken.nonce).await?;
         written.map(|()| StackSummary::new(&key, Outcome::Deployed))
     });
@@ -43,7 +44,7 @@ pub(crate) async fn convert(
 
 /// Converts the records of a stack and its nested stacks, and writes none unless all can be converted. The root's
 /// record is written last, so that a retry finds the rest.
-async fn write(invocation: &Invocation, root: &RecordKey) -> Result<()> {
+async fn convert_records(invocation: &Invocation, root: &RecordKey) -> Result<()> {
     let settings = &invocation.settings;
     let tree = invocation.state.other_records().tree(root, &[]).await?;
     let converted = tree.to_convert(root).into_iter().map(|(key, loaded)| {

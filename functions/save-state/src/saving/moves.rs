@@ -2,6 +2,7 @@
 //! records. `move` runs before any stack is deployed, and `moveBack` undoes it if an alarm rolls the deploy back.
 //!
 //! A move between stacks has two halves: the *departure* from the old stack's record, and the *arrival* in the new one.
+//! A `Session` is an invocation's access to one locked stack, and `Prepared` has what the step `prepare` has decided.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
@@ -15,6 +16,7 @@ use cdkd_core::run::moves::{Move, changes};
 use cdkd_core::run::steps::begin::note_first_deploy;
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
+use cdkd_core::state::ResourceState;
 use cdkd_core::{Error, Result};
 
 use crate::each;
@@ -23,8 +25,8 @@ use crate::locking::line::held_by;
 /// Makes the moves that `prepare` has decided. A retry continues where this try has stopped.
 pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
-    depart_and_arrive(invocation, run, &prepared, &involved_stacks(stacks, &prepared.moves), &prepared.moves)
-        .await
+    let involved = involved_stacks(stacks, &prepared.moves);
+    depart_and_arrive(invocation, run, &prepared, &involved, &prepared.moves).await
 }
 
 /// Takes the moves of the run back if each of their stacks is rolled back or was never started. Otherwise the
@@ -40,22 +42,27 @@ pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[Stac
     }
     Box::pin(depart_and_arrive(invocation, run, &prepared, &involved, reversed_moves)).await?;
 
-    // Finish the reversed moves in each record, and remove the nested stacks that only the moves have added.
     let finish_in_records = each(&involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
-            let mut records = session.record().await?;
-            let finishing_changes = changes::returns(&session.key, &records.record, reversed_moves);
-            session.change(&mut records, finishing_changes).await?;
-            let begun = invocation.runs.documents(run).read_of::<Begun>(stack).await?;
-            let nested_stack_removals = changes::abandoned_stacks(&records.record, &begun);
-            session.change(&mut records, nested_stack_removals).await?;
-
-            // A stack that has a record only because of the moves gets no `abort`, so its record is deleted here.
-            let is_gone = !is_started(stack) && records.record.is_empty() && !records.record.was_deployed();
-            if is_gone { records.delete().await } else { save(session, &mut records).await }
+            finish_reversed_moves(session, stack, reversed_moves).await
         })
     });
     Error::collect(finish_in_records.await).map(drop)
+}
+
+/// Finishes the reversed moves in the records of one stack, and removes the nested stacks that only the moves have added.
+async fn finish_reversed_moves(session: &Session, stack: &StackRef, reversed_moves: &[Move]) -> Result<()> {
+    let mut records = session.record().await?;
+    let finishing_changes = changes::returns(&session.key, &records.record, reversed_moves);
+    session.change(&mut records, finishing_changes).await?;
+
+    let begun = session.invocation.runs.documents(&session.run).read_of::<Begun>(stack).await?;
+    let nested_stack_removals = changes::abandoned_stacks(&records.record, &begun);
+    session.change(&mut records, nested_stack_removals).await?;
+
+    // A stack that has a record only because of the moves gets no `abort`, so its record is deleted here.
+    let is_gone = !is_started(stack) && records.record.is_empty() && !records.record.was_deployed();
+    if is_gone { records.delete().await } else { save(session, &mut records).await }
 }
 
 /// Whether the stack's deploy has been planned in this run.
@@ -100,39 +107,52 @@ async fn depart_and_arrive(
 
     // All departures are saved before the first arrival, so two stacks never own one resource, wherever the
     // run dies.
-    let in_transit = &Error::collect(save_departures.await)?
-        .into_iter()
-        .flat_map(|(states, _)| states)
-        .collect::<Vec<_>>();
+    let mut in_transit: Vec<(Move, ResourceState)> = Vec::new();
+    for (departed_resources, _journal) in Error::collect(save_departures.await)? {
+        in_transit.extend(departed_resources);
+    }
+    let in_transit = &in_transit;
+
     // Only moves from another stack need an arrival. `changes::departures` has already completed those within one stack.
     let is_target = |key: &RecordKey| moves.iter().any(|moved| moved.enters(key) && !moved.leaves(key));
     let targets: Vec<&StackRef> = involved.iter().copied().filter(|stack| is_target(&stack.key())).collect();
-    let save_arrivals = each(&targets, |stack| {
+    let arrivals = each(&targets, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
-            let mut records = session.record().await?;
-
-            // Arrivals go straight into the record and not into the journal, because other stacks have to see
-            // them.
-            for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
-                change.apply(&mut records.record);
-            }
-
-            // A new stack inherits the expiry date of the stacks whose resources move into it.
-            if let Some(expires_at) = prepared.for_stack(&session.key).inherited_expiry {
-                let config = invocation.runs.documents(run).read::<RunConfig>().await?;
-                note_first_deploy(&mut records, &session.stack_id);
-                note_inherited(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);
-            }
-
-            // A destroy moves resources back to the stack whose record has all their dependencies. The arrivals become
-            // final, so that another destroy does not move them again.
-            if run.operation == RunOperation::Destroy {
-                records.record.publish_arrivals();
-            }
-            save(session, &mut records).await
+            save_arrivals(session, prepared, in_transit, moves).await
         })
     });
-    Error::collect(save_arrivals.await).map(drop)
+    Error::collect(arrivals.await).map(drop)
+}
+
+/// Adds to the records of one stack the resources that move into it. `in_transit` are all resources that have left
+/// their old stacks.
+async fn save_arrivals(
+    session: &Session,
+    prepared: &Prepared,
+    in_transit: &[(Move, ResourceState)],
+    moves: &[Move],
+) -> Result<()> {
+    let mut records = session.record().await?;
+
+    // Arrivals go straight into the record and not into the journal, because other stacks have to see
+    // them.
+    for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
+        change.apply(&mut records.record);
+    }
+
+    // A new stack inherits the expiry date of the stacks whose resources move into it.
+    if let Some(expires_at) = prepared.for_stack(&session.key).inherited_expiry {
+        let config = session.invocation.runs.documents(&session.run).read::<RunConfig>().await?;
+        note_first_deploy(&mut records, &session.stack_id);
+        note_inherited(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);
+    }
+
+    // A destroy moves resources back to the stack whose record has all their dependencies. The arrivals become
+    // final, so that another destroy does not move them again.
+    if session.run.operation == RunOperation::Destroy {
+        records.record.publish_arrivals();
+    }
+    save(session, &mut records).await
 }
 
 /// Saves the records. A stack that has a record only because of a move gets its stack id first.

@@ -37,6 +37,12 @@ pub(crate) struct Restored {
     records: Vec<RestoreReport>,
 }
 
+/// A lost record, and what is to take its place.
+struct Replacement {
+    lost: LostRecord,
+    restored: RestoredRecord,
+}
+
 /// Restores the lost records of a stack under its lock, or in a dry run only reports what would be restored.
 pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result<Restored> {
     let key = find_stack(invocation, &payload.stack.root(), payload.region).await?;
@@ -44,7 +50,7 @@ pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result
         let planned = plan_restore(invocation, &key, payload.accept).await?;
         return Ok(Restored {
             key,
-            records: planned.into_iter().map(|(_, restored_record)| restored_record.report).collect(),
+            records: planned.into_iter().map(|replacement| replacement.restored.report).collect(),
         });
     }
 
@@ -92,11 +98,7 @@ async fn find_stack(
 }
 
 /// Returns each lost record with its replacement. Parents come before their nested stacks.
-async fn plan_restore(
-    invocation: &Invocation,
-    root: &RecordKey,
-    accept: bool,
-) -> Result<Vec<(LostRecord, RestoredRecord)>> {
+async fn plan_restore(invocation: &Invocation, root: &RecordKey, accept: bool) -> Result<Vec<Replacement>> {
     let lost_records = invocation.state.lost_records().in_stack(root).await?;
     let records_to_keep = lost_records
         .iter()
@@ -115,7 +117,7 @@ async fn plan_restore(
         } else {
             RestoredRecord::from_last_version(&lost, is_in_other_stack)
         };
-        planned.push((lost, restored_record?));
+        planned.push(Replacement { lost, restored: restored_record? });
     }
     Ok(planned)
 }
@@ -149,21 +151,16 @@ async fn resources_also_in_other_stacks(
     for keys in other_keys.chunks(RECORDS_IN_MEMORY) {
         for (key, record) in invocation.state.other_records().read_all(keys.to_vec()).await {
             let record = match record {
-                Err(error)
-                    if !includes_lost
-                        && [Code::InvalidState, Code::UnsupportedStateVersion].contains(&error.code()) =>
-                {
-                    continue;
-                }
+                Err(error) if !includes_lost && is_unreadable(&error) => continue,
                 record => record?,
             };
 
             let is_in_other_record =
                 |state: &&ResourceState| record.resource_states().any(|(_, other)| is_same(other, state));
-            // Skip a record that shares no resource. Without `includes_lost`, also skip one that is itself lost.
-            if !own_resources.iter().any(is_in_other_record)
-                || !includes_lost && is_lost(invocation, &key).await?
-            {
+            if !own_resources.iter().any(is_in_other_record) {
+                continue;
+            }
+            if !includes_lost && is_lost(invocation, &key).await? {
                 continue;
             }
 
@@ -173,14 +170,14 @@ async fn resources_also_in_other_stacks(
     Ok(shared)
 }
 
+/// Whether the error says that a record is damaged, or has a format that this version cannot read.
+fn is_unreadable(error: &Error) -> bool {
+    matches!(error.code(), Code::InvalidState | Code::UnsupportedStateVersion)
+}
+
 async fn is_lost(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
-    Ok(invocation
-        .state
-        .lost_records()
-        .in_stack(&root_stack_of(key))
-        .await?
-        .iter()
-        .any(|lost| lost.key == *key))
+    let lost_records = invocation.state.lost_records().in_stack(&root_stack_of(key)).await?;
+    Ok(lost_records.iter().any(|lost| lost.key == *key))
 }
 
 /// Writes the records, those of nested stacks first.
@@ -189,24 +186,21 @@ async fn write_restored(
     root: &RecordKey,
     accept: bool,
 ) -> Result<Vec<RestoreReport>> {
-    let mut reports = Vec::new();
+    let mut reports: Vec<RestoreReport> = Vec::new();
 
     // Repeat until nothing new is lost, because an accepted record may name other nested stacks than the record that
     // cdkd wrote last.
     loop {
-        let planned = plan_restore(invocation, root, accept).await?;
-        let is_not_yet_restored = |(lost, _): &(LostRecord, RestoredRecord)| {
-            reports.iter().all(|report: &RestoreReport| report.loss.key != lost.key)
-        };
-
-        let planned: Vec<_> = planned.into_iter().filter(is_not_yet_restored).collect();
+        let mut planned = plan_restore(invocation, root, accept).await?;
+        // A record that has a report was restored in an earlier round.
+        planned.retain(|replacement| reports.iter().all(|report| report.loss.key != replacement.lost.key));
         if planned.is_empty() {
             return Ok(reports);
         }
 
-        for (lost, restored_record) in planned.iter().rev() {
-            invocation.state.lost_records().replace(lost, restored_record).await?;
+        for Replacement { lost, restored } in planned.iter().rev() {
+            invocation.state.lost_records().replace(lost, restored).await?;
         }
-        reports.extend(planned.into_iter().map(|(_, restored_record)| restored_record.report));
+        reports.extend(planned.into_iter().map(|replacement| replacement.restored.report));
     }
 }

@@ -33,17 +33,17 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
     let store = &invocation.aws.store;
     let settings = &invocation.settings;
     let Some(object) = store.get(&settings.state_bucket, document).await? else { return Ok(()) };
-    let noted = format::read::<StabilizingStack>(&object.body).ok();
-    let key = noted.as_ref().and_then(|noted| RecordKey::parse(&noted.stack, &noted.region).ok());
-    let (Some(mut noted), Some(key)) = (noted, key) else {
-        // A newer version of cdkd may have written the document. Skipping it is safe, because the next run checks the
-        // record anyway.
-        return Ok(());
-    };
+
+    // A document that cannot be read may come from a newer version of cdkd. Skipping it is safe, because the next run
+    // checks the record anyway.
+    let Ok(mut noted) = format::read::<StabilizingStack>(&object.body) else { return Ok(()) };
+    let Ok(key) = RecordKey::parse(&noted.stack, &noted.region) else { return Ok(()) };
 
     let cloud = invocation.aws.cloud_control.for_region(&key.region);
-    let before = noted.resources.len();
+    let count_before = noted.resources.len();
     let responses = each(&noted.resources, |resource| cloud.status(&resource.request_token)).await;
+
+    // `retain` visits the resources in order, so each gets its own response.
     let mut responses = responses.iter().map(stabilization_of);
     noted.resources.retain(|resource| {
         let stabilization = responses.next().unwrap_or(Stabilization::No);
@@ -62,9 +62,10 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
     });
 
     if noted.resources.is_empty() {
-        return store.purge(&settings.state_bucket, document, false).await;
+        let keep_current = false;
+        return store.purge(&settings.state_bucket, document, keep_current).await;
     }
-    if noted.resources.len() < before { write(invocation, &noted).await } else { Ok(()) }
+    if noted.resources.len() < count_before { write(invocation, &noted).await } else { Ok(()) }
 }
 
 async fn write(invocation: &Invocation, stack: &StabilizingStack) -> Result<()> {

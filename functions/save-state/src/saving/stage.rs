@@ -38,14 +38,11 @@ pub(crate) async fn publish_all(invocation: &Invocation, run: &Run, stacks: &[St
 }
 
 /// Publishes one stack, unless its rollback has failed. Such a stack is normally unlocked by now. If it is still
-/// locked, its journal shows the unfinished rollback.
+/// locked, its journal (the write-ahead log of AWS calls) shows the unfinished rollback.
 async fn publish(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let published = Session::work_on(invocation, run, stack, async |session| {
-        let is_half_rolled_back = session
-            .found
-            .run_in_rollback
-            .as_ref()
-            .is_some_and(|run_in_rollback| run_in_rollback.execution == run.execution);
+        let run_in_rollback = session.found.run_in_rollback.as_ref();
+        let is_half_rolled_back = run_in_rollback.is_some_and(|found| found.execution == run.execution);
         if is_half_rolled_back { Ok(()) } else { publish_in(session, stack).await }
     });
 

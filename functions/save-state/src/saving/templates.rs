@@ -22,7 +22,8 @@ pub(crate) async fn keep_attempted(
     let writes = on_record.map(|(path, template)| async move {
         let object_key = records.key_of(path).attempted_template(&settings.prefix);
         store.put(&settings.state_bucket, &object_key, template.to_vec(), Condition::Always).await?;
-        store.purge(&settings.state_bucket, &object_key, true).await
+        let keep_current = true;
+        store.purge(&settings.state_bucket, &object_key, keep_current).await
     });
     try_concurrently(UNLIMITED, writes).await.map(drop)
 }
