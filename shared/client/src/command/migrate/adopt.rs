@@ -59,6 +59,7 @@ impl Adopt {
         let client = connect(config, terminal).await?;
         let (runs, app) =
             Box::pin(Deployed { client: &client, config, terminal }.in_cloudformation()).await?;
+        // Each region has a run of its own. The parameters of all regions are checked before the first run starts.
         for region_run in &runs {
             Box::pin(GivenParameters(&self.parameters).check_in_cloudformation(&client, region_run)).await?;
         }
@@ -120,11 +121,10 @@ impl Adopt {
 /// Returns the non-ASCII strings in the app's templates. CloudFormation returns them mangled, and the run uses these to repair them. They
 /// are optional, so any failure gives an empty list.
 fn non_ascii_texts(app: &App, region_run: &NamedStacks, client: &Client) -> Vec<String> {
-    let (Ok(account), Ok(region)) =
-        (client.account.parse(), region_run.region.as_deref().unwrap_or(client.region.as_str()).parse())
-    else {
-        return Vec::new();
-    };
+    let region = region_run.region.as_deref().unwrap_or(client.region.as_str());
+    let Ok(account) = client.account.parse() else { return Vec::new() };
+    let Ok(region) = region.parse() else { return Vec::new() };
+
     let request = assembly::Request {
         stacks: region_run.stacks.clone(),
         exclusively: true,
@@ -241,13 +241,15 @@ async fn run_after_plan(
         if is_dry_run {
             return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
         }
-        // If the rule applies and nobody can be asked, the command fails. Any other refusal of the plan is reported in preference.
+
+        // If `SavedPlanStacks` applies and nobody can be asked, the command fails. Any other refusal of the plan is reported in preference.
         if let Some(saved_plan_reason) = saved_plans::reason(&planned)
             && !saved_plans::can_be_confirmed(confirmation.has_yes_flag, terminal)
         {
-            let unconfirmed =
-                || saved_plans::refusal(&saved_plan_reason, NextCommand::deploy(), planned.plan_id());
-            return Err(refusal.map_or_else(unconfirmed, Error::from));
+            return Err(match refusal {
+                Some(refusal) => Error::from(refusal),
+                None => saved_plans::refusal(&saved_plan_reason, NextCommand::deploy(), planned.plan_id()),
+            });
         }
         if confirmation.has_yes_flag {
             return deploy_and_print(client, input, config, terminal).await;
@@ -278,6 +280,7 @@ async fn run_after_plan(
     }
 }
 
+/// Makes a plan by starting the deploy as a dry run.
 async fn make_plan(client: &Client, input: &DeployRequest, terminal: &Terminal) -> Result<Ended> {
     let mut input = input.clone();
     input.start.options.dry_run = true;

@@ -4,7 +4,7 @@
 //! resources instead of creating them.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::input::execution::Adoption;
@@ -48,13 +48,7 @@ impl Import {
             _ => Map::new(),
         };
         if let Some(file) = &self.resource_mapping {
-            let stack = only_stack(&request)?;
-            let mapping = read_json(file)?;
-            let types = request.resource_types(&stack)?;
-            let mapped_ids = ids_in_mapping(&mapping, &types).map_err(|why| unusable(file, &why))?;
-            physical_ids.extend(
-                mapped_ids.into_iter().map(|(logical_id, id)| (format!("{stack}:{logical_id}"), json!(id))),
-            );
+            physical_ids.extend(read_mapping_file(file, &request)?);
         } else if physical_ids.is_empty() && terminal.can_ask() && !config.print {
             physical_ids = Box::pin(ask_for_ids(&mut request, terminal)).await?;
         }
@@ -103,6 +97,15 @@ fn only_imports(plan: &StackView) -> bool {
         && plan.moves.is_empty()
 }
 
+/// Returns the physical ids in a mapping file, each with its name in the form `STACK:LOGICAL_ID`.
+fn read_mapping_file(file: &Path, request: &Request) -> Result<Vec<(String, Value)>> {
+    let stack = only_stack(request)?;
+    let mapping = read_json(file)?;
+    let types = request.resource_types(&stack)?;
+    let ids = ids_in_mapping(&mapping, &types).map_err(|why| unusable(file, &why))?;
+    Ok(ids.into_iter().map(|(logical_id, id)| (format!("{stack}:{logical_id}"), json!(id))).collect())
+}
+
 /// Returns the stack to which a mapping file belongs.
 fn only_stack(request: &Request) -> Result<String> {
     let mut stacks = request.input.stacks.clone();
@@ -111,13 +114,13 @@ fn only_stack(request: &Request) -> Result<String> {
     {
         stacks.extend(app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name));
     }
-    let not_one_stack = || {
-        Error::with_code(Code::InvalidInput, "the file of `--resource-mapping` applies to exactly one stack")
-            .hint("name that stack, and no other, in the command")
+
+    let [stack] = stacks.as_slice() else {
+        let message = "the file of `--resource-mapping` applies to exactly one stack";
+        return Err(Error::with_code(Code::InvalidInput, message)
+            .hint("name that stack, and no other, in the command"));
     };
-    <[String; 1]>::try_from(stacks)
-        .map(|[stack]| stack.trim_start_matches('/').to_owned())
-        .map_err(|_| not_one_stack())
+    Ok(stack.trim_start_matches('/').to_owned())
 }
 
 /// Returns pairs of logical id and physical id from a mapping file, or what is wrong with the file. `types` maps logical ids to resource

@@ -1,8 +1,12 @@
 //! `release` returns stacks to CloudFormation, or with `--resource` stops managing single resources.
 //!
-//! After all checks for *obstacles*, a release has three steps. CloudFormation imports the resources. A destroy that retains everything
-//! makes cdkd *forget* the stacks, which deletes only their state records. Finally, each CloudFormation stack gets the app's template. The
-//! same command continues a release that was interrupted.
+//! A release first collects all *obstacles*, the problems that prevent it. If there are none, it has three steps:
+//!
+//! 1. CloudFormation imports the resources.
+//! 2. A destroy that retains everything makes cdkd *forget* the stacks, which deletes only their state records.
+//! 3. Each CloudFormation stack gets the app's template.
+//!
+//! The same command continues a release that was interrupted. Start reading at `release_stacks`.
 
 mod finish;
 mod summary;
@@ -18,6 +22,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::release::{ACCEPTED_BY, Deployed, HandBack};
 use cdkd_core::run::guards::rules::saved_plan_rule_in_words;
+use cdkd_core::state::Record;
 use cdkd_core::{Code, NextCommand};
 use clap::Args;
 use serde_json::json;
@@ -64,6 +69,21 @@ pub struct Release {
     region: Option<String>,
 }
 
+/// The state records of a stack and of its nested stacks.
+type Records = BTreeMap<StackPath, Record>;
+
+/// What a release would do, before it has changed anything.
+struct Draft {
+    /// How CloudFormation imports each stack and nested stack.
+    plans: Vec<HandBack>,
+    /// The state records on which the plans are based. They are kept so that a deploy in the meantime is noticed.
+    planned_records: BTreeMap<RecordKey, Records>,
+    /// The stacks that cdkd still has to forget.
+    stacks_to_forget: Dependencies,
+    /// The obstacles that were found while the plans were made.
+    obstacles: Vec<Error>,
+}
+
 impl Release {
     pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
         if config.print && self.resources.is_empty() {
@@ -88,36 +108,8 @@ impl Release {
         let keys: Vec<RecordKey> = stacks.keys().cloned().collect();
         refuse_lost_records_and_copies(client, &keys).await?;
 
-        // Draft the plans: a `HandBack` says how CloudFormation imports one stack or nested stack. The state records on which the plans are
-        // based are kept, so that a deploy in the meantime is noticed.
-        let mut planned_records = BTreeMap::new();
-        let mut plans = Vec::new();
-        // The stacks that cdkd still has to forget.
-        let mut stacks_to_forget = Dependencies::new();
-        let mut obstacles = Vec::new();
-        for (key, dependencies) in stacks {
-            let records = client.records(&key).await?;
-            let stack_plans = Box::pin(client.draft_release(&key, &mut obstacles)).await?;
-            // A stack has no plans if an earlier attempt has emptied or deleted its state record, or if its adoption is unfinished.
-            if !stack_plans.is_empty() || !records.is_empty() {
-                stacks_to_forget.insert(key.clone(), dependencies);
-            }
-            if !stack_plans.is_empty() {
-                plans.extend(stack_plans);
-                planned_records.insert(key, records);
-            } else if client.in_cloudformation(&key).await? == InCloudFormation::BeingAdopted {
-                terminal.print(&format!(
-                    "{key}: its move from CloudFormation to cdkd (`adopt`) was not finished. The release \
-                 undoes that move, and restores the original template and stack policy in \
-                 CloudFormation"
-                ));
-            } else if self.dry_run && obstacles.is_empty() {
-                terminal.print(&format!(
-                    "CloudFormation already manages the resources of {key}. Run the command without \
-                 `--dry-run` to finish any remaining steps of the release."
-                ));
-            }
-        }
+        let Draft { plans, planned_records, stacks_to_forget, mut obstacles } =
+            Box::pin(self.draft(client, stacks, terminal)).await?;
 
         let mut summaries = Vec::new();
         for plan in &plans {
@@ -144,7 +136,7 @@ impl Release {
             ..StartDestroy::default()
         };
         let destroy_runs =
-            Box::pin(self.runs_that_forget(client, &stacks_to_forget, &destroy_input, terminal)).await?;
+            Box::pin(self.prepare_destroys(client, &stacks_to_forget, &destroy_input, terminal)).await?;
         if self.dry_run {
             return Box::pin(rehearse(client, &plans, terminal)).await;
         }
@@ -155,17 +147,10 @@ impl Release {
         // Step 1: CloudFormation imports the resources.
         let show_status = |plan: &HandBack| terminal.status(&format!("CloudFormation imports {}", plan.key));
         client.import_stacks_recreating(&plans, &self.recreate, show_status).await?;
-        for (key, records_when_planned) in &planned_records {
-            let current_records = client.records(key).await?;
-            if !current_records.is_empty() && current_records != *records_when_planned {
-                let message = format!(
-                    "the release is not finished: somebody deployed {key} with cdkd while CloudFormation was importing its resources"
-                );
-                return Err(Error::with_code(Code::CannotRelease, message).hint("run the same command again"));
-            }
-        }
+        Box::pin(refuse_if_deployed_meanwhile(client, &planned_records)).await?;
 
-        // Step 2: cdkd forgets the stacks. Their attribute stores, which are deleted at the very end, are looked up first.
+        // Step 2: cdkd forgets the stacks. Their attribute stores, the secrets in which cdkd keeps sensitive attributes, are looked up
+        // first, because only the state records name them.
         let mut attribute_stores = Vec::new();
         for key in stacks_to_forget.keys() {
             attribute_stores
@@ -175,11 +160,11 @@ impl Release {
             let execution = client.start(Machine::Destroy, &json!(run)).await?;
             follow(client, &execution, terminal).await?.succeeded()?;
         }
+
         // Step 3: the CloudFormation stacks get the app's templates.
         Box::pin(finish_all(client, keys, terminal)).await?;
 
-        // Attribute stores are secrets in which cdkd keeps sensitive attributes. CloudFormation may read them until it has the app's
-        // template.
+        // The attribute stores are deleted last, because CloudFormation may read them until it has the app's template.
         for (store, region) in attribute_stores {
             if let Err(error) = client.delete_attribute_store(&store, region).await {
                 terminal.print(&format!("warning: {error}"));
@@ -188,9 +173,42 @@ impl Release {
         Ok(())
     }
 
+    /// Plans the import of each stack, and tells the user about stacks that need none.
+    async fn draft(&self, client: &Client, stacks: Dependencies, terminal: &Terminal) -> Result<Draft> {
+        let mut plans = Vec::new();
+        let mut planned_records = BTreeMap::new();
+        let mut stacks_to_forget = Dependencies::new();
+        let mut obstacles = Vec::new();
+
+        for (key, dependencies) in stacks {
+            let records = client.records(&key).await?;
+            let stack_plans = Box::pin(client.draft_release(&key, &mut obstacles)).await?;
+            // A stack has no plans if an earlier attempt has emptied or deleted its state record, or if its adoption is unfinished.
+            if !stack_plans.is_empty() || !records.is_empty() {
+                stacks_to_forget.insert(key.clone(), dependencies);
+            }
+            if !stack_plans.is_empty() {
+                plans.extend(stack_plans);
+                planned_records.insert(key, records);
+            } else if client.in_cloudformation(&key).await? == InCloudFormation::BeingAdopted {
+                terminal.print(&format!(
+                    "{key}: its move from CloudFormation to cdkd (`adopt`) was not finished. The release \
+                 undoes that move, and restores the original template and stack policy in \
+                 CloudFormation"
+                ));
+            } else if self.dry_run && obstacles.is_empty() {
+                terminal.print(&format!(
+                    "CloudFormation already manages the resources of {key}. Run the command without \
+                 `--dry-run` to finish any remaining steps of the release."
+                ));
+            }
+        }
+        Ok(Draft { plans, planned_records, stacks_to_forget, obstacles })
+    }
+
     /// Returns the inputs of the destroys that make cdkd forget the stacks, if the installation's rules allow them. There is more than one
     /// only if a name exists in several regions.
-    async fn runs_that_forget(
+    async fn prepare_destroys(
         &self,
         client: &Client,
         stacks: &Dependencies,
@@ -251,28 +269,8 @@ impl Release {
         } else {
             Vec::new()
         };
-        // The run identifies resources by logical id in all of its stacks, so no other resource may have the same logical id.
-        let is_named_by_user = |resource: &&DeployedResource| {
-            resource.path.as_ref().is_some_and(|path| self.resources.contains(path))
-        };
-        for named_resource in deployed_resources.iter().filter(is_named_by_user) {
-            let has_same_logical_id = |resource: &&DeployedResource| {
-                resource.address().logical_id() == named_resource.address().logical_id()
-            };
-            if let Some(other) = deployed_resources
-                .iter()
-                .filter(has_same_logical_id)
-                .find(|resource| !is_named_by_user(resource))
-            {
-                let message = format!(
-                    "`{}` cannot be released alone, because `{}` has the same logical id",
-                    named_resource.name(),
-                    other.name()
-                );
-                return Err(Error::with_code(Code::InvalidInput, message)
-                    .hint("release both, with one `--resource` for each; or first change the logical id of one of them, and deploy"));
-            }
-        }
+        refuse_shared_logical_ids(&self.resources, &deployed_resources)?;
+
         // A name that is no construct path is passed on as it is, because a physical id may contain slashes too.
         let id_for_name = |name: &String| {
             let found = deployed_resources.iter().find(|resource| resource.path.as_ref() == Some(name));
@@ -305,6 +303,46 @@ impl Release {
     }
 }
 
+/// Fails if a stack's state records have changed since the plans were made, because CloudFormation has then imported an outdated stack.
+async fn refuse_if_deployed_meanwhile(
+    client: &Client,
+    planned_records: &BTreeMap<RecordKey, Records>,
+) -> Result<()> {
+    for (key, records_when_planned) in planned_records {
+        let current_records = client.records(key).await?;
+        if !current_records.is_empty() && current_records != *records_when_planned {
+            let message = format!(
+                "the release is not finished: somebody deployed {key} with cdkd while CloudFormation was importing its resources"
+            );
+            return Err(Error::with_code(Code::CannotRelease, message).hint("run the same command again"));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a resource in `named_paths` shares its logical id with one that is not named. The run identifies resources by logical id in
+/// all of its stacks, so it would forget both.
+fn refuse_shared_logical_ids(named_paths: &[String], deployed_resources: &[DeployedResource]) -> Result<()> {
+    let is_named =
+        |resource: &DeployedResource| resource.path.as_ref().is_some_and(|path| named_paths.contains(path));
+
+    for named_resource in deployed_resources.iter().filter(|resource| is_named(resource)) {
+        let logical_id = named_resource.address().logical_id();
+        for other in deployed_resources {
+            if other.address().logical_id() == logical_id && !is_named(other) {
+                let message = format!(
+                    "`{}` cannot be released alone, because `{}` has the same logical id",
+                    named_resource.name(),
+                    other.name()
+                );
+                return Err(Error::with_code(Code::InvalidInput, message)
+                    .hint("release both, with one `--resource` for each; or first change the logical id of one of them, and deploy"));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Ends a dry run with the checks that CloudFormation makes before an import.
 async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> Result<()> {
     let mut obstacles = Vec::new();
@@ -334,8 +372,11 @@ async fn refuse_lost_records_and_copies(client: &Client, keys: &[RecordKey]) -> 
     }
 
     // A twin is a CloudFormation stack of the same name. It is a separate copy if it has no physical resource in common with cdkd's stack.
-    let twin = client.twins(keys).await?.into_iter().find(|twin| twin.shared.is_empty());
-    twin.map_or(Ok(()), |twin| Err(Error::with_code(Code::CannotRelease, twin.message()).hint(twin.hint())))
+    let twins = client.twins(keys).await?;
+    match twins.into_iter().find(|twin| twin.shared.is_empty()) {
+        Some(copy) => Err(Error::with_code(Code::CannotRelease, copy.message()).hint(copy.hint())),
+        None => Ok(()),
+    }
 }
 
 /// Fails if the installation's rules forbid the release, before CloudFormation imports anything. Returns the id of a saved plan if the
@@ -347,20 +388,22 @@ async fn check_rules(
 ) -> Result<Option<String>> {
     let parameters =
         client.installation().await?.map(|installation| installation.parameters).unwrap_or_default();
-    let is_set = |name: &&str| parameters.get(*name).is_some_and(|value| !value.is_empty());
-    if destroy_input.stacks.is_empty() || !["SavedPlanStacks", "ReviewFunction"].iter().any(is_set) {
+    let is_set = |name: &str| parameters.get(name).is_some_and(|value| !value.is_empty());
+    let has_rules = is_set("SavedPlanStacks") || is_set("ReviewFunction");
+    if destroy_input.stacks.is_empty() || !has_rules {
         return Ok(None);
     }
     let execution = client
         .start(Machine::Destroy, &json!(StartDestroy { dry_run: true, ..destroy_input.clone() }))
         .await?;
     let planned = follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()?;
-    match planned.view.destroy.refusals.iter().find(|refusal| {
-        [Code::RefusedByRule, Code::PlanOutdated].iter().any(|code| refusal.code == code.name())
-    }) {
-        Some(refusal) => Err(refusal.clone().into()),
-        None => Ok(planned.plan_id().map(str::to_owned)),
+
+    for refusal in &planned.view.destroy.refusals {
+        if refusal.code == Code::RefusedByRule.name() || refusal.code == Code::PlanOutdated.name() {
+            return Err(refusal.clone().into());
+        }
     }
+    Ok(planned.plan_id().map(str::to_owned))
 }
 
 /// Returns the stacks that import from the released stacks, and that stay with cdkd. `all_released` are the stacks of the release, and

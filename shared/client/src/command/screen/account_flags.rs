@@ -30,7 +30,11 @@ impl AccountFlags {
         Self {
             profile: config.is_only_for_this_command("profile").then_some(profile),
             profile_for_aws: config.profile.clone(),
-            role_arn: config.role_arn.clone().filter(|_| config.is_only_for_this_command("role-arn")),
+            role_arn: if config.is_only_for_this_command("role-arn") {
+                config.role_arn.clone()
+            } else {
+                None
+            },
             role_path: config.role_path.clone(),
             region: Arc::clone(&config.fallback_region),
         }
@@ -67,11 +71,18 @@ impl AccountFlags {
         text.replace(&with_profile, "`aws ").replace("`aws ", &with_profile)
     }
 
+    /// Returns the flags that a command needs and does not have yet, each after a space.
     fn missing_flags(&self, command: &PrintedCommand) -> String {
         let subcommand = command.subcommand();
         // For `install`, `--role-arn` has another meaning: the service role of CloudFormation.
-        let role_arn = self.role_arn.as_ref().filter(|_| !["install", "upgrade"].contains(&subcommand));
-        let role_path = self.role_path.as_ref().filter(|_| ["deploy", "plan"].contains(&subcommand));
+        let role_arn = match subcommand {
+            "install" | "upgrade" => None,
+            _ => self.role_arn.as_ref(),
+        };
+        let role_path = match subcommand {
+            "deploy" | "plan" => self.role_path.as_ref(),
+            _ => None,
+        };
 
         let mut flags = String::new();
         for (name, value) in
@@ -87,6 +98,7 @@ impl AccountFlags {
     }
 }
 
+/// Whether a suggested command works on the same AWS account as this one. Prose that only mentions `cdkdctl` does not count.
 fn runs_in_this_account(command: &PrintedCommand) -> bool {
     let needs_no_account = command.subcommand() == "explain" || command.has_flag("--help");
     // `install --trust` has to be run in the other account.

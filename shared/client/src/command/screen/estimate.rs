@@ -15,71 +15,86 @@ use cdkd_core::timestamp::Timestamp;
 
 /// How long steps took in earlier runs, by type and operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Estimates(BTreeMap<(String, &'static str), Duration>);
+pub struct Estimates(BTreeMap<(String, OperationKind), Duration>);
+
+/// A group of operations that take about the same time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum OperationKind {
+    Create,
+    Update,
+    Delete,
+    /// The operation changes only the state record.
+    Record,
+}
 
 impl Estimates {
     /// Reads the documents `result.json` of earlier runs.
     pub fn from_results(results: &[ResultView]) -> Self {
-        let mut durations: BTreeMap<(String, &'static str), Vec<Duration>> = BTreeMap::new();
+        let mut durations: BTreeMap<(String, OperationKind), Vec<Duration>> = BTreeMap::new();
         let stacks = results.iter().flat_map(|result| &result.stacks);
         for step in stacks.filter_map(|stack| stack.steps.as_ref()).flatten() {
             if let Some(type_name) = &step.type_name {
                 durations.entry((type_name.clone(), kind(step.operation))).or_default().push(step.duration());
             }
         }
-        let median = |mut times: Vec<Duration>| {
-            times.sort_unstable();
-            times.get(times.len() / 2).copied().unwrap_or_default()
-        };
         Self(durations.into_iter().map(|(work, times)| (work, median(times))).collect())
     }
 
     /// Returns how long a step is expected to take. If no earlier run had such a step, the built-in typical time of the type is used.
     pub fn step(&self, type_name: Option<&str>, operation: Option<Work>) -> Duration {
         let type_name = type_name.unwrap_or_default();
-        let known = self.0.get(&(type_name.to_owned(), operation.map_or("make", kind)));
+        let known = self.0.get(&(type_name.to_owned(), operation.map_or(OperationKind::Create, kind)));
         known.copied().unwrap_or_else(|| Duration::from_secs(typical_seconds(&type_name.into())))
     }
 
     /// Returns the time until all steps of a stack have ended, which is the longest chain of steps that wait for each other.
     pub fn left(&self, progress: &Progress, now: Timestamp) -> Duration {
+        // This maps the address of each step to the time from now until its end.
         let mut ends: BTreeMap<&str, Duration> = BTreeMap::new();
         for step in &progress.running {
             let expected = self.step(step.type_name.as_deref(), step.operation);
             ends.insert(&step.address, (step.started + expected).since(now));
         }
+
         // Each pass computes the end of the steps whose dependencies have a known end. It stops early if a pass makes no progress.
         let mut waiting: Vec<_> = progress.waiting.iter().collect();
         while !waiting.is_empty() {
-            let before = waiting.len();
-            waiting.retain(|&step| {
-                let has_unknown_end = |need: &ResourceAddress| {
-                    !ends.contains_key(need.as_str())
-                        && progress.waiting.iter().any(|other| other.address == *need)
+            let mut still_waiting = Vec::new();
+            for &step in &waiting {
+                let has_unknown_end = |dependency: &ResourceAddress| {
+                    !ends.contains_key(dependency.as_str())
+                        && progress.waiting.iter().any(|other| other.address == *dependency)
                 };
                 if step.waits_for.iter().any(has_unknown_end) {
-                    return true;
+                    still_waiting.push(step);
+                    continue;
                 }
-                let begins = step.waits_for.iter().filter_map(|need| ends.get(need.as_str())).max();
-                let end = begins.copied().unwrap_or_default() + self.step(step.type_name.as_deref(), None);
-                ends.insert(&step.address, end);
-                false
-            });
-            if waiting.len() == before {
+
+                let dependency_ends =
+                    step.waits_for.iter().filter_map(|dependency| ends.get(dependency.as_str()));
+                let start = dependency_ends.max().copied().unwrap_or_default();
+                ends.insert(&step.address, start + self.step(step.type_name.as_deref(), None));
+            }
+            if still_waiting.len() == waiting.len() {
                 break;
             }
+            waiting = still_waiting;
         }
         ends.into_values().max().unwrap_or_default()
     }
 }
 
-/// Groups the operations that take about the same time.
-const fn kind(operation: Work) -> &'static str {
+fn median(mut times: Vec<Duration>) -> Duration {
+    times.sort_unstable();
+    times.get(times.len() / 2).copied().unwrap_or_default()
+}
+
+const fn kind(operation: Work) -> OperationKind {
     match operation {
-        Work::Create | Work::Replace | Work::Recover => "make",
-        Work::Update | Work::Restore => "change",
-        Work::Delete => "delete",
-        Work::Adopt | Work::Note | Work::Retain => "record",
+        Work::Create | Work::Replace | Work::Recover => OperationKind::Create,
+        Work::Update | Work::Restore => OperationKind::Update,
+        Work::Delete => OperationKind::Delete,
+        Work::Adopt | Work::Note | Work::Retain => OperationKind::Record,
     }
 }
 

@@ -8,6 +8,7 @@
 //! through `new_step_lines`, which returns each step only once.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cdkd_client::{Client, Error, Machine, Result};
@@ -30,6 +31,7 @@ use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, NextCommand};
 use serde::Deserialize as _;
 use serde_json::Value;
+use tokio::task::JoinHandle;
 
 use crate::deploy::approve::is_explained_by_plan;
 use crate::deploy::{cancel, saved_plans};
@@ -39,13 +41,13 @@ use crate::screen::leave::{Follower, on_signal};
 use crate::screen::show;
 use crate::screen::terminal::{Color, Terminal, span, table};
 
-/// The shortest and the longest time between two polls. All runs of an account share
-/// a quota of 10 polls per second (AWS Step Functions Developer Guide, "Service quotas",
-/// `DescribeExecution`).
-const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
+/// The shortest time between two polls. All runs of an account share a quota of 10 polls per second (AWS Step Functions Developer Guide,
+/// "Service quotas", `DescribeExecution`).
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The shortest time between two reads of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
-/// A run that shows no progress after this time may be waiting in line.
+/// A run that shows no progress after this time may be waiting in line, which means queued behind other runs of the same stacks.
 const USUAL_START_DELAY: Duration = Duration::from_secs(2);
 /// The time between two checks for stacks that have finished while others are still running.
 const ENDED_STACKS_INTERVAL: Duration = Duration::from_secs(5);
@@ -56,6 +58,8 @@ const MAX_SHOWN_STEPS: usize = 8;
 /// Without a terminal, a step is printed only when it ends, unless it takes longer than this. Some pipelines stop a job that is silent for
 /// too long.
 const SLOW_STEP_THRESHOLD: Duration = Duration::from_secs(20);
+/// The live display leaves out an estimate that is shorter than this.
+const MIN_SHOWN_ESTIMATE: Duration = Duration::from_secs(10);
 
 /// A run that has ended.
 pub struct Ended {
@@ -76,15 +80,14 @@ impl Ended {
         let view: ResultView = view(&result);
         // A plan that cannot be parsed is an error. Otherwise it would look empty, and be deployed without a question.
         let is_unreadable = view.shown.is_empty() && show::items(&result["shown"]).next().is_some();
-        let error = error.or_else(|| {
-            is_unreadable.then(|| {
-                Error::with_code(
-                    Code::InvalidInput,
-                    "this version of `cdkdctl` cannot read the plan of the installed cdkd",
-                )
-                .hint("install the version of `cdkdctl` that matches the cdkd in your account")
-            })
-        });
+        let error = match error {
+            None if is_unreadable => {
+                let message = "this version of `cdkdctl` cannot read the plan of the installed cdkd";
+                let hint = "install the version of `cdkdctl` that matches the cdkd in your account";
+                Some(Error::with_code(Code::InvalidInput, message).hint(hint))
+            }
+            error => error,
+        };
         Self {
             error: error.map(|error| error.with_errors_of(&view.stacks)),
             view,
@@ -133,16 +136,19 @@ impl Ended {
 
     /// Renders the plans. Falls back to the text that the run has written if the structured plans could not be read.
     fn text_with(&self, remarks: Remarks<'_>, terminal: &Terminal) -> String {
-        let text_from_run = if self.shown().is_empty() { self.plan.clone() } else { None };
-        text_from_run.unwrap_or_else(|| {
-            let for_screen = |sentences: &[String]| match terminal.width() {
-                Some(_) => sentences.iter().map(|sentence| show::with_short_runs(sentence)).collect(),
-                None => sentences.to_vec(),
-            };
-            let notices = &for_screen(remarks.notices);
-            let warnings = &for_screen(remarks.warnings);
-            report_in(self.shown(), Remarks { notices, warnings, ..remarks }, terminal.width())
-        })
+        if self.shown().is_empty()
+            && let Some(text_from_run) = &self.plan
+        {
+            return text_from_run.clone();
+        }
+
+        let for_screen = |sentences: &[String]| match terminal.width() {
+            Some(_) => sentences.iter().map(|sentence| show::with_short_runs(sentence)).collect(),
+            None => sentences.to_vec(),
+        };
+        let notices = &for_screen(remarks.notices);
+        let warnings = &for_screen(remarks.warnings);
+        report_in(self.shown(), Remarks { notices, warnings, ..remarks }, terminal.width())
     }
 
     /// Whether the run was only a plan, or was refused for what its plan would do, as for lack of an approval. The command may then ask the
@@ -222,58 +228,17 @@ async fn follow_as(
     }
 
     let interrupts = Interrupts::catch();
-    let mut estimates_task = Some(tokio::spawn(read_estimates(client.clone())));
+    let estimates_task = tokio::spawn(read_estimates(client.clone()));
     let began = Instant::now();
-    let [shortest, longest] = POLL_INTERVALS;
-    // The polls slow down as the run gets older, so that its end is noticed about 2% late at most.
-    let poll_interval = || (began.elapsed() / 50).clamp(shortest, longest);
-    let wait_for_end = async {
-        let mut last_response = Instant::now();
-        loop {
-            let next_poll = tokio::time::sleep(poll_interval());
-            if let Some(outcome) = client.poll_with_retries(execution, &mut last_response).await? {
-                break Ok::<_, Error>(outcome);
-            }
-            next_poll.await;
-        }
-    };
     // Progress is read concurrently with the polling, because with many stacks it is slow, and must not delay the end.
-    let show_progress = async {
-        let mut last_stack_check = began;
-        loop {
-            if let Some(task) = estimates_task.take_if(|task| task.is_finished()) {
-                run_display.estimates = task.await.unwrap_or_default();
-            }
-            // A failure to read the progress, such as a missing permission, is ignored.
-            let progress_of_stacks =
-                read_progress(client, &folder, &mut run_display).await.unwrap_or_default();
-            if progress_of_stacks.is_empty() && began.elapsed() > USUAL_START_DELAY {
-                run_display.note_wait(client, &folder).await;
-            }
-            if !progress_of_stacks.is_empty() || run_display.last_wait_notice.is_some() {
-                run_display.print_heading(terminal);
-            }
-            for note in run_display.notes.drain(..) {
-                terminal.note(&note);
-            }
-            for (stack, progress) in progress_of_stacks {
-                run_display.update(&stack, progress, terminal);
-            }
-            if last_stack_check.elapsed() > ENDED_STACKS_INTERVAL {
-                run_display.show_ended_stacks(client, &folder, terminal).await;
-                last_stack_check = Instant::now();
-            }
-            terminal.status(&run_display.status(began.elapsed(), terminal));
-            tokio::time::sleep(poll_interval().max(PROGRESS_INTERVAL)).await;
-        }
-    };
     let outcome = tokio::select! {
-        outcome = wait_for_end => outcome?,
+        outcome = wait_for_end(client, execution, began) => outcome?,
         error = on_signal(client, execution, follower, &interrupts, terminal) => return Err(error),
-        never = show_progress => return never,
+        never = show_progress(client, &folder, &mut run_display, estimates_task, began, terminal) => match never {},
     };
     drop(interrupts);
     terminal.clear();
+
     let ended = read_result(client, &folder, &outcome).await;
     if !ended.leads_to_question() {
         run_display.print_heading(terminal);
@@ -288,6 +253,64 @@ async fn follow_as(
         terminal.row(&line);
     }
     Ok(ended)
+}
+
+/// Returns the time between two polls. The polls slow down as the run gets older, so that its end is noticed about 2% late at most.
+fn poll_interval(began: Instant) -> Duration {
+    (began.elapsed() / 50).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
+}
+
+/// Polls Step Functions until the execution has ended.
+async fn wait_for_end(client: &Client, execution: &str, began: Instant) -> Result<cdkd_client::Outcome> {
+    let mut last_response = Instant::now();
+    loop {
+        let next_poll = tokio::time::sleep(poll_interval(began));
+        if let Some(outcome) = client.poll_with_retries(execution, &mut last_response).await? {
+            return Ok(outcome);
+        }
+        next_poll.await;
+    }
+}
+
+/// Reads and prints the progress of a run again and again. It never returns, so the caller drops it when the run has ended.
+async fn show_progress(
+    client: &Client,
+    folder: &str,
+    run_display: &mut RunDisplay,
+    estimates_task: JoinHandle<Estimates>,
+    began: Instant,
+    terminal: &Terminal,
+) -> Infallible {
+    let mut estimates_task = Some(estimates_task);
+    let mut last_stack_check = began;
+    loop {
+        if let Some(task) = estimates_task.take_if(|task| task.is_finished()) {
+            run_display.estimates = task.await.unwrap_or_default();
+        }
+
+        // A failure to read the progress, such as a missing permission, is ignored.
+        let progress_of_stacks = read_progress(client, folder, run_display).await.unwrap_or_default();
+        if progress_of_stacks.is_empty() && began.elapsed() > USUAL_START_DELAY {
+            run_display.note_wait(client, folder).await;
+        }
+
+        if !progress_of_stacks.is_empty() || run_display.last_wait_notice.is_some() {
+            run_display.print_heading(terminal);
+        }
+        for note in run_display.notes.drain(..) {
+            terminal.note(&note);
+        }
+        for (stack, progress) in progress_of_stacks {
+            run_display.update(&stack, progress, terminal);
+        }
+        if last_stack_check.elapsed() > ENDED_STACKS_INTERVAL {
+            run_display.show_ended_stacks(client, folder, terminal).await;
+            last_stack_check = Instant::now();
+        }
+
+        terminal.status(&run_display.status(began.elapsed(), terminal));
+        tokio::time::sleep(poll_interval(began).max(PROGRESS_INTERVAL)).await;
+    }
 }
 
 /// Returns the folder of a run in the runs bucket.
@@ -386,12 +409,8 @@ pub async fn steps_of_ended(
     let mut lines = run_display.remaining_lines(&ended.view.stacks, terminal);
     if ended.error.is_some() {
         for (stack, progress) in &progress {
-            lines.extend(
-                run_display
-                    .new_step_lines(stack, &progress.ended, &progress.failed, terminal)
-                    .into_iter()
-                    .map(|(_, line)| line),
-            );
+            let step_lines = run_display.new_step_lines(stack, &progress.ended, &progress.failed, terminal);
+            lines.extend(step_lines.into_iter().map(|line| line.text));
         }
     }
     lines
@@ -420,12 +439,17 @@ async fn read_progress(
         notes.extend(warnings);
         *awaits_warnings = false;
     }
+
     let mut progress_of_stacks = Vec::<(String, Progress)>::new();
     for stack in stacks.iter().flatten() {
         let document = client.document(&format!("{folder}/{stack}/progress.json")).await?;
-        progress_of_stacks
-            .extend(document.and_then(|text| Some((stack.clone(), serde_json::from_slice(&text).ok()?))));
+        if let Some(text) = document
+            && let Ok(progress) = serde_json::from_slice(&text)
+        {
+            progress_of_stacks.push((stack.clone(), progress));
+        }
     }
+
     for (stack, progress) in &progress_of_stacks {
         let running = progress.running.iter().filter(|step| step.operation == Some(Work::Delete));
         let mut deleted = deleted_ids(&progress.ended, &progress.failed);
@@ -439,6 +463,27 @@ async fn read_progress(
 fn deleted_ids<'s>(done: &'s [DoneStep], failed: &'s [DoneStep]) -> Vec<&'s str> {
     let deletes = done.iter().chain(failed).filter(|step| step.operation == Work::Delete);
     deletes.map(|step| step.logical_id.as_str()).collect()
+}
+
+/// Identifies a step. A resource can have several steps in one run, which start at different times.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct StepKey {
+    stack: String,
+    logical_id: String,
+    started: Timestamp,
+}
+
+/// Identifies the announcement of a slow step. A step is announced again when it starts or stops waiting for a service.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SlowStepKey {
+    step: StepKey,
+    awaits_service: bool,
+}
+
+/// The line that reports the end of a step.
+struct StepLine {
+    ended_at: Timestamp,
+    text: String,
 }
 
 /// What is known about a run so far, and what was printed of it.
@@ -463,10 +508,10 @@ struct RunDisplay {
     last_wait_notice: Option<WaitNotice>,
     /// The stacks whose plans were read for the construct paths of deleted resources.
     stacks_with_read_plan: BTreeSet<String>,
-    /// The steps whose end was printed, as stack, logical id and start time.
-    printed_steps: BTreeSet<(String, String, Timestamp)>,
-    /// The steps that were announced as slow: stack, logical id, start time, and whether the step was waiting for a service.
-    announced_slow_steps: BTreeSet<(String, String, Timestamp, bool)>,
+    /// The steps whose end was printed.
+    printed_steps: BTreeSet<StepKey>,
+    /// The steps that were announced as slow.
+    announced_slow_steps: BTreeSet<SlowStepKey>,
     /// The resources that the run has replaced, as stack and logical id.
     replaced_resources: BTreeSet<(String, String)>,
     /// The stacks whose end was seen.
@@ -506,14 +551,8 @@ impl RunDisplay {
 
             if let Some(ended) = read(StackEnded::NAME).await.and_then(|text| StackEnded::decode(&text).ok())
             {
-                self.print_steps(
-                    client,
-                    folder,
-                    &stack,
-                    [&ended.report.steps, &ended.report.failed],
-                    terminal,
-                )
-                .await;
+                self.print_steps(client, folder, &stack, &ended.report.steps, &ended.report.failed, terminal)
+                    .await;
                 if ended.summary.outcome == Outcome::Deployed {
                     terminal.row(&format!(
                         "{}  {}",
@@ -524,7 +563,7 @@ impl RunDisplay {
                 self.ended_stacks.insert(stack);
             } else if let Some(done) = read(&Done::name(0)).await.and_then(|text| Done::decode(&text).ok()) {
                 // The stack has not ended, but the first invocation of `provision` has, and has written its steps.
-                self.print_steps(client, folder, &stack, [&done.steps, &done.failed], terminal).await;
+                self.print_steps(client, folder, &stack, &done.steps, &done.failed, terminal).await;
             }
         }
     }
@@ -534,15 +573,16 @@ impl RunDisplay {
         client: &Client,
         folder: &str,
         stack: &str,
-        [done, failed]: [&[DoneStep]; 2],
+        done: &[DoneStep],
+        failed: &[DoneStep],
         terminal: &Terminal,
     ) {
         self.read_deleted_paths(client, folder, stack, &deleted_ids(done, failed)).await;
         if !done.is_empty() || !failed.is_empty() {
             self.print_heading(terminal);
         }
-        for (_, line) in self.new_step_lines(stack, done, failed, terminal) {
-            terminal.row(&line);
+        for line in self.new_step_lines(stack, done, failed, terminal) {
+            terminal.row(&line.text);
         }
     }
 
@@ -587,33 +627,44 @@ impl RunDisplay {
         terminal: &Terminal,
     ) -> Vec<String> {
         let ended = self.new_step_lines(stack, &progress.ended, &progress.failed, terminal);
-        let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
-        let has_no_live_display = !terminal.is_interactive();
-        let takes_long =
-            |step: &&RunningStep| step.awaits_service || now.since(step.started) > SLOW_STEP_THRESHOLD;
-        for step in progress.running.iter().filter(|step| has_no_live_display && takes_long(step)) {
-            if self.announced_slow_steps.insert((
-                stack.to_owned(),
-                step.address.to_string(),
-                step.started,
-                step.awaits_service,
-            )) {
-                let type_suffix =
-                    step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-                let usual_duration = self.estimates.step(step.type_name.as_deref(), step.operation);
-                let duration_in_words = if usual_duration > SLOW_STEP_THRESHOLD {
-                    format!("about {}", span(usual_duration))
-                } else {
-                    "longer than usual".to_owned()
-                };
-                let name = stack_name_without_region(stack);
-                let resource = self.constructs.name(stack, &step.address);
-                let outlook = reason_for_waiting(step, &self.run)
-                    .unwrap_or_else(|| format!("takes {duration_in_words}"));
-                lines.push(format!("{name}  working on {resource}{type_suffix}, which {outlook}"));
+        let mut lines: Vec<String> = ended.into_iter().map(|line| line.text).collect();
+        if terminal.is_interactive() {
+            return lines;
+        }
+
+        for step in &progress.running {
+            let is_slow = step.awaits_service || now.since(step.started) > SLOW_STEP_THRESHOLD;
+            if !is_slow {
+                continue;
+            }
+            let key = StepKey {
+                stack: stack.to_owned(),
+                logical_id: step.address.to_string(),
+                started: step.started,
+            };
+            let is_new = self
+                .announced_slow_steps
+                .insert(SlowStepKey { step: key, awaits_service: step.awaits_service });
+            if is_new {
+                lines.push(self.slow_step_line(stack, step));
             }
         }
         lines
+    }
+
+    /// Says that a step is still in progress, and what it waits for or how long it usually takes.
+    fn slow_step_line(&self, stack: &str, step: &RunningStep) -> String {
+        let usual_duration = self.estimates.step(step.type_name.as_deref(), step.operation);
+        let outlook = match reason_for_waiting(step, &self.run) {
+            Some(reason) => reason,
+            None if usual_duration > SLOW_STEP_THRESHOLD => format!("takes about {}", span(usual_duration)),
+            None => "takes longer than usual".to_owned(),
+        };
+
+        let name = stack_name_without_region(stack);
+        let resource = self.constructs.name(stack, &step.address);
+        let type_suffix = step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+        format!("{name}  working on {resource}{type_suffix}, which {outlook}")
     }
 
     /// Returns a line for each of these steps that was not printed yet, with the time of its end, and marks the steps as printed.
@@ -623,31 +674,38 @@ impl RunDisplay {
         done: &[DoneStep],
         failed: &[DoneStep],
         terminal: &Terminal,
-    ) -> Vec<(Timestamp, String)> {
+    ) -> Vec<StepLine> {
         let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
         let mut steps: Vec<(&DoneStep, bool)> = steps.collect();
         steps.sort_by_key(|(step, _)| step.ended_at());
-        let unprinted_steps = steps.into_iter().filter(|(step, _)| {
-            self.printed_steps.insert((stack.to_owned(), step.logical_id.clone(), step.started_at()))
-        });
-        unprinted_steps
-            .filter_map(|(step, has_failed)| {
-                let mut resource = self.constructs.name(stack, &step.logical_id).to_owned();
-                let resource_key = (stack.to_owned(), step.logical_id.clone());
-                match step.operation {
-                    Work::Replace => drop(self.replaced_resources.insert(resource_key)),
-                    // This is the old resource, or the new one in a rollback.
-                    Work::Delete if self.replaced_resources.contains(&resource_key) => {
-                        resource.push_str(" (the unused copy)");
-                    }
-                    _ => {}
-                }
-                Some((
-                    step.ended_at(),
-                    ended_step_line(stack_name_without_region(stack), &resource, step, has_failed, terminal)?,
-                ))
-            })
-            .collect()
+
+        let mut lines = Vec::new();
+        for (step, has_failed) in steps {
+            let key = StepKey {
+                stack: stack.to_owned(),
+                logical_id: step.logical_id.clone(),
+                started: step.started_at(),
+            };
+            let is_new = self.printed_steps.insert(key);
+            if !is_new {
+                continue;
+            }
+
+            let mut resource = self.constructs.name(stack, &step.logical_id).to_owned();
+            let resource_key = (stack.to_owned(), step.logical_id.clone());
+            if step.operation == Work::Replace {
+                self.replaced_resources.insert(resource_key);
+            } else if step.operation == Work::Delete && self.replaced_resources.contains(&resource_key) {
+                // This is the old resource, or the new one in a rollback.
+                resource.push_str(" (the unused copy)");
+            }
+
+            let stack_name = stack_name_without_region(stack);
+            if let Some(text) = ended_step_line(stack_name, &resource, step, has_failed, terminal) {
+                lines.push(StepLine { ended_at: step.ended_at(), text });
+            }
+        }
+        lines
     }
 
     /// Returns the lines for the remaining steps of the stacks in `result.json`, in the order in which they have ended.
@@ -662,8 +720,8 @@ impl RunDisplay {
                 terminal,
             ));
         }
-        lines.sort_by_key(|(ended, _)| *ended);
-        lines.into_iter().map(|(_, line)| line).collect()
+        lines.sort_by_key(|line| line.ended_at);
+        lines.into_iter().map(|line| line.text).collect()
     }
 
     /// Returns the live display: the steps in progress, oldest first, and a last line with the overall progress.
@@ -675,48 +733,58 @@ impl RunDisplay {
             .flat_map(|(stack, progress)| progress.running.iter().map(move |step| (stack, step)));
         let mut running: Vec<_> = steps.collect();
         running.sort_by_key(|(_, step)| step.started);
-        let rows: Vec<Vec<String>> = running
-            .iter()
-            .take(MAX_SHOWN_STEPS)
-            .map(|(stack, step)| {
-                let type_name = step.type_name.as_deref();
-                let expected = self.estimates.step(type_name, step.operation);
-                let took = now.since(step.started);
-                // An estimate of a few seconds is not worth showing.
-                let time = if expected.as_secs() > 9 {
-                    format!("{} of about {}", span(took), span(expected))
-                } else {
-                    span(took)
-                };
-                let doing = step.operation.and_then(verb_forms).map_or("working on", |(_, _, doing)| doing);
-                let name = self.constructs.name(stack, &step.address);
-                let mut resource = format!("{name}  {}", type_name.unwrap_or_default());
-                // The reason is shown at once for a wait on a service, and otherwise only when the step is overdue.
-                if let Some(reason_for_waiting) = reason_for_waiting(step, &self.run)
-                    .filter(|_| step.awaits_service || took > expected.max(ENDED_STACKS_INTERVAL))
-                {
-                    resource = format!("{resource}  {reason_for_waiting}");
-                }
-                vec![String::new(), doing.to_owned(), time, resource]
-            })
-            .collect();
-        let others = match running.len().checked_sub(MAX_SHOWN_STEPS) {
-            Some(count @ 1..) => format!("  and {count} more\n"),
-            _ => String::new(),
+
+        let shown_steps = running.iter().take(MAX_SHOWN_STEPS);
+        let rows: Vec<Vec<String>> =
+            shown_steps.map(|(stack, step)| self.running_step_row(stack, step, now)).collect();
+        let others = match running.len().saturating_sub(MAX_SHOWN_STEPS) {
+            0 => String::new(),
+            count => format!("  and {count} more\n"),
         };
-        let sum = |count: fn(&Progress) -> usize| self.progress.values().map(count).sum::<usize>();
-        let done = sum(|progress| progress.done);
-        let left = sum(|progress| progress.left);
-        let overall = if done + left == 0 {
-            format!("running for {}", span(elapsed))
+        table(&rows) + &others + &terminal.paint(Color::Gray, &self.overall_progress(elapsed, now))
+    }
+
+    /// Returns the cells of a step in the live display. The first one is empty, which indents the row.
+    fn running_step_row(&self, stack: &str, step: &RunningStep, now: Timestamp) -> Vec<String> {
+        let type_name = step.type_name.as_deref();
+        let expected = self.estimates.step(type_name, step.operation);
+        let took = now.since(step.started);
+        let time = if expected >= MIN_SHOWN_ESTIMATE {
+            format!("{} of about {}", span(took), span(expected))
         } else {
-            let rest = self.progress.values().map(|progress| self.estimates.left(progress, now)).max();
-            let rest = rest.unwrap_or_default();
-            let rest =
-                if rest.as_secs() > 9 { format!(", about {} left", span(rest)) } else { String::new() };
-            format!("{done} of {} steps done after {}{rest}", done + left, span(elapsed))
+            span(took)
         };
-        table(&rows) + &others + &terminal.paint(Color::Gray, &overall)
+        let doing = step.operation.and_then(verb_forms).map_or("working on", |verb| verb.progressive);
+
+        let name = self.constructs.name(stack, &step.address);
+        let mut resource = format!("{name}  {}", type_name.unwrap_or_default());
+        // The reason is shown at once for a wait on a service, and otherwise only when the step is overdue.
+        let is_overdue = took > expected.max(ENDED_STACKS_INTERVAL);
+        if (step.awaits_service || is_overdue)
+            && let Some(reason) = reason_for_waiting(step, &self.run)
+        {
+            resource = format!("{resource}  {reason}");
+        }
+        vec![String::new(), doing.to_owned(), time, resource]
+    }
+
+    /// Says how many steps of all stacks are done, and how long the slowest stack may still take.
+    fn overall_progress(&self, elapsed: Duration, now: Timestamp) -> String {
+        let done: usize = self.progress.values().map(|progress| progress.done).sum();
+        let left: usize = self.progress.values().map(|progress| progress.left).sum();
+        let total = done + left;
+        if total == 0 {
+            return format!("running for {}", span(elapsed));
+        }
+
+        let times_left = self.progress.values().map(|progress| self.estimates.left(progress, now));
+        let time_left = times_left.max().unwrap_or_default();
+        let outlook = if time_left >= MIN_SHOWN_ESTIMATE {
+            format!(", about {} left", span(time_left))
+        } else {
+            String::new()
+        };
+        format!("{done} of {total} steps done after {}{outlook}", span(elapsed))
     }
 }
 
@@ -746,19 +814,26 @@ fn stack_name_without_region(stack: &str) -> &str {
     stack.split('/').next().unwrap_or(stack)
 }
 
-/// Returns the verb for an operation in three forms, such as "created", "create" and "creating". Operations that change only the state
-/// record have none.
-const fn verb_forms(operation: Work) -> Option<(&'static str, &'static str, &'static str)> {
-    match operation {
-        Work::Create => Some(("created", "create", "creating")),
-        Work::Adopt => Some(("adopted", "adopt", "adopting")),
-        Work::Update => Some(("updated", "update", "updating")),
-        Work::Replace => Some(("replaced", "replace", "replacing")),
-        Work::Delete => Some(("deleted", "delete", "deleting")),
-        Work::Restore => Some(("restored", "restore", "restoring")),
-        Work::Recover => Some(("finished", "finish", "finishing")),
-        Work::Note | Work::Retain => None,
-    }
+/// The forms of a verb, such as "created", "create" and "creating".
+struct VerbForms {
+    past: &'static str,
+    present: &'static str,
+    progressive: &'static str,
+}
+
+/// Returns the verb for an operation. Operations that change only the state record have none.
+const fn verb_forms(operation: Work) -> Option<VerbForms> {
+    let (past, present, progressive) = match operation {
+        Work::Create => ("created", "create", "creating"),
+        Work::Adopt => ("adopted", "adopt", "adopting"),
+        Work::Update => ("updated", "update", "updating"),
+        Work::Replace => ("replaced", "replace", "replacing"),
+        Work::Delete => ("deleted", "delete", "deleting"),
+        Work::Restore => ("restored", "restore", "restoring"),
+        Work::Recover => ("finished", "finish", "finishing"),
+        Work::Note | Work::Retain => return None,
+    };
+    Some(VerbForms { past, present, progressive })
 }
 
 /// Says in a line what a step has done. Returns `None` if it has only changed the record.
@@ -769,7 +844,7 @@ fn ended_step_line(
     has_failed: bool,
     terminal: &Terminal,
 ) -> Option<String> {
-    let (past, present, _) = verb_forms(step.operation)?;
+    let VerbForms { past, present, .. } = verb_forms(step.operation)?;
     // The fixed-width columns come first, because rows are printed one at a time and cannot be aligned afterwards.
     let colored_verb = if has_failed {
         terminal.paint(Color::Red, &format!("could not {present}"))

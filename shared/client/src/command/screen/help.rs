@@ -107,16 +107,11 @@ fn arrange_options(command: Command) -> Command {
     command.mut_args(|mut option| {
         let Some(option_name) = option.get_long().map(str::to_owned) else { return option };
 
-        if HIDDEN_OPTIONS.iter().any(|(commands, options)| {
-            lists_name(commands, &command_name) && lists_name(options, &option_name)
-        }) {
+        if is_hidden(&command_name, &option_name) {
             return option.hide(true);
         }
-        if lists_name(COMMANDS_WITH_OPTION_HEADINGS, &command_name)
-            && let Some((heading, _)) =
-                OPTIONS_BY_HEADING.iter().find(|(_, options)| lists_name(options, &option_name))
-        {
-            option = option.help_heading(*heading);
+        if let Some(heading) = heading_of(&command_name, &option_name) {
+            option = option.help_heading(heading);
         }
 
         let is_rare = option.get_help_heading().is_some()
@@ -124,6 +119,22 @@ fn arrange_options(command: Command) -> Command {
             && option_name != "help";
         option.hide_short_help(is_rare)
     })
+}
+
+fn is_hidden(command_name: &str, option_name: &str) -> bool {
+    HIDDEN_OPTIONS
+        .iter()
+        .any(|(commands, options)| lists_name(commands, command_name) && lists_name(options, option_name))
+}
+
+/// Returns the heading under which the help of a command lists an option, if the tables give it one.
+fn heading_of(command_name: &str, option_name: &str) -> Option<&'static str> {
+    if !lists_name(COMMANDS_WITH_OPTION_HEADINGS, command_name) {
+        return None;
+    }
+    let (heading, _) =
+        OPTIONS_BY_HEADING.into_iter().find(|(_, options)| lists_name(options, option_name))?;
+    Some(heading)
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub async fn on_signal(
         let was_dequeued = is_ci_job && stop_if_queued(client, execution, terminal).await;
 
         // After the clean-up, SIGTERM ends the process as it normally would.
-        if let Some(terminations) = terminations.as_ref().filter(|_| is_terminated) {
+        if is_terminated && let Some(terminations) = &terminations {
             terminations.end_command();
         }
         if was_dequeued {
@@ -125,12 +125,10 @@ async fn ask_what_to_do_with_run(
 
     let can_roll_back = execution.contains(":cdkd-deploy:");
     let rollback = if can_roll_back { "cancel and roll back (c), " } else { "" };
-    match terminal
-        .ask(&format!(
-            "Stop the run without a rollback (s), {rollback}leave it running (l, Ctrl-C), or wait (Enter)? "
-        ))?
-        .as_str()
-    {
+    let question = format!(
+        "Stop the run without a rollback (s), {rollback}leave it running (l, Ctrl-C), or wait (Enter)? "
+    );
+    match terminal.ask(&question)?.as_str() {
         "s" => client.stop(execution).await,
         "c" if can_roll_back => client.cancel(execution).await,
         "l" => Err(still_running()),

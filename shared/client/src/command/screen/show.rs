@@ -141,17 +141,30 @@ pub fn colored_plan(plan: &str, terminal: &Terminal) -> String {
 
 /// Paints the headings of a plan bold, and each indented line in the color of its first sign, such as green for `+`.
 pub fn colored_lines(plan: &str, paint: impl Fn(Color, &str) -> String) -> String {
-    let colored = plan.lines().map(|line| {
-        let color = match line.trim_start().chars().next() {
-            _ if !line.starts_with(' ') => Color::Bold,
-            Some('+' | '>') => Color::Green,
-            Some('~') => Color::Yellow,
-            Some('-' | '±' | '!') => Color::Red,
-            _ => return line.to_owned(),
-        };
-        if line.is_empty() { String::new() } else { paint(color, line) }
-    });
-    colored.collect::<Vec<_>>().join("\n")
+    let mut lines = Vec::new();
+    for line in plan.lines() {
+        lines.push(match color_of_plan_line(line) {
+            Some(color) => paint(color, line),
+            None => line.to_owned(),
+        });
+    }
+    lines.join("\n")
+}
+
+fn color_of_plan_line(line: &str) -> Option<Color> {
+    if line.is_empty() {
+        return None;
+    }
+    let is_heading = !line.starts_with(' ');
+    if is_heading {
+        return Some(Color::Bold);
+    }
+    match line.trim_start().chars().next()? {
+        '+' | '>' => Some(Color::Green),
+        '~' => Some(Color::Yellow),
+        '-' | '±' | '!' => Some(Color::Red),
+        _ => None,
+    }
 }
 
 /// Returns the name of a user, or of a role with its session, from the ARN: `admin/ada` for `…:assumed-role/admin/ada`.
@@ -219,45 +232,55 @@ pub fn runs_as_json(rows: &[RunRow]) -> String {
 
 /// Returns the cells of a table of runs.
 pub fn runs(rows: &[RunRow]) -> Vec<Vec<String>> {
-    let cells = |row: &RunRow| {
-        let StartDeploy { stacks, plan_id, options, started_by, adopt, rollback_to, .. } = view(&row.input);
-        let stacks =
-            if stacks.len() > MAX_LISTED_STACKS { vec![format!("{} stacks", stacks.len())] } else { stacks };
-        let stacks = match plan_id {
-            Some(id) if stacks.is_empty() => format!("plan {id:.8}"),
-            Some(id) => format!("{} (plan {id:.8})", stacks.join(" ")),
-            None if stacks.is_empty() => "all stacks".to_owned(),
-            None => stacks.join(" "),
-        };
+    rows.iter().map(cells_of_run).collect()
+}
 
-        // The input is read a second time, in case the run is a destroy.
-        let StartDestroy { dry_run, retain_all, .. } = view(&row.input);
-        let plans_destroy = dry_run && row.result != "destroyed";
-        let operation = match row.machine.trim_start_matches("cdkd-") {
-            "deploy" if options.dry_run => "plan",
-            "deploy" if adopt == Some(Adoption::Stacks(true)) => "adopt",
-            "deploy" if rollback_to.is_some() => "roll back",
-            "destroy" if plans_destroy && retain_all => "plan to stop managing",
-            "destroy" if plans_destroy => "plan to destroy",
-            "destroy" if retain_all => "stop managing",
-            other => other,
-        };
-        let result = match row.result.as_str() {
-            "destroyed" => Outcome::Destroyed.in_words_of_run(retain_all),
-            other => status(other),
-        };
-        vec![
-            short(&row.name).to_owned(),
-            format_time(Timestamp::from_secs(row.started)),
-            if started_by.is_empty() { "-".to_owned() } else { started_by },
-            format!("{operation} {stacks}"),
-            result.to_owned(),
-            row.ended.map_or_else(String::new, |ended| {
-                span(Timestamp::from_secs(ended).since(Timestamp::from_secs(row.started)))
-            }),
-        ]
+fn cells_of_run(row: &RunRow) -> Vec<String> {
+    // The run may be a deploy or a destroy, so its input is read as both.
+    let deploy: StartDeploy = view(&row.input);
+    let destroy: StartDestroy = view(&row.input);
+
+    let plans_destroy = destroy.dry_run && row.result != "destroyed";
+    let operation = match row.machine.trim_start_matches("cdkd-") {
+        "deploy" if deploy.options.dry_run => "plan",
+        "deploy" if deploy.adopt == Some(Adoption::Stacks(true)) => "adopt",
+        "deploy" if deploy.rollback_to.is_some() => "roll back",
+        "destroy" if plans_destroy && destroy.retain_all => "plan to stop managing",
+        "destroy" if plans_destroy => "plan to destroy",
+        "destroy" if destroy.retain_all => "stop managing",
+        other => other,
     };
-    rows.iter().map(cells).collect()
+    let stacks = stacks_in_words(&deploy.stacks, deploy.plan_id.as_deref());
+    let result = match row.result.as_str() {
+        "destroyed" => Outcome::Destroyed.in_words_of_run(destroy.retain_all),
+        other => status(other),
+    };
+    let started = Timestamp::from_secs(row.started);
+    let duration = match row.ended {
+        Some(ended) => span(Timestamp::from_secs(ended).since(started)),
+        None => String::new(),
+    };
+
+    vec![
+        short(&row.name).to_owned(),
+        format_time(started),
+        if deploy.started_by.is_empty() { "-".to_owned() } else { deploy.started_by },
+        format!("{operation} {stacks}"),
+        result.to_owned(),
+        duration,
+    ]
+}
+
+/// Says which stacks or which saved plan the input of a run names.
+fn stacks_in_words(stacks: &[String], plan_id: Option<&str>) -> String {
+    let names =
+        if stacks.len() > MAX_LISTED_STACKS { format!("{} stacks", stacks.len()) } else { stacks.join(" ") };
+    match plan_id {
+        Some(id) if stacks.is_empty() => format!("plan {id:.8}"),
+        Some(id) => format!("{names} (plan {id:.8})"),
+        None if stacks.is_empty() => "all stacks".to_owned(),
+        None => names,
+    }
 }
 
 /// Translates the status of a stack, run or asset from its JSON form into the words of a table.

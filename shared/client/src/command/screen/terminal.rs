@@ -104,10 +104,10 @@ impl OutputStyle {
     /// Follows <https://no-color.org> and <https://bixense.com/clicolors>.
     fn detect(output: &Term, no_color: bool) -> Self {
         let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty() && value != "0");
+        let forbids_colors = no_color || is_set("NO_COLOR");
+        let supports_colors = output.is_term() && !is_dumb();
         Self {
-            has_colors: !no_color
-                && !is_set("NO_COLOR")
-                && (output.is_term() && !is_dumb() || is_set("CLICOLOR_FORCE")),
+            has_colors: !forbids_colors && (supports_colors || is_set("CLICOLOR_FORCE")),
             width: output.size_checked().map(|(_, columns)| usize::from(columns)),
         }
     }
@@ -123,16 +123,21 @@ impl OutputStyle {
 
     /// Returns a text as it is printed. Control characters are escaped as in JSON, so JSON output stays valid and keeps its meaning.
     fn render(self, text: &str) -> String {
-        let render_character = |character: char| match COLOR_PLACEHOLDERS
-            .iter()
-            .find(|(placeholder, _)| *placeholder == character && self.has_colors)
-        {
-            Some((_, code)) => format!("\x1b[{code}m"),
-            None if is_unprintable(character) => escape(character),
-            None => character.to_string(),
-        };
         let text = escape_runner_commands(text);
-        if text.contains(is_unprintable) { text.chars().map(render_character).collect() } else { text }
+        if !text.contains(is_unprintable) {
+            return text;
+        }
+        text.chars().map(|character| self.render_character(character)).collect()
+    }
+
+    /// Turns the placeholder of a color into its escape sequence, and escapes any other unprintable character.
+    fn render_character(self, character: char) -> String {
+        let color = COLOR_PLACEHOLDERS.into_iter().find(|(placeholder, _)| *placeholder == character);
+        match color {
+            Some((_, code)) if self.has_colors => format!("\x1b[{code}m"),
+            _ if is_unprintable(character) => escape(character),
+            _ => character.to_string(),
+        }
     }
 
     /// Makes prose fit a terminal: runs get their short names, and lines break between words.
@@ -421,22 +426,28 @@ impl Terminal {
         let code = Code::ALL.iter().find(|code| code.name() == error.code);
         let hint = error.hint.as_deref().or_else(|| code?.default_hint());
         lines.extend(hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
-        let rollback = error.details.get("rollback").and_then(|cause| cause["message"].as_str());
-        lines.extend(rollback.map(|why| format!("The rollback failed too: {why}")));
-        let rollback_hint = error.details.get("rollback").and_then(|cause| cause["hint"].as_str());
-        lines.extend(rollback_hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
+        if let Some(rollback_error) = error.details.get("rollback") {
+            if let Some(why) = rollback_error["message"].as_str() {
+                lines.push(format!("The rollback failed too: {why}"));
+            }
+            if let Some(hint) = rollback_error["hint"].as_str() {
+                lines.push(format!("{}: {hint}", self.paint(Color::Yellow, "hint")));
+            }
+        }
         lines.extend(error.other_failures().map(str::to_owned));
 
         let has_explain_page = code.is_some();
         let already_mentions_explain = lines.iter().any(|line| line.contains("cdkdctl explain"));
         // The pointer to `explain` is printed once, and not after the user has declined a question.
-        if has_explain_page
-            && !error.is(Code::NotConfirmed)
-            && !self.has_pointed_to_explain.swap(true, Ordering::Relaxed)
-            && !already_mentions_explain
-        {
-            lines.push(self.paint(Color::Gray, &format!("{} says more", NextCommand::explain(&error.code))));
+        if has_explain_page && !error.is(Code::NotConfirmed) {
+            let has_pointed_before = self.has_pointed_to_explain.swap(true, Ordering::Relaxed);
+            if !has_pointed_before && !already_mentions_explain {
+                lines.push(
+                    self.paint(Color::Gray, &format!("{} says more", NextCommand::explain(&error.code))),
+                );
+            }
         }
+
         lines
             .iter()
             .map(|line| self.progress_style.fit(&self.with_account_flags(line)))
@@ -498,10 +509,11 @@ fn escape_runner_commands(text: &str) -> String {
         let is_command = line.trim_start().starts_with("::");
         if is_command { line.replacen(':', &escape(':'), 1) } else { line.to_owned() }
     };
-    let text: String = text.split_inclusive('\n').map(escape_leading_colons).collect();
-    COMMANDS_OF_RUNNERS
-        .iter()
-        .fold(text, |text, marker| text.replace(marker, &marker.replace('[', &escape('['))))
+    let mut text: String = text.split_inclusive('\n').map(escape_leading_colons).collect();
+    for marker in COMMANDS_OF_RUNNERS {
+        text = text.replace(marker, &marker.replace('[', &escape('[')));
+    }
+    text
 }
 
 /// Aligns the cells of a table. The last one of a row may have any length.

@@ -46,6 +46,8 @@ pub async fn finish_all(client: &Client, keys: Vec<RecordKey>, terminal: &Termin
     if waiting.is_empty() {
         return first_error.map_or(Ok(()), Err);
     }
+
+    // The stacks that still wait import from a failed stack, or else from each other.
     let names: Vec<&str> = waiting.iter().map(|key| key.stack.as_str()).collect();
     let names = names.join(", ");
     if let Some(error) = first_error {

@@ -53,24 +53,7 @@ impl<'p> Summary<'p> {
             }
         };
         add_section("and creates these again", self.created_again());
-
-        let mut changed = Vec::new();
-        for server in plan.recreated_servers() {
-            changed.push(format!(
-                "~ {}  gets other user data  ! may replace or restart its servers",
-                one_line(&server.name)
-            ));
-        }
-        for place in &effects.new_stack_id {
-            changed.push(format!("~ {place}  gets another `AWS::StackId`"));
-        }
-        for added in AddedStatements::from_template(&deployed.template) {
-            changed.push(format!(
-                "~ {}  briefly loses the policy statements that AWS has added; the release puts them back",
-                added.repository
-            ));
-        }
-        add_section("It changes these", changed);
+        add_section("It changes these", self.changed(&deployed));
 
         let (kept, reset): (Vec<_>, Vec<_>) =
             effects.live_settings.iter().partition(|setting| setting.is_kept);
@@ -99,6 +82,27 @@ impl<'p> Summary<'p> {
             );
         }
         lines.join("\n")
+    }
+
+    /// Returns a line for each change that the release makes to an imported resource.
+    fn changed(&self, deployed: &Deployed) -> Vec<String> {
+        let mut changed = Vec::new();
+        for server in self.plan.recreated_servers() {
+            changed.push(format!(
+                "~ {}  gets other user data  ! may replace or restart its servers",
+                one_line(&server.name)
+            ));
+        }
+        for place in &self.effects.new_stack_id {
+            changed.push(format!("~ {place}  gets another `AWS::StackId`"));
+        }
+        for added in AddedStatements::from_template(&deployed.template) {
+            changed.push(format!(
+                "~ {}  briefly loses the policy statements that AWS has added; the release puts them back",
+                added.repository
+            ));
+        }
+        changed
     }
 
     /// Returns a line for each resource that CloudFormation cannot import, and therefore creates again.
