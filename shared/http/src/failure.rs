@@ -65,8 +65,10 @@ impl Failure {
     /// nothing about that earlier try, so it becomes an unanswered request, also for a read. Other refusals stay as they are, unless
     /// the caller applies `for_change`.
     pub(crate) fn after_lost_response(self) -> Self {
-        let leaves_effect_unknown = self.denied()
-            || !self.throttled() && ["LimitExceeded", "Quota"].iter().any(|word| self.code.contains(word));
+        let names_a_quota = ["LimitExceeded", "Quota"].iter().any(|word| self.code.contains(word));
+        // A code such as `RequestLimitExceeded` means throttling, and not a quota.
+        let exceeds_quota = names_a_quota && !self.throttled();
+        let leaves_effect_unknown = self.denied() || exceeds_quota;
         let failure = Self { follows_lost_response: true, ..self };
 
         // Despite its name, `for_change` is applied to reads too here. It turns the refusal into an unanswered request.
@@ -90,9 +92,9 @@ impl Failure {
 
     /// Whether AWS asks for fewer requests.
     pub fn throttled(&self) -> bool {
-        self.status == Some(429)
-            || self.status == Some(503) && self.code == "SlowDown"
-            || is_throttled(&self.code)
+        let is_too_many_requests = self.status == Some(429);
+        let is_s3_slow_down = self.status == Some(503) && self.code == "SlowDown";
+        is_too_many_requests || is_s3_slow_down || is_throttled(&self.code)
     }
 
     /// Whether the caller lacks a permission. Services with a JSON protocol say so with the status 400.

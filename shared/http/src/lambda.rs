@@ -37,12 +37,14 @@ pub async fn invoke(
             body: payload.to_string(),
         };
         tries += 1;
-        match (send(config, Some("lambda"), request, json_error).await, config.sleep_impl()) {
-            (Err(failure), Some(timer)) if is_inactive_function(&failure.code) && tries < TRIES => {
-                timer.sleep(PAUSE).await;
-            }
-            (response, _) => return response,
+        let response = send(config, Some("lambda"), request, json_error).await;
+
+        let is_inactive = response.as_ref().is_err_and(|failure| is_inactive_function(&failure.code));
+        if !is_inactive || tries >= TRIES {
+            return response;
         }
+        let Some(timer) = config.sleep_impl() else { return response };
+        timer.sleep(PAUSE).await;
     }
 }
 

@@ -210,9 +210,11 @@ pub async fn json(
         } else {
             "1.1"
         };
+    // The host of ECR differs from the name for which its requests are signed.
+    let host_prefix = if service == "ecr" { "api.ecr" } else { service };
     let request = Request {
         method: "POST",
-        endpoint: endpoint(config, if service == "ecr" { "api.ecr" } else { service }, region),
+        endpoint: endpoint(config, host_prefix, region),
         path: "/".to_owned(),
         headers: vec![
             ("content-type", format!("application/x-amz-json-{protocol_version}")),
@@ -227,9 +229,11 @@ pub async fn json(
 /// Reads the code and the message from an error of the protocol AWS JSON.
 pub fn json_error(body: &[u8]) -> ErrorMetadata {
     let error: Value = serde_json::from_slice(body).unwrap_or_default();
-    let code = error["__type"].as_str().unwrap_or_default();
+    let error_type = error["__type"].as_str().unwrap_or_default();
     let message = error["message"].as_str().or(error["Message"].as_str()).unwrap_or_default();
-    ErrorMetadata::builder().code(code.rsplit('#').next().unwrap_or_default()).message(message).build()
+    // The type may have the form `namespace#Code`.
+    let code = error_type.rsplit('#').next().unwrap_or_default();
+    ErrorMetadata::builder().code(code).message(message).build()
 }
 
 /// Returns the region in which requests to IAM are signed. IAM has one endpoint in each partition.

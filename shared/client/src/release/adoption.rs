@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use aws_sdk_cloudformation::types::{
     ChangeAction, EvaluationType, ResourceAttribute, ResourceChange, ResourceChangeDetail, Stack,
+    StackResourceSummary,
 };
 use cdkd_core::NextCommand;
 use cdkd_core::address::StackPath;
@@ -27,7 +28,7 @@ use cdkd_http::stacks::UpdateOptions;
 use serde_json::{Map, Value};
 
 use super::change_sets::{change_set_name, previous_settings};
-use super::stack::status;
+use super::stack::is_in_review;
 use super::{ReleasedStack, refused};
 use crate::Client;
 use crate::error::{Error, Result};
@@ -63,7 +64,7 @@ impl Client {
 
 impl<'c> ReleasedStack<'c> {
     async fn presence(&self) -> Result<InCloudFormation> {
-        if self.wait_until_idle().await?.is_none_or(|found| status(&found) == "REVIEW_IN_PROGRESS") {
+        if self.wait_until_idle().await?.is_none_or(|found| is_in_review(&found)) {
             return Ok(InCloudFormation::Nothing);
         }
         Ok(match self.template().await? {
@@ -89,18 +90,13 @@ impl<'c> ReleasedStack<'c> {
                 .try_collect()
                 .await
                 .map_err(|error| Error::from_sdk(&error, &format!("list the resources of {parent}")))?;
-            let nested = listed
-                .iter()
-                .filter(|resource| resource.resource_type() == Some(NESTED))
-                .filter_map(|resource| {
-                    // The physical id of a nested stack is an ARN that ends with `stack/NAME/UUID`.
-                    let name = resource.physical_resource_id()?.split('/').nth(1)?;
-                    Some((
-                        path.child(resource.logical_resource_id()?),
-                        self.client.released_stack(&self.region, name),
-                    ))
-                });
-            let nested: Vec<_> = nested.collect();
+
+            let mut nested = Vec::new();
+            for resource in &listed {
+                let Some(name) = nested_stack_name(resource) else { continue };
+                let Some(logical_id) = resource.logical_resource_id() else { continue };
+                nested.push((path.child(logical_id), self.client.released_stack(&self.region, name)));
+            }
             tree.extend(nested);
             visited += 1;
         }
@@ -127,7 +123,9 @@ impl<'c> ReleasedStack<'c> {
                 NextCommand::adopt([root])
             ))
         };
-        // Compare the last revision that cdkd has deployed with the parameters and the templates in CloudFormation.
+
+        // A revision is the templates and settings from which cdkd has deployed a stack. The last one has to match the parameters and the
+        // templates in CloudFormation.
         let revision = self.client.revision_of(root, records).await?.map_err(|_| refusal())?;
         check_releasable(root, records, &revision).map_err(|_| refusal())?;
         if self.wait_until_idle().await?.is_some_and(|found| has_other_parameters(&found, &revision)) {
@@ -136,9 +134,8 @@ impl<'c> ReleasedStack<'c> {
         for (path, stack) in self.tree().await? {
             // This is the template without the changes that the adoption has made to it.
             let template_before_adoption = unpinned(&original(&stack.template().await?.unwrap_or_default()));
-            if revision.templates.get(&path).is_some_and(|deployed| {
-                property_sources(deployed) != property_sources(&template_before_adoption)
-            }) {
+            let Some(deployed_template) = revision.templates.get(&path) else { continue };
+            if PropertySources::of(deployed_template) != PropertySources::of(&template_before_adoption) {
                 return Err(refusal());
             }
         }
@@ -207,13 +204,9 @@ impl<'c> ReleasedStack<'c> {
         adoption_template: &Value,
     ) -> Result<Value> {
         let original_template = original(adoption_template);
-        let resolved_values = description.parameters().iter();
-        let resolved_values = resolved_values
-            .filter_map(|parameter| {
-                Some((parameter.parameter_key.clone()?, parameter.resolved_value.clone()?))
-            })
-            .collect();
-        // Preview the original template, and then its pinned form. The first one that changes no resource is used.
+        let resolved_values = resolved_parameter_values(description);
+
+        // The original template is previewed first, and then its pinned form. The first one that changes no resource is used.
         let mut changed_resources = Vec::new();
         for template in [original_template.clone(), pinned(&original_template, &resolved_values)] {
             let change_set = change_set_name();
@@ -232,6 +225,7 @@ impl<'c> ReleasedStack<'c> {
                 return Ok(template);
             }
         }
+
         let message = format!(
             "{self} cannot go back to CloudFormation yet: its move to cdkd (`adopt`) was interrupted, \
              and cannot be undone. Restoring the original template would make CloudFormation change \
@@ -243,12 +237,43 @@ impl<'c> ReleasedStack<'c> {
     }
 }
 
-/// Returns the parts of a template that determine the properties of its resources.
-fn property_sources(template: &Value) -> (Map<String, Value>, [&Value; 2]) {
-    let resources = template["Resources"].as_object().into_iter().flatten();
-    let properties =
-        resources.map(|(logical_id, resource)| (logical_id.clone(), resource["Properties"].clone()));
-    (properties.collect(), [&template["Mappings"], &template["Conditions"]])
+/// Returns the name of the nested stack, if the resource is one and has a physical id.
+fn nested_stack_name(resource: &StackResourceSummary) -> Option<&str> {
+    if resource.resource_type() != Some(NESTED) {
+        return None;
+    }
+    // The physical id of a nested stack is an ARN that ends with `stack/NAME/UUID`.
+    resource.physical_resource_id()?.split('/').nth(1)
+}
+
+/// Returns the values that CloudFormation has read from Parameter Store for the stack, by the names of its parameters.
+fn resolved_parameter_values(stack: &Stack) -> BTreeMap<String, String> {
+    let mut values = BTreeMap::new();
+    for parameter in stack.parameters() {
+        if let (Some(name), Some(value)) = (parameter.parameter_key(), parameter.resolved_value()) {
+            values.insert(name.to_owned(), value.to_owned());
+        }
+    }
+    values
+}
+
+/// The parts of a template that determine the properties of its resources.
+#[derive(PartialEq)]
+struct PropertySources<'t> {
+    /// The `Properties` of each resource, by its logical id.
+    properties: Map<String, Value>,
+    mappings: &'t Value,
+    conditions: &'t Value,
+}
+
+impl<'t> PropertySources<'t> {
+    fn of(template: &'t Value) -> Self {
+        let mut properties = Map::new();
+        for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
+            properties.insert(logical_id.clone(), resource["Properties"].clone());
+        }
+        Self { properties, mappings: &template["Mappings"], conditions: &template["Conditions"] }
+    }
 }
 
 /// Whether cdkd has deployed a parameter with another value than CloudFormation shows.
@@ -257,31 +282,50 @@ fn has_other_parameters(stack: &Stack, revision: &Revision) -> bool {
     let template = revision.templates.get("").cloned().unwrap_or_default();
     let deployed = Deployed { template, parameters: revision.parameters.clone(), ..Deployed::default() };
     let deployed_values = deployed.parameter_texts();
-    // CloudFormation trims the items of a list.
-    let trimmed_items = |text: &str| text.split(',').map(|item| item.trim().to_owned()).collect::<Vec<_>>();
-    stack.parameters().iter().any(|parameter| {
+
+    for parameter in stack.parameters() {
         let name = parameter.parameter_key().unwrap_or_default();
-        let declared = &deployed.template["Parameters"][name];
-        let value = deployed_values.get(name).cloned().or_else(|| json::scalar(&declared["Default"]));
+        let default = &deployed.template["Parameters"][name]["Default"];
+        let Some(value) = deployed_values.get(name).cloned().or_else(|| json::scalar(default)) else {
+            continue;
+        };
+        let Some(shown) = parameter.parameter_value() else { continue };
+
         // CloudFormation shows a `NoEcho` parameter as `****`, so its value cannot be compared.
-        let shown = parameter.parameter_value().filter(|shown| *shown != "****");
-        value.zip(shown).is_some_and(|(value, shown)| trimmed_items(&value) != trimmed_items(shown))
-    })
+        let is_masked = shown == "****";
+        if !is_masked && trimmed_items(&value) != trimmed_items(shown) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Splits the value of a parameter at its commas, and trims the items as CloudFormation does.
+fn trimmed_items(text: &str) -> Vec<&str> {
+    text.split(',').map(str::trim).collect()
 }
 
 /// Whether an entry of a change set would really change a resource, and not only its metadata or the spelling of a value.
 fn changes_resource(change: &ResourceChange, template: &Value) -> bool {
-    let changes_property = |detail: &ResourceChangeDetail| {
-        let Some(target) = detail.target() else { return false };
-        let logical_id = change.logical_resource_id().unwrap_or_default();
-        let property = target.name().unwrap_or_default();
-        let is_same = target.before_value().is_some() && target.before_value() == target.after_value();
-        // `is_no_change` excuses a property that is listed only because of a pinned parameter, another resource, or a `TemplateURL` that a
-        // macro has generated again.
-        target.attribute() == Some(&ResourceAttribute::Properties)
-            && detail.evaluation() == Some(&EvaluationType::Static)
-            && !is_same
-            && !is_no_change(template, logical_id, property, detail.causing_entity())
-    };
-    change.action() != Some(&ChangeAction::Modify) || change.details().iter().any(changes_property)
+    if change.action() != Some(&ChangeAction::Modify) {
+        return true;
+    }
+    let logical_id = change.logical_resource_id().unwrap_or_default();
+    change.details().iter().any(|detail| changes_property(detail, logical_id, template))
+}
+
+/// Whether one detail of a modification is certain to give a property of the resource another value.
+fn changes_property(detail: &ResourceChangeDetail, logical_id: &str, template: &Value) -> bool {
+    let Some(target) = detail.target() else { return false };
+    let is_property = target.attribute() == Some(&ResourceAttribute::Properties);
+    let is_certain = detail.evaluation() == Some(&EvaluationType::Static);
+    let keeps_value = target.before_value().is_some() && target.before_value() == target.after_value();
+    if !is_property || !is_certain || keeps_value {
+        return false;
+    }
+
+    // `is_no_change` excuses a property that is listed only because of a pinned parameter, another resource, or a `TemplateURL` that a
+    // macro has generated again.
+    let property = target.name().unwrap_or_default();
+    !is_no_change(template, logical_id, property, detail.causing_entity())
 }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
-/// Returns the settings with which cdkd has deployed a stack.
+/// Returns the parameters, tags and notification topics with which cdkd has deployed a stack.
 pub(super) fn deployed_settings(deployed: &Deployed) -> StackSettings {
     let tags =
         deployed.tags.iter().filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())));
@@ -57,7 +57,8 @@ impl ReleasedStack<'_> {
         changes.map_err(|reason| refused(format!("CloudFormation cannot {doing}: {reason}")))
     }
 
-    /// Waits for a change set. The inner result has its changes, or the reason why it cannot be executed.
+    /// Waits for a change set. The inner result has its changes, or the reason why it cannot be executed. `doing` completes the
+    /// sentence "could not …" in an error.
     pub(super) async fn wait_for_changes(
         &self,
         change_set: &str,
@@ -77,7 +78,11 @@ impl ReleasedStack<'_> {
         if let Some(reason) = refusal {
             return Ok(Err(self.explain(Some(change_set), reason).await));
         }
+        Ok(Ok(self.list_changes(change_set, doing).await?))
+    }
 
+    /// Reads all pages of a change set, with the values of the properties before and after each change.
+    async fn list_changes(&self, change_set: &str, doing: &str) -> Result<Vec<ResourceChange>> {
         let mut changes = Vec::new();
         let mut next_token = None;
         loop {
@@ -89,7 +94,7 @@ impl ReleasedStack<'_> {
             );
             next_token = page.next_token;
             if next_token.is_none() {
-                return Ok(Ok(changes));
+                return Ok(changes);
             }
         }
     }
@@ -114,17 +119,22 @@ fn replaces_resource(detail: &ResourceChangeDetail) -> bool {
     let after = target.after_value();
     // If CloudFormation reports a definite change without any values, the property is assumed to differ.
     let lacks_values = before.is_none() && detail.evaluation() == Some(&EvaluationType::Static);
-    target.requires_recreation() == Some(&RequiresRecreation::Always)
-        && (before != after || lacks_values)
-        && !after.is_some_and(|after| after.contains("KNOWN_AFTER_APPLY"))
+    let differs = before != after || lacks_values;
+    let requires_replacement = target.requires_recreation() == Some(&RequiresRecreation::Always);
+    let is_unknown = after.is_some_and(|after| after.contains("KNOWN_AFTER_APPLY"));
+
+    requires_replacement && differs && !is_unknown
 }
 
 /// Fails if an update would replace resources, because CloudFormation would delete the old ones.
 pub(super) fn refuse_replacements(stack: &ReleasedStack<'_>, changes: &[ResourceChange]) -> Result<()> {
-    let replaced = changes.iter().filter(|change| {
-        change.action() == Some(&ChangeAction::Modify) && change.details().iter().any(replaces_resource)
-    });
-    let replaced: Vec<&str> = replaced.filter_map(|change| change.logical_resource_id()).collect();
+    let mut replaced: Vec<&str> = Vec::new();
+    for change in changes {
+        let is_modification = change.action() == Some(&ChangeAction::Modify);
+        if is_modification && change.details().iter().any(replaces_resource) {
+            replaced.extend(change.logical_resource_id());
+        }
+    }
     if replaced.is_empty() {
         return Ok(());
     }

@@ -24,7 +24,9 @@ impl Client {
         plans: &[&HandBack],
         accepted: &[String],
     ) -> Result<Vec<crate::Error>> {
-        if !plans.iter().flat_map(|plan| &plan.anew).any(|(_, type_name)| schema::is_custom(type_name)) {
+        let creates_custom_resource =
+            plans.iter().flat_map(|plan| &plan.anew).any(|(_, type_name)| schema::is_custom(type_name));
+        if !creates_custom_resource {
             return Ok(Vec::new());
         }
 
@@ -35,11 +37,8 @@ impl Client {
 
         let mut obstacles = Vec::new();
         for stacks in by_region.values() {
-            obstacles.extend(release::obstacles_of_handlers(
-                stacks,
-                &self.foreign_reads(stacks).await?,
-                accepted,
-            ));
+            let foreign_reads = self.foreign_reads(stacks).await?;
+            obstacles.extend(release::obstacles_of_handlers(stacks, &foreign_reads, accepted));
         }
         Ok(obstacles.into_iter().map(Into::into).collect())
     }
@@ -50,17 +49,15 @@ impl Client {
         if stacks.iter().all(|(_, record)| record.outputs().is_empty()) {
             return Ok(reads);
         }
-        let is_released = |stack: &str, region: &str| {
-            stacks
-                .iter()
-                .any(|(plan, _)| plan.key.stack.as_str() == stack && plan.key.region.as_str() == region)
-        };
 
-        // The uses of exports, and the outputs that a proxy stack mirrors to CloudFormation.
-        for (plan, record) in stacks.iter().filter(|(plan, _)| plan.key.stack.parent().is_none()) {
+        // Other stacks may import the exports of a root stack. Anybody may read the outputs that cdkd mirrors to its *proxy stack*, a
+        // CloudFormation stack of the same name.
+        let root_stacks = stacks.iter().filter(|(plan, _)| plan.key.stack.parent().is_none());
+        for (plan, record) in root_stacks {
             let (consumers, _) = self.consumers(&plan.key).await?;
-            let others =
-                consumers.into_iter().filter(|consumer| !is_released(&consumer.stack, &consumer.region));
+            let others = consumers
+                .into_iter()
+                .filter(|consumer| !is_in_release(stacks, &consumer.stack, &consumer.region));
             reads.extend(others.map(|consumer| ForeignRead::Export(consumer.export)));
 
             for name in record.proxy_outputs() {
@@ -70,12 +67,12 @@ impl Client {
 
         // A read with `Fn::GetStackOutput` is recorded by its reader, so all other stacks have to be searched.
         for other in self.stacks().await? {
-            if is_released(other.key.stack.as_str(), other.key.region.as_str()) {
+            if is_in_release(stacks, other.key.stack.as_str(), other.key.region.as_str()) {
                 continue;
             }
             for record in self.records(&other.key).await?.values() {
                 for read in record.reads::<OutputRead>()? {
-                    if is_released(&read.source_stack, &read.source_region) {
+                    if is_in_release(stacks, &read.source_stack, &read.source_region) {
                         reads.push(ForeignRead::Output { stack: read.source_stack, name: read.output_name });
                     }
                 }
@@ -83,4 +80,9 @@ impl Client {
         }
         Ok(reads)
     }
+}
+
+/// Whether the stack with this name and region is one of the released `stacks`.
+fn is_in_release(stacks: &[(&HandBack, Record)], name: &str, region: &str) -> bool {
+    stacks.iter().any(|(plan, _)| plan.key.stack.as_str() == name && plan.key.region.as_str() == region)
 }

@@ -1,7 +1,7 @@
 //! The last step of a release, which returns a stack from cdkd to CloudFormation.
 //!
 //! By now, CloudFormation has imported the resources under a temporary template, and cdkd has deleted its state record. This step updates
-//! the stack to the app's real template. It can be repeated after a failure.
+//! the stack to the app's real template. It can be repeated after a failure. Start with `finish`.
 //!
 //! The metadata of the temporary template has all that this step needs (`Deployed`). A *helper stack* is a CloudFormation stack through
 //! which cdkd has provisioned a single resource.
@@ -26,11 +26,25 @@ impl ReleasedStack<'_> {
         let Some(deployed) = Deployed::from_template(&template) else {
             return self.repeat_failed_update(&template).await;
         };
+
         // The first import has left a stack policy that denies all updates.
         self.set_policy(ALLOW_ALL).await?;
-        // Import what is still in stacks of its own: each nested stack as a whole, and the one resource of each helper stack.
+        self.import_from_other_stacks(&deployed, &mut template).await?;
+        self.set_policy(&release::policy_after_release(&template)?).await?;
+        self.delete_unused_helper_stacks(&deployed).await?;
+
+        let app_template = deployed.template_after(&template);
+        // After a failed update, CloudFormation has already created some of the inline policies, so they are not set aside again.
+        let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
+        let policies = if has_failed { &[] } else { deployed.policies.as_slice() };
+        self.send_update(&app_template, deployed_settings(&deployed), policies).await
+    }
+
+    /// Imports what is still in stacks of its own, and adds it to the temporary `template`. That is each nested stack as a whole, and the
+    /// one resource of each helper stack.
+    async fn import_from_other_stacks(&self, deployed: &Deployed, template: &mut Value) -> Result<()> {
         let mut resources_to_import = Vec::new();
-        for moved in deployed.missing(&template.clone()) {
+        for moved in deployed.missing(template) {
             let source_stack = self.client.released_stack(&self.region, &moved.stack);
             let mut resource = moved.resource.clone();
             let mut definition = moved.definition.clone();
@@ -46,31 +60,29 @@ impl ReleasedStack<'_> {
             template["Resources"][&resource.logical_id] = definition;
             resources_to_import.push(resource);
         }
+
         if !resources_to_import.is_empty() {
-            self.import(&template, &resources_to_import).await?;
+            self.import(template, &resources_to_import).await?;
         }
-        self.set_policy(&release::policy_after_release(&template)?).await?;
-        // These helper stacks are deleted instead of moved, because the update creates their resources again.
+        Ok(())
+    }
+
+    /// Deletes the helper stacks whose resources are not moved, because the update creates those resources again.
+    async fn delete_unused_helper_stacks(&self, deployed: &Deployed) -> Result<()> {
         for helper_name in &deployed.unused {
             let helper_stack = self.client.released_stack(&self.region, helper_name);
             if helper_stack.wait_until_idle().await?.is_some() {
                 helper_stack.delete().await?;
             }
         }
-        // From here on, `template` is the app's template, and no longer the temporary one.
-        let template = deployed.template_after(&template);
-        // After a failed update, CloudFormation has already created some of the inline policies, so they are not set aside again.
-        let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
-        let policies = if has_failed { &[] } else { deployed.policies.as_slice() };
-        self.send_update(&template, deployed_settings(&deployed), policies).await
+        Ok(())
     }
 
     /// Handles a stack that already has the app's template, and repeats the update if it failed. Otherwise it only does what follows an
     /// update: it restores lost statements of ECR repository policies, and deletes the temporary copies of inline policies.
     async fn repeat_failed_update(&self, template: &Value) -> Result<()> {
-        let Some(failed_stack) =
-            self.wait_until_idle().await?.filter(|found| status(found) == "UPDATE_FAILED")
-        else {
+        let description = self.wait_until_idle().await?;
+        let Some(failed_stack) = description.filter(|found| status(found) == "UPDATE_FAILED") else {
             self.restore_statements(template).await?;
             return self.delete_policy_copies(template).await;
         };
@@ -110,6 +122,7 @@ impl ReleasedStack<'_> {
         self.set_policies_aside(policies).await?;
         let sent = self.driver().update(source, &settings, options).await;
         sent.map_err(|failure| Error::from_failure(failure, &format!("give {self} its template")))?;
+
         let found = self.wait_until_idle().await?;
         let final_status = found.as_ref().map(status).unwrap_or_default();
         self.restore_statements(template).await?;
@@ -117,6 +130,7 @@ impl ReleasedStack<'_> {
         if final_status == "UPDATE_COMPLETE" {
             return Ok(());
         }
+
         let reasons = self.last_failure_reasons().await;
         let message = format!(
             "CloudFormation imported {self}, but could not update it with the app's template ({final_status}): {reasons}"

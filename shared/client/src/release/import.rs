@@ -12,7 +12,7 @@ use cdkd_http::stacks::{ChangeSetKind, StackSettings};
 use serde_json::Value;
 
 use super::change_sets::change_set_name;
-use super::stack::{PAUSE, is_complete, status};
+use super::stack::{PAUSE, is_complete, is_in_review};
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
@@ -33,10 +33,13 @@ impl ReleasedStack<'_> {
         let change_set = change_set_name();
         // CloudFormation refuses an import without resources, so the stack is then created, or updated if it is a proxy stack. Only the
         // template of a proxy stack names an *owner*: the state prefix of its installation.
-        let kind = match (resources.is_empty(), proxy::owner(template)) {
-            (false, _) => ChangeSetKind::Import(resources),
-            (true, None) => ChangeSetKind::Create,
-            (true, Some(_)) => ChangeSetKind::Update,
+        let is_proxy_stack = proxy::owner(template).is_some();
+        let kind = if !resources.is_empty() {
+            ChangeSetKind::Import(resources)
+        } else if is_proxy_stack {
+            ChangeSetKind::Update
+        } else {
+            ChangeSetKind::Create
         };
         let doing = format!("import {self} into CloudFormation");
 
@@ -60,7 +63,8 @@ impl ReleasedStack<'_> {
         loop {
             let description = self.wait_until_idle().await?;
             match description.as_ref() {
-                Some(description) if status(description) == "REVIEW_IN_PROGRESS" => {}
+                // The execution has not begun yet.
+                Some(description) if is_in_review(description) => {}
                 // The status may still be that of an earlier operation, so the template is checked too.
                 Some(description) if is_complete(description) => {
                     if self.template().await?.as_ref() == Some(template) {
@@ -81,9 +85,7 @@ impl ReleasedStack<'_> {
     /// Undoes an import: a proxy stack gets its proxy template back, and any other stack is deleted. All resources are retained.
     pub(super) async fn roll_back_import(&self) -> Result<()> {
         let template = match self.wait_until_idle().await? {
-            Some(found) if status(&found) != "REVIEW_IN_PROGRESS" => {
-                self.template().await?.unwrap_or_default()
-            }
+            Some(found) if !is_in_review(&found) => self.template().await?.unwrap_or_default(),
             _ => Value::Null,
         };
         let Some(owner_prefix) = proxy::owner(&template) else { return self.delete().await };
@@ -91,6 +93,7 @@ impl ReleasedStack<'_> {
         if proxy::is_proxy(&template) {
             return Ok(());
         }
+
         self.set_policy(ALLOW_ALL).await?;
         // The proxy stack keeps its exports and imports, and the resources that an adoption has left in it.
         let proxy_template = UnadoptedResources::from_template(&template)
@@ -99,6 +102,7 @@ impl ReleasedStack<'_> {
         if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
             return Ok(());
         }
+
         let reasons = self.last_failure_reasons().await;
         let message = format!(
             "an attempt to release {self} did not finish, so cdkd still manages the stack. No resource \

@@ -43,7 +43,9 @@ impl Client {
 
         let mut models = BTreeMap::new();
         for (resource, model) in resources.iter().zip(live_models) {
-            models.extend(model.map(|model| (resource.address.clone(), model)));
+            if let Some(model) = model {
+                models.insert(resource.address.clone(), model);
+            }
         }
         Ok(Observed { models, keeps_stack_id })
     }
@@ -57,7 +59,8 @@ impl Client {
             let input = json!({ "Name": name });
             let found =
                 cdkd_http::json(&self.config, &key.region, "ssm", "AmazonSSM.GetParameter", &input).await;
-            if !found.is_err_and(|failure| failure.code == "ParameterNotFound") {
+            let is_missing = found.is_err_and(|failure| failure.code == "ParameterNotFound");
+            if !is_missing {
                 continue;
             }
 

@@ -95,7 +95,7 @@ impl ReleasedStack<'_> {
     /// Uploads a template, and returns its URL.
     pub(super) async fn upload(&self, template: &Value) -> Result<String> {
         let client = self.client;
-        let bucket = self.client.bucket("uploads");
+        let bucket = client.bucket("uploads");
         let object_key = format!("released/{}/{}.json", self.region, self.name);
         let put =
             client.s3.put_object().bucket(&bucket).key(&object_key).expected_bucket_owner(&client.account);
@@ -136,7 +136,13 @@ pub(super) fn status(stack: &Stack) -> &str {
     stack.stack_status().map_or("", |status| status.as_str())
 }
 
-/// Whether CloudFormation has created a stack, or has imported its resources. A proxy stack with nothing to import is only updated.
+/// Whether the stack is an empty one that CloudFormation has created for a change set that has not been executed.
+pub(super) fn is_in_review(stack: &Stack) -> bool {
+    status(stack) == "REVIEW_IN_PROGRESS"
+}
+
+/// Whether CloudFormation has created a stack, or has imported its resources. A proxy stack, with which cdkd mirrors exports and
+/// imports, is only updated if it has nothing to import.
 pub(super) fn is_complete(stack: &Stack) -> bool {
     ["CREATE_COMPLETE", "IMPORT_COMPLETE", "UPDATE_COMPLETE"].contains(&status(stack))
 }

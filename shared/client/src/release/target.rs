@@ -13,7 +13,7 @@ use cdkd_core::release::{Deployed, HandBack};
 use cdkd_core::template::for_cloudformation::is_being_adopted;
 use serde_json::Value;
 
-use super::stack::{is_complete, status};
+use super::stack::{is_complete, is_in_review};
 use super::{ReleasedStack, refused};
 use crate::Client;
 use crate::error::Result;
@@ -31,11 +31,11 @@ pub(super) struct Target<'c> {
 }
 
 impl Client {
+    /// Reads what CloudFormation has under the name of the plan's stack, once no operation is in progress there.
     pub(super) async fn target(&self, plan: &HandBack) -> Result<Target<'_>> {
         let stack = self.released_stack(&plan.key.region, &plan.name);
         let description = stack.wait_until_idle().await?;
-        let is_new =
-            description.as_ref().is_none_or(|description| status(description) == "REVIEW_IN_PROGRESS");
+        let is_new = description.as_ref().is_none_or(is_in_review);
         let template = if is_new { Value::Null } else { stack.template().await?.unwrap_or_default() };
 
         let has_macros = UnadoptedResources::from_template(&template).has_macros();
@@ -57,19 +57,7 @@ impl Target<'_> {
         let stack = &self.stack;
         // Only the template of a proxy stack names an *owner*: the state prefix of its installation.
         if proxy::owner(&self.template).is_some() {
-            let own_exports = stack.client.record(&plan.key).await?.importable();
-            let proxy = Proxy::from_template(&self.template);
-            if let Some(name) = proxy.exports().keys().find(|name| !own_exports.contains_key(**name)) {
-                let message = format!(
-                    "{stack} cannot go back to CloudFormation yet. The export `{name}` belongs to a \
-                     nested stack, but cdkd has published a copy of it in CloudFormation under the \
-                     parent stack's name. That copy has to be removed first"
-                );
-                let hint = "to remove the copy, add `stack.addMetadata('cdkd:proxy-stack', { exports: false })` to \
-                 the app, deploy it, and release the stack again";
-                return Err(refused(message).hint(hint));
-            }
-            return Ok(());
+            return self.check_proxy_exports(plan).await;
         }
         if self.is_new || self.has_imported() {
             return Ok(());
@@ -88,6 +76,24 @@ impl Target<'_> {
         }
         Err(error
             .hint("check that nothing uses that CloudFormation stack, delete it, and run this command again"))
+    }
+
+    /// Refuses a proxy stack that mirrors an export of a nested stack, because the released stack could not keep that export.
+    async fn check_proxy_exports(&self, plan: &HandBack) -> Result<()> {
+        let stack = &self.stack;
+        let own_exports = stack.client.record(&plan.key).await?.importable();
+        let proxy = Proxy::from_template(&self.template);
+        if let Some(name) = proxy.exports().keys().find(|name| !own_exports.contains_key(**name)) {
+            let message = format!(
+                "{stack} cannot go back to CloudFormation yet. The export `{name}` belongs to a \
+                 nested stack, but cdkd has published a copy of it in CloudFormation under the \
+                 parent stack's name. That copy has to be removed first"
+            );
+            let hint = "to remove the copy, add `stack.addMetadata('cdkd:proxy-stack', { exports: false })` to \
+             the app, deploy it, and release the stack again";
+            return Err(refused(message).hint(hint));
+        }
+        Ok(())
     }
 
     /// Whether an earlier attempt has already imported resources. The stack's template then has `Deployed` in its metadata.
@@ -144,11 +150,9 @@ impl Target<'_> {
 
             let prepared = stack.prepare_import(&self.with_proxy_content(&template), resources).await;
             // A change set for a new stack creates an empty stack, which has to be removed too.
-            let has_made_stack = self.description.is_none()
-                && stack
-                    .describe()
-                    .await?
-                    .is_some_and(|description| status(&description) == "REVIEW_IN_PROGRESS");
+            let was_absent = self.description.is_none();
+            let has_made_stack =
+                was_absent && stack.describe().await?.is_some_and(|found| is_in_review(&found));
             if has_made_stack {
                 stack.delete().await?;
             } else if let Ok(change_set) = &prepared {

@@ -86,12 +86,9 @@ impl Client {
             return Ok(None);
         }
 
-        let shared = stack
-            .physical_ids()
-            .await?
-            .intersection(&ids_that_identify_resources(&record))
-            .cloned()
-            .collect();
+        let ids_in_cloudformation = stack.physical_ids().await?;
+        let ids_in_cdkd = ids_that_identify_resources(&record);
+        let shared = ids_in_cloudformation.intersection(&ids_in_cdkd).cloned().collect();
         Ok(Some(Twin { key: key.clone(), shared }))
     }
 }
@@ -107,16 +104,18 @@ fn ids_that_identify_resources(record: &Record) -> BTreeSet<String> {
 impl ReleasedStack<'_> {
     /// Whether the stack exists and was deployed by somebody other than cdkd.
     async fn has_resources_of_app(&self) -> Result<bool> {
-        let has_no_resources =
-            |found: &_| ["REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE"].contains(&status(found));
-        if self.describe().await?.as_ref().is_none_or(has_no_resources) {
+        let Some(description) = self.describe().await? else { return Ok(false) };
+        let has_no_resources = ["REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE"].contains(&status(&description));
+        if has_no_resources {
             return Ok(false);
         }
 
         let template = self.template().await?.unwrap_or_default();
-        Ok(!is_proxy(&template)
-            && !is_being_adopted(&template)
-            && Deployed::from_template(&template).is_none())
+        // Only the temporary template of a release has `Deployed` in its metadata.
+        let belongs_to_cdkd = is_proxy(&template)
+            || is_being_adopted(&template)
+            || Deployed::from_template(&template).is_some();
+        Ok(!belongs_to_cdkd)
     }
 
     async fn physical_ids(&self) -> Result<BTreeSet<String>> {

@@ -26,14 +26,17 @@ pub(crate) fn http_client(tls: TlsContext) -> SharedHttpClient {
 }
 
 /// Returns TLS settings that trust only the certificate authorities in a PEM file, as the AWS CLI does.
-pub(crate) fn trusting(file: &str) -> Result<TlsContext, String> {
+pub(crate) fn tls_with_ca_bundle(file: &str) -> Result<TlsContext, String> {
     let unusable = |why: &dyn std::fmt::Display| format!("the CA bundle `{file}` cannot be used: {why}");
     let bundle = std::fs::read_to_string(file).map_err(|error| unusable(&error))?;
+    // Some editors begin a file with a byte order mark.
     let bundle = bundle.trim_start_matches('\u{feff}');
+
     // The certificates are parsed here first, because the SDK would panic on an invalid one.
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
-        roots.add(certificate.map_err(|error| unusable(&error))?).map_err(|error| unusable(&error))?;
+        let certificate = certificate.map_err(|error| unusable(&error))?;
+        roots.add(certificate).map_err(|error| unusable(&error))?;
     }
     if roots.is_empty() {
         return Err(unusable(&"it has no certificate in PEM format"));

@@ -18,14 +18,25 @@ pub(crate) const LONGEST_CHAIN: usize = 16;
 /// Returns the profiles whose roles have to be assumed in order, from the first one with `mfa_serial` to the profile `name`. The list is
 /// empty if no role needs MFA.
 pub(crate) fn roles(profiles: &ProfileSet, name: &str) -> Vec<Profile> {
-    let source = |profile: &&Profile| {
-        profiles.get_profile(profile.get("source_profile").filter(|source| *source != profile.name())?)
-    };
-    let chain = std::iter::successors(profiles.get_profile(name), source).take(LONGEST_CHAIN);
-    let mut roles: Vec<Profile> =
-        chain.take_while(|profile| profile.get("role_arn").is_some()).cloned().collect();
+    let chain =
+        std::iter::successors(profiles.get_profile(name), |profile| source_profile(profiles, profile));
+    let mut roles = Vec::new();
+    for profile in chain.take(LONGEST_CHAIN) {
+        if profile.get("role_arn").is_none() {
+            break;
+        }
+        roles.push(profile.clone());
+    }
+
+    // The role at the end of the chain is assumed first. The SDK can assume those that come before the first one with MFA.
     roles.reverse();
     roles.into_iter().skip_while(|profile| profile.get("mfa_serial").is_none()).collect()
+}
+
+/// Returns the profile that `source_profile` names. A profile that names itself has its own access keys, and so ends the chain.
+fn source_profile<'p>(profiles: &'p ProfileSet, profile: &Profile) -> Option<&'p Profile> {
+    let source_name = profile.get("source_profile")?;
+    if source_name == profile.name() { None } else { profiles.get_profile(source_name) }
 }
 
 /// A credentials provider that assumes `roles` in order, and returns the credentials of the last one.
@@ -43,13 +54,14 @@ impl ProvideCredentials for RolesWithMfa {
     {
         future::ProvideCredentials::new(async {
             let mut config = self.source.clone();
-            let mut last = None;
+            let mut last_credentials = None;
             for role in &self.roles {
                 let credentials = Box::pin(assume(&config, role)).await?;
-                let provider = SharedCredentialsProvider::new(last.insert(credentials).clone());
+                let provider = SharedCredentialsProvider::new(credentials.clone());
+                last_credentials = Some(credentials);
                 config = config.into_builder().credentials_provider(provider).build();
             }
-            last.ok_or_else(|| {
+            last_credentials.ok_or_else(|| {
                 CredentialsError::not_loaded(
                     "the AWS profile asks for MFA, but has no `role_arn`; add the role to assume to the \
                  profile",
@@ -59,9 +71,10 @@ impl ProvideCredentials for RolesWithMfa {
     }
 }
 
+/// Assumes the role of a profile, and first asks for the MFA code if the profile has `mfa_serial`.
 async fn assume(config: &SdkConfig, role: &Profile) -> Result<Credentials, CredentialsError> {
     let setting = |name: &str| role.get(name).map(str::to_owned);
-    let assume = aws_sdk_sts::Client::new(config)
+    let request = aws_sdk_sts::Client::new(config)
         .assume_role()
         .set_role_arn(setting("role_arn"))
         .role_session_name(role.get("role_session_name").unwrap_or("cdkdctl"))
@@ -69,7 +82,8 @@ async fn assume(config: &SdkConfig, role: &Profile) -> Result<Credentials, Crede
         .set_duration_seconds(role.get("duration_seconds").and_then(|seconds| seconds.parse().ok()))
         .set_serial_number(setting("mfa_serial"))
         .set_token_code(role.get("mfa_serial").map(ask_for_code).transpose()?);
-    let credentials = assume.send().await.map_err(CredentialsError::provider_error)?.credentials;
+
+    let credentials = request.send().await.map_err(CredentialsError::provider_error)?.credentials;
     let credentials =
         credentials.ok_or_else(|| CredentialsError::unhandled("STS has returned no credentials"))?;
     let expires = SystemTime::try_from(credentials.expiration).ok();

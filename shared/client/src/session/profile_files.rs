@@ -1,7 +1,7 @@
 //! Reads `~/.aws/config` and `~/.aws/credentials` in every form that the CDK CLI or the AWS CLI accepts.
 //!
 //! The Rust SDK is stricter, and ignores both files if it cannot parse one line. So the files are parsed here, and the SDK gets a
-//! normalized copy. Problems are collected as warnings with file and line.
+//! normalized copy. Problems are collected as warnings with file and line. `profile` calls [`ProfileFiles::read`] whenever it needs them.
 
 use std::fmt::Write as _;
 use std::io::ErrorKind;
@@ -13,6 +13,7 @@ use cdkd_core::json::to_utf8;
 
 use crate::session::profile::variable;
 
+/// The two files of profiles. A missing file counts as empty.
 pub(crate) struct ProfileFiles {
     config: ProfileFile,
     credentials: ProfileFile,
@@ -38,7 +39,7 @@ impl ProfileFiles {
     }
 
     /// Whether either file contains the name of a setting.
-    pub fn mention(&self, setting: &str) -> bool {
+    pub fn mentions(&self, setting: &str) -> bool {
         self.config.normalized.contains(setting) || self.credentials.normalized.contains(setting)
     }
 
@@ -88,10 +89,12 @@ pub(crate) fn is_quoted(value: &str) -> bool {
 impl ProfileFile {
     fn read(kind: EnvConfigFileKind, path_variable: &str, default_path: &str) -> Self {
         let path = PathBuf::from(variable(path_variable).unwrap_or_else(|| default_path.to_owned()));
-        // Both tools prefer `HOME` on Windows too.
+        // The CDK CLI and the AWS CLI prefer `HOME` on Windows too.
         let home = variable("HOME").map(PathBuf::from).or_else(env::home_dir);
-        let path_in_home = path.strip_prefix("~").ok().zip(home).map(|(rest, home)| home.join(rest));
-        let path = path_in_home.unwrap_or(path);
+        let path = match (path.strip_prefix("~"), home) {
+            (Ok(relative_path), Some(home)) => home.join(relative_path),
+            _ => path.clone(),
+        };
 
         let file_name = path.display().to_string();
         match fs::read(&path) {
@@ -117,44 +120,26 @@ impl ProfileFile {
             let line = line.trim_start_matches('\u{feff}');
             let indent = line.chars().take_while(|letter| letter.is_whitespace()).count();
             let content = without_comment(line).trim();
-            let location = || format!("{file_name}, line {}", index + 1);
             if content.is_empty() {
                 continue;
             }
+            let location = format!("{file_name}, line {}", index + 1);
 
             if let Some(header) = content.strip_prefix('[') {
                 group = None;
                 let section = header.rsplit_once(']').map(|(section, _)| normalized_section(kind, section));
                 is_in_section = section.is_some();
-                if section.as_deref().is_some_and(|section| lacks_profile_prefix(kind, section)) {
-                    file.warnings.push(format!(
-                        "{} is not a valid heading of a profile, so the settings below it are ignored: \
-                         in this file, write `[profile NAME]`",
-                        location()
-                    ));
-                }
-                match section {
-                    Some(section) => file.add_line(&format!("[{section}]")),
-                    // This is an error, because the CDK CLI would add the following keys to the previous profile, which may be for another
-                    // account.
-                    None => {
-                        file.error.get_or_insert_with(|| format!("{}: a `]` is missing", location()));
-                    }
-                }
+                file.add_heading(kind, section.as_deref(), &location);
                 continue;
             }
 
-            let Some((key, value)) = parse_setting(content).filter(|_| is_in_section) else {
-                if file.error.is_none() {
-                    file.warnings.push(format!(
-                        "{} is ignored, because it is not a setting of a profile; write it as `name = \
-                         value` below the heading of a profile, or remove it",
-                        location()
-                    ));
-                }
+            let setting = if is_in_section { parse_setting(content) } else { None };
+            let Some((key, value)) = setting else {
+                file.warn_of_ignored_line(&location);
                 continue;
             };
-            file.note_setting(&key, value, location());
+            file.note_setting(&key, value, location);
+
             // A line that is not indented further ends the group.
             group.take_if(|group| indent <= group.indent);
             match &mut group {
@@ -173,6 +158,33 @@ impl ProfileFile {
             }
         }
         file
+    }
+
+    /// Writes the heading of a section. `section` is `None` if the heading lacks its closing bracket.
+    fn add_heading(&mut self, kind: EnvConfigFileKind, section: Option<&str>, location: &str) {
+        let Some(section) = section else {
+            // This is an error, because the CDK CLI would add the following keys to the previous profile, which may be for another account.
+            self.error.get_or_insert_with(|| format!("{location}: a `]` is missing"));
+            return;
+        };
+
+        if lacks_profile_prefix(kind, section) {
+            self.warnings.push(format!(
+                "{location} is not a valid heading of a profile, so the settings below it are ignored: \
+                 in this file, write `[profile NAME]`"
+            ));
+        }
+        self.add_line(&format!("[{section}]"));
+    }
+
+    /// Warns of a line that is no setting of a profile, unless a broken heading has already made the file unusable.
+    fn warn_of_ignored_line(&mut self, location: &str) {
+        if self.error.is_none() {
+            self.warnings.push(format!(
+                "{location} is ignored, because it is not a setting of a profile; write it as `name = \
+                 value` below the heading of a profile, or remove it"
+            ));
+        }
     }
 
     /// Remembers the location of a region or of a quoted credential setting, for the error message if the sign-in fails.
@@ -219,7 +231,10 @@ fn parse_setting(line: &str) -> Option<(String, &str)> {
     let (key, value) = line.split_once(['=', ':'])?;
     let key = key.trim().to_ascii_lowercase();
     // A line of a shell, such as `export AWS_REGION=…`, sets nothing here.
-    (!key.is_empty() && !key.contains(char::is_whitespace)).then_some((key, value.trim()))
+    if key.is_empty() || key.contains(char::is_whitespace) {
+        return None;
+    }
+    Some((key, value.trim()))
 }
 
 /// Whether a section of the config file is written as `[NAME]` instead of `[profile NAME]`. The AWS tools ignore such a section.
@@ -232,10 +247,11 @@ fn lacks_profile_prefix(kind: EnvConfigFileKind, section: &str) -> bool {
 /// Returns the header of a section, without its brackets, as the SDK expects it.
 fn normalized_section(kind: EnvConfigFileKind, section: &str) -> String {
     let section = section.trim();
-    let kind_and_name = section.split_once(char::is_whitespace);
-    let Some((prefix, name)) = kind_and_name.filter(|_| matches!(kind, EnvConfigFileKind::Config)) else {
+    // Only the config file has headings with a prefix, such as `profile` or `sso-session`.
+    if !matches!(kind, EnvConfigFileKind::Config) {
         return name_for_sdk(section);
-    };
+    }
+    let Some((prefix, name)) = section.split_once(char::is_whitespace) else { return name_for_sdk(section) };
 
     let name = name.trim().trim_matches(['"', '\'']);
     format!("{} {}", name_for_sdk(prefix), name_for_sdk(name))

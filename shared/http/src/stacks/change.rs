@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use cdkd_core::release::ImportedResource;
 
+/// The names and values of the fields of a request.
 pub(super) type Form = Vec<(String, String)>;
 
 /// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
@@ -61,6 +62,7 @@ pub(super) fn field(name: impl Into<String>, value: impl Into<String>) -> (Strin
     (name.into(), value.into())
 }
 
+/// Returns the fields of a list, which are numbered from one: `NAME.member.1`, `NAME.member.2` and so on.
 pub(super) fn list<S: Into<String>>(name: &str, items: impl IntoIterator<Item = S>) -> Form {
     items.into_iter().zip(1..).map(|(item, number)| field(format!("{name}.member.{number}"), item)).collect()
 }
@@ -98,13 +100,21 @@ impl StackSettings {
 
 impl UpdateOptions<'_> {
     pub(super) fn form(self) -> Form {
-        let fields = [
-            ("StackPolicyDuringUpdateBody", self.policy_during_update),
-            ("StackPolicyBody", self.policy),
-            ("DisableRollback", self.disables_rollback.then_some("true")),
-            ("RollbackConfiguration.RollbackTriggers", self.removes_rollback_triggers.then_some("")),
-        ];
-        fields.into_iter().filter_map(|(name, value)| Some(field(name, value?))).collect()
+        let mut form = Form::new();
+        if let Some(policy) = self.policy_during_update {
+            form.push(field("StackPolicyDuringUpdateBody", policy));
+        }
+        if let Some(policy) = self.policy {
+            form.push(field("StackPolicyBody", policy));
+        }
+        if self.disables_rollback {
+            form.push(field("DisableRollback", "true"));
+        }
+        if self.removes_rollback_triggers {
+            // An empty field stands for an empty list.
+            form.push(field("RollbackConfiguration.RollbackTriggers", ""));
+        }
+        form
     }
 }
 

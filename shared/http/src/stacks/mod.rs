@@ -39,15 +39,7 @@ pub struct StackDriver {
 impl StackDriver {
     pub fn new(config: &SdkConfig, region: &Region, stack: &str) -> Self {
         // The SDK honors an endpoint that is configured for CloudFormation alone. Changes have to go to the same endpoint as its reads.
-        let endpoint_key = ServiceConfigKey::builder()
-            .service_id("CloudFormation")
-            .env("AWS_ENDPOINT_URL")
-            .profile("endpoint_url");
-        let service_endpoint =
-            config.service_config().and_then(|settings| settings.load_config(endpoint_key.build().ok()?));
-        // An endpoint that the program has set on the configuration itself takes precedence.
-        let config = match service_endpoint.filter(|_| !config.get_origin("endpoint_url").is_client_config())
-        {
+        let config = match cloudformation_endpoint(config) {
             Some(endpoint) => config.to_builder().endpoint_url(endpoint).build(),
             None => config.clone(),
         };
@@ -75,7 +67,9 @@ impl StackDriver {
         on_failure: OnFailure,
     ) -> Result<String, Failure> {
         let mut form = settings.form_with(template);
-        form.extend((on_failure == OnFailure::Delete).then(|| field("OnFailure", "DELETE")));
+        if on_failure == OnFailure::Delete {
+            form.push(field("OnFailure", "DELETE"));
+        }
         self.begin_operation("CreateStack", form).await
     }
 
@@ -119,8 +113,9 @@ impl StackDriver {
         form.push(field("ChangeSetName", name));
         form.extend(self.role.iter().map(|role| field("RoleARN", role)));
 
-        match self.ask("CreateChangeSet", form).await {
+        match self.call("CreateChangeSet", form).await {
             Ok(created) => Ok(created["Id"].as_str().unwrap_or(name).to_owned()),
+            // An earlier try, whose response was lost, has created the change set.
             Err(failure) if failure.follows_lost_response && failure.code == "AlreadyExistsException" => {
                 Ok(name.to_owned())
             }
@@ -129,7 +124,7 @@ impl StackDriver {
     }
 
     pub async fn execute_change_set(&self, name: &str) -> Result<(), Failure> {
-        match self.ask("ExecuteChangeSet", vec![field("ChangeSetName", name)]).await {
+        match self.call("ExecuteChangeSet", vec![field("ChangeSetName", name)]).await {
             // An earlier try has begun the execution. The status of the stack tells how that ends.
             Err(failure) if failure.follows_lost_response && failure.message.contains("EXECUTE_") => Ok(()),
             response => response.map(drop),
@@ -137,21 +132,21 @@ impl StackDriver {
     }
 
     pub async fn delete_change_set(&self, name: &str) -> Result<(), Failure> {
-        self.ask("DeleteChangeSet", vec![field("ChangeSetName", name)]).await.map(drop)
+        self.call("DeleteChangeSet", vec![field("ChangeSetName", name)]).await.map(drop)
     }
 
     pub async fn set_policy(&self, policy: &str) -> Result<(), Failure> {
-        self.ask("SetStackPolicy", vec![field("StackPolicyBody", policy)]).await.map(drop)
+        self.call("SetStackPolicy", vec![field("StackPolicyBody", policy)]).await.map(drop)
     }
 
     pub async fn set_termination_protection(&self, is_on: bool) -> Result<(), Failure> {
         let form = vec![field("EnableTerminationProtection", is_on.to_string())];
-        self.ask("UpdateTerminationProtection", form).await.map(drop)
+        self.call("UpdateTerminationProtection", form).await.map(drop)
     }
 
     /// Returns the stack's entry from `DescribeStacks`, or `null` if there is no such stack.
     pub async fn describe(&self) -> Result<Value, Failure> {
-        match self.ask("DescribeStacks", Form::new()).await {
+        match self.call("DescribeStacks", Form::new()).await {
             Ok(response) => {
                 response.get("Stacks").map(|stacks| stacks[0].clone()).ok_or_else(Failure::unreadable)
             }
@@ -165,7 +160,7 @@ impl StackDriver {
         form.extend(self.role.iter().map(|role| field("RoleARN", role)));
         form.extend(self.client_token.iter().map(|token| field("ClientRequestToken", token)));
 
-        match self.ask(action, form).await {
+        match self.call(action, form).await {
             Ok(begun) => Ok(begun["StackId"].as_str().unwrap_or(&self.stack).to_owned()),
             Err(failure) if failure.follows_lost_response => self.stack_id_if_begun().await.ok_or(failure),
             Err(failure) => Err(failure),
@@ -176,7 +171,7 @@ impl StackDriver {
     /// client token.
     async fn stack_id_if_begun(&self) -> Option<String> {
         let token = self.client_token.as_deref()?;
-        let response = self.ask("DescribeStackEvents", Form::new()).await.ok()?;
+        let response = self.call("DescribeStackEvents", Form::new()).await.ok()?;
 
         let newest_event = &response["StackEvents"][0];
         if newest_event["ClientRequestToken"] != token {
@@ -186,7 +181,7 @@ impl StackDriver {
     }
 
     /// Sends any request about this stack, a read or a change, and returns the element `<action>Result` of the response.
-    async fn ask(&self, action: &str, form: Form) -> Result<Value, Failure> {
+    async fn call(&self, action: &str, form: Form) -> Result<Value, Failure> {
         let common_fields = [("Action", action), ("Version", "2010-05-15"), ("StackName", &self.stack)];
         let body = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(common_fields)
@@ -197,4 +192,18 @@ impl StackDriver {
             Box::pin(crate::form(&self.config, &self.region, "cloudformation", body)).await?.xml()?;
         Ok(response[format!("{action}Result")].clone())
     }
+}
+
+/// Returns the endpoint that the environment or the profile sets for CloudFormation.
+fn cloudformation_endpoint(config: &SdkConfig) -> Option<String> {
+    // An endpoint that the program has set on the configuration itself takes precedence.
+    if config.get_origin("endpoint_url").is_client_config() {
+        return None;
+    }
+
+    let key = ServiceConfigKey::builder()
+        .service_id("CloudFormation")
+        .env("AWS_ENDPOINT_URL")
+        .profile("endpoint_url");
+    config.service_config()?.load_config(key.build().ok()?)
 }

@@ -60,6 +60,7 @@ impl StackDriver {
         })
     }
 
+    /// Waits until no operation is in progress on the stack, or until the caller has no time left.
     pub async fn wait_while(&self, has_time: impl Fn() -> bool) -> Result<StackState, Failure> {
         let mut poll_count = 0;
         loop {
@@ -73,6 +74,7 @@ impl StackDriver {
         }
     }
 
+    /// Waits until the change set has been created or has failed, or until the caller has no time left.
     pub async fn wait_for_change_set(
         &self,
         name: &str,
@@ -80,7 +82,7 @@ impl StackDriver {
     ) -> Result<ChangeSetState, Failure> {
         let mut poll_count = 0;
         loop {
-            let description = self.ask("DescribeChangeSet", vec![field("ChangeSetName", name)]).await?;
+            let description = self.call("DescribeChangeSet", vec![field("ChangeSetName", name)]).await?;
             let reason =
                 description["StatusReason"].as_str().unwrap_or("CloudFormation gives no reason").to_owned();
 
