@@ -22,24 +22,36 @@ use crate::package::unusable;
 /// Maps each path in the assembly to its path on this machine, and to a mode if it is a symbolic link or an empty folder.
 pub(super) type Files = BTreeMap<String, (PathBuf, Option<u32>)>;
 
+/// A file in which CDK lists the assets of a stack.
+struct AssetManifest {
+    assembly_path: String,
+    text: String,
+}
+
 /// Returns the documents of an assembly, and the assets that its asset manifests name.
 /// `wanted_manifests` restricts which manifests are used.
 pub(super) fn to_upload(folder: &Path, wanted_manifests: Option<&BTreeSet<String>>) -> Result<Files> {
     // The first walk enters no asset, and only finds the asset manifests.
     let mut manifests = Vec::new();
     for (assembly_path, (local_path, _)) in walk(folder, &|_| false, &[])? {
-        if wanted_manifests.map_or_else(
-            || assembly_path.ends_with(".assets.json"),
-            |wanted_manifests| wanted_manifests.contains(&assembly_path),
-        ) {
+        let is_wanted_manifest = match wanted_manifests {
+            Some(wanted) => wanted.contains(&assembly_path),
+            None => assembly_path.ends_with(".assets.json"),
+        };
+        if is_wanted_manifest {
             let text = to_utf8(fs::read(&local_path).map_err(|error| unusable(&local_path, &error))?);
-            manifests.push((assembly_path, String::from_utf8_lossy(&text).into_owned()));
+            manifests
+                .push(AssetManifest { assembly_path, text: String::from_utf8_lossy(&text).into_owned() });
         }
     }
-    let image_contexts: Vec<String> =
-        manifests.iter().flat_map(|(assembly_path, text)| build_contexts(assembly_path, text)).collect();
+
+    let image_contexts: Vec<String> = manifests
+        .iter()
+        .flat_map(|manifest| build_contexts(&manifest.assembly_path, &manifest.text))
+        .collect();
     // An asset counts as used if its name occurs anywhere in the text of a manifest.
-    walk(folder, &|asset| manifests.iter().any(|(_, text)| text.contains(asset)), &image_contexts)
+    let is_asset_used = |asset: &str| manifests.iter().any(|manifest| manifest.text.contains(asset));
+    walk(folder, &is_asset_used, &image_contexts)
 }
 
 /// Whether CDK gives this name to an asset, or to what remains of bundling or publishing one.
@@ -90,8 +102,9 @@ fn walk(root: &Path, is_asset_used: &dyn Fn(&str) -> bool, image_contexts: &[Str
             }
 
             if file_type.is_dir() {
-                asset_folders
-                    .extend(is_asset_root.then(|| (format!("{assembly_path}/"), local_path.clone())));
+                if is_asset_root {
+                    asset_folders.push((format!("{assembly_path}/"), local_path.clone()));
+                }
                 folders_to_visit.push((assembly_path + "/", local_path));
             } else if file_type.is_file() || file_type.is_symlink() {
                 files.insert(assembly_path, (local_path, file_type.is_symlink().then_some(LINK)));
@@ -101,16 +114,18 @@ fn walk(root: &Path, is_asset_used: &dyn Fn(&str) -> bool, image_contexts: &[Str
 
     // An asset without files is published as an empty zip. An entry for its folder distinguishes it from a missing asset.
     for (assembly_path, local_path) in asset_folders {
-        // The paths are sorted, so a file in the folder would be the first path from here on.
-        if files
-            .range(assembly_path.clone()..)
-            .next()
-            .is_none_or(|(next_path, _)| !next_path.starts_with(&assembly_path))
-        {
+        if !has_entry_below(&files, &assembly_path) {
             files.insert(assembly_path, (local_path, Some(FOLDER)));
         }
     }
     Ok(files)
+}
+
+/// Whether any path starts with `folder`, which has a slash at its end.
+fn has_entry_below(files: &Files, folder: &str) -> bool {
+    // The paths are sorted, so a file in the folder would be the first path from here on.
+    let next_entry = files.range(folder.to_owned()..).next();
+    next_entry.is_some_and(|(path, _)| path.starts_with(folder))
 }
 
 /// Counts files and links during the walk, because cycles of links can multiply them without limit.

@@ -26,6 +26,17 @@ const MAX_PART_AGE: Duration = Duration::from_hours(7 * 24);
 const LOOKUPS_AT_ONCE: usize = 32;
 const SMALL_UPLOADS_AT_ONCE: usize = 4;
 
+/// A large asset, and what the bucket has of it.
+struct PartLookup {
+    /// The path of the asset in the assembly.
+    path: String,
+    asset: Assembly,
+    /// The S3 key of the part.
+    key: String,
+    /// The part, unless it is missing or too old.
+    existing: Option<ZipObject>,
+}
+
 impl Assembly {
     /// Splits the assembly into the rest, and its large assets with their paths.
     fn split(&self) -> (Self, Vec<(String, Self)>) {
@@ -40,6 +51,7 @@ impl Assembly {
             };
             destination.files.insert(name.clone(), file.clone());
         }
+
         let large_asset_paths = worth_a_part(assets.iter().map(|(path, asset)| (*path, asset.size())));
         let mut parts = Vec::new();
         for path in large_asset_paths {
@@ -63,6 +75,20 @@ fn path_of_asset(name: &str) -> Option<&str> {
     name.get(..parent_length + asset_in(name)?.len())
 }
 
+/// Turns the list of the parts into a file for the main archive. That file exists only in memory.
+fn list_file(parts: &Parts) -> File {
+    let content = format::write(parts);
+    let mut crc = Crc::new();
+    crc.update(&content);
+    File {
+        path: PathBuf::new(),
+        mode: 0o644,
+        size: content.len() as u64,
+        crc: crc.sum(),
+        generated: Some(content),
+    }
+}
+
 impl Client {
     /// Uploads the large assets that are not there yet. Returns the rest of the assembly with the list of its parts, or `None`
     /// if the assembly has to be one archive.
@@ -78,10 +104,10 @@ impl Client {
         }
 
         let bucket = &self.bucket("uploads");
-        // Each lookup gives the existing part, or else the key under which the part has to be uploaded.
-        let lookups = large_assets.iter().map(|(path, asset)| async move {
+        let lookups = large_assets.into_iter().map(|(path, asset)| async move {
             let key = format!("{prefix}{}", asset.key());
-            (path, asset, self.fresh_part(bucket, &key).await.ok_or(key))
+            let existing = self.fresh_part(bucket, &key).await;
+            PartLookup { path, asset, key, existing }
         });
         let (lookup_results, installation_reads_parts) = futures::join!(
             stream::iter(lookups).buffered(LOOKUPS_AT_ONCE).collect::<Vec<_>>(),
@@ -91,48 +117,44 @@ impl Client {
             return Ok(None);
         }
 
-        let upload_if_missing = async |(path, asset, part_or_key): (
-            &String,
-            &Assembly,
-            std::result::Result<ZipObject, String>,
-        )| {
-            let key = match part_or_key {
-                Ok(part) => return Ok((path.clone(), part)),
-                Err(key) => key,
-            };
-            self.put(bucket, &key, asset.archive(report)?, report).await?;
-            let Some(part) = self.fresh_part(bucket, &key).await else {
-                let message = format!(
-                    "an asset was uploaded to the bucket `{bucket}` as `{key}`, but cannot be read back \
-                        with your credentials"
-                );
-                return Err(Error::with_code(Code::AccessDenied, message).hint(
-                    "allow `s3:GetObject` on that bucket for your IAM role or \
-                        user, and run the command again",
-                ));
-            };
-            Ok::<_, Error>((path.clone(), part))
-        };
-
         // Large archives are uploaded one after the other. Each is already sent in several concurrent pieces, which take memory.
         let (small, large): (Vec<_>, Vec<_>) =
-            lookup_results.into_iter().partition(|(_, asset, _)| asset.size() <= MULTIPART_SIZE);
-        let small = stream::iter(small).map(&upload_if_missing).buffer_unordered(SMALL_UPLOADS_AT_ONCE);
-        let parts = small.chain(stream::iter(large).then(&upload_if_missing)).try_collect().await?;
+            lookup_results.into_iter().partition(|lookup| lookup.asset.size() <= MULTIPART_SIZE);
+        let small_uploads = stream::iter(small)
+            .map(|lookup| self.upload_part_if_missing(bucket, lookup, report))
+            .buffer_unordered(SMALL_UPLOADS_AT_ONCE);
+        let large_uploads =
+            stream::iter(large).then(|lookup| self.upload_part_if_missing(bucket, lookup, report));
+        let parts = small_uploads.chain(large_uploads).try_collect().await?;
 
-        // The list of the parts becomes a file of the main archive.
-        let parts_list = format::write(&Parts { parts });
-        let mut crc = Crc::new();
-        crc.update(&parts_list);
-        let list_file = File {
-            path: PathBuf::new(),
-            mode: 0o644,
-            size: parts_list.len() as u64,
-            crc: crc.sum(),
-            generated: Some(parts_list),
-        };
-        rest.files.insert(LIST.to_owned(), list_file);
+        rest.files.insert(LIST.to_owned(), list_file(&Parts { parts }));
         Ok(Some(rest))
+    }
+
+    /// Uploads an asset unless the bucket has it. Returns the path of the asset with its part, as an entry for the list of parts.
+    async fn upload_part_if_missing(
+        &self,
+        bucket: &str,
+        lookup: PartLookup,
+        report: OnProgress<'_>,
+    ) -> Result<(String, ZipObject)> {
+        let PartLookup { path, asset, key, existing } = lookup;
+        if let Some(part) = existing {
+            return Ok((path, part));
+        }
+
+        self.put(bucket, &key, asset.archive(report)?, report).await?;
+        let Some(part) = self.fresh_part(bucket, &key).await else {
+            let message = format!(
+                "an asset was uploaded to the bucket `{bucket}` as `{key}`, but cannot be read back \
+                 with your credentials"
+            );
+            return Err(Error::with_code(Code::AccessDenied, message).hint(
+                "allow `s3:GetObject` on that bucket for your IAM role or \
+                 user, and run the command again",
+            ));
+        };
+        Ok((path, part))
     }
 
     /// Returns a part if the bucket has it, and it is younger than [`MAX_PART_AGE`].

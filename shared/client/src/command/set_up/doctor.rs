@@ -41,12 +41,7 @@ impl Finding {
 
 pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     if config.print {
-        print::command(config, terminal, "aws sts get-caller-identity");
-        print::command(config, terminal, "aws cloudformation describe-stacks --stack-name cdkd");
-        print::invoke(config, terminal, "cdkd-bootstrap", &json!({ "action": "info" }));
-        print::invoke(config, terminal, "cdkd-strong-ref-scan", &json!({ "action": "lost" }));
-        let alarms = "aws cloudwatch describe-alarms --alarm-name-prefix cdkd- --state-value ALARM";
-        print::command(config, terminal, alarms);
+        print_commands(config, terminal);
         return Ok(());
     }
     // This does not call `connect`, which prints the account, because the first finding names it.
@@ -62,23 +57,39 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
         findings.extend(Box::pin(check_installation(&client, installation, terminal)).await);
     }
 
-    let rows =
-        findings.iter().map(|finding| json!({ "healthy": finding.is_healthy, "message": finding.message }));
-    if config.json {
-        terminal.print(&format!("{:#}", rows.collect::<Value>()));
-    } else {
-        for finding in &findings {
-            let (color, word) = if finding.is_healthy { (Color::Green, "ok") } else { (Color::Red, "!!") };
-            let message = finding.message.replace('\n', "\n    ");
-            terminal.print_prose(&format!("{}  {message}", terminal.paint_result(color, word)));
-        }
-    }
+    show_findings(&findings, config, terminal);
+
     let problems = findings.iter().filter(|finding| !finding.is_healthy).count();
     if problems == 0 {
         return Ok(());
     }
     let message = format!("{problems} of {} checks found a problem", findings.len());
     Err(Error::with_code(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
+}
+
+/// Prints the equivalent AWS CLI commands, for `--print`.
+fn print_commands(config: &Config, terminal: &Terminal) {
+    print::command(config, terminal, "aws sts get-caller-identity");
+    print::command(config, terminal, "aws cloudformation describe-stacks --stack-name cdkd");
+    print::invoke(config, terminal, "cdkd-bootstrap", &json!({ "action": "info" }));
+    print::invoke(config, terminal, "cdkd-strong-ref-scan", &json!({ "action": "lost" }));
+    let alarms = "aws cloudwatch describe-alarms --alarm-name-prefix cdkd- --state-value ALARM";
+    print::command(config, terminal, alarms);
+}
+
+fn show_findings(findings: &[Finding], config: &Config, terminal: &Terminal) {
+    if config.json {
+        let rows = findings
+            .iter()
+            .map(|finding| json!({ "healthy": finding.is_healthy, "message": finding.message }));
+        terminal.print(&format!("{:#}", rows.collect::<Value>()));
+        return;
+    }
+    for finding in findings {
+        let (color, word) = if finding.is_healthy { (Color::Green, "ok") } else { (Color::Red, "!!") };
+        let message = finding.message.replace('\n', "\n    ");
+        terminal.print_prose(&format!("{}  {message}", terminal.paint_result(color, word)));
+    }
 }
 
 /// Runs the checks that need an installation, all at the same time.
@@ -104,31 +115,27 @@ async fn check_installation(
     findings.extend(check_rules(&installation.parameters));
 
     // These checks are optional: the caller may lack the permissions, and an earlier installation may not support them.
-    findings.extend(or_default_with_note(expired, "expired stacks", terminal).iter().map(expiry_finding));
-    findings.extend(
-        or_default_with_note(lost, "stacks whose state file was deleted or damaged", terminal)
-            .iter()
-            .map(|lost| Finding::problem(lost.text())),
-    );
-    findings.extend(or_default_with_note(
-        twins,
-        "stacks that exist both in cdkd and in CloudFormation",
-        terminal,
-    ));
+    let expired = or_default_with_note(expired, "expired stacks", terminal);
+    findings.extend(expired.iter().map(expiry_finding));
+
+    let lost = or_default_with_note(lost, "stacks whose state file was deleted or damaged", terminal);
+    findings.extend(lost.iter().map(|report| Finding::problem(report.text())));
+
+    let twins = or_default_with_note(twins, "stacks that exist both in cdkd and in CloudFormation", terminal);
+    findings.extend(twins);
     findings.extend(or_default_with_note(last_scrub, "failed scans for secrets", terminal));
-    findings.extend(
-        or_default_with_note(
-            why_index_queue_is_unread,
-            "problems of the queue `cdkd-index-events`",
-            terminal,
-        )
-        .map(|why| {
-            Finding::problem(format!(
-                "nothing reads cdkd's queue `cdkd-index-events`, so its index of exports and imports may be \
-             out of date: {why}"
-            ))
-        }),
+
+    let queue_problem = or_default_with_note(
+        why_index_queue_is_unread,
+        "problems of the queue `cdkd-index-events`",
+        terminal,
     );
+    if let Some(why) = queue_problem {
+        findings.push(Finding::problem(format!(
+            "nothing reads cdkd's queue `cdkd-index-events`, so its index of exports and imports may be \
+             out of date: {why}"
+        )));
+    }
     findings
 }
 
@@ -143,8 +150,11 @@ async fn check_alarms(client: &Client) -> Result<Vec<Finding>> {
         return Ok(vec![Finding::healthy("no alarm is in ALARM state")]);
     }
 
-    let describe = |(name, description)| format!("the alarm `{name}` is in ALARM state: {description}");
-    Ok(alarms.into_iter().map(describe).map(Finding::problem).collect())
+    let mut findings = Vec::new();
+    for (name, description) in alarms {
+        findings.push(Finding::problem(format!("the alarm `{name}` is in ALARM state: {description}")));
+    }
+    Ok(findings)
 }
 
 async fn check_twins(client: &Client) -> Result<Vec<Finding>> {
@@ -158,26 +168,25 @@ async fn check_twins(client: &Client) -> Result<Vec<Finding>> {
 async fn check_last_scrub(client: &Client) -> Result<Option<Finding>> {
     const RECENT_SCRUBS_TO_READ: i32 = 20;
 
-    for execution in client
-        .executions(Machine::Scrub, RECENT_SCRUBS_TO_READ)
-        .await?
-        .iter()
-        .filter(|found| !found.is_at_work())
-    {
+    let executions = client.executions(Machine::Scrub, RECENT_SCRUBS_TO_READ).await?;
+    for execution in executions.iter().filter(|execution| !execution.is_at_work()) {
         let outcome = client.describe(&execution.arn).await?;
-        // Skip a scrub that was stopped, or that covered only some stacks.
-        if outcome.status == "ABORTED" || show::items(&outcome.input["stacks"]).next().is_some() {
+        let was_stopped = outcome.status == "ABORTED";
+        let covered_only_some_stacks = show::items(&outcome.input["stacks"]).next().is_some();
+        if was_stopped || covered_only_some_stacks {
             continue;
         }
 
-        let error = outcome.error.filter(|error| !error.is(Code::PlaintextSecretsFound));
-        return Ok(error.map(|error| {
-            let when = date(Timestamp::from_secs(execution.started));
-            Finding::problem(format!(
-                "the secret scan (scrub) of {when} failed; fix the cause, and run {}: {error}",
-                NextCommand::scrub()
-            ))
-        }));
+        let Some(error) = outcome.error else { return Ok(None) };
+        // A scrub that found secrets has done its work.
+        if error.is(Code::PlaintextSecretsFound) {
+            return Ok(None);
+        }
+        let when = date(Timestamp::from_secs(execution.started));
+        return Ok(Some(Finding::problem(format!(
+            "the secret scan (scrub) of {when} failed; fix the cause, and run {}: {error}",
+            NextCommand::scrub()
+        ))));
     }
     Ok(None)
 }
@@ -270,9 +279,10 @@ fn check_storage_info(
     }
     for RegionInfo { region, asset_bucket_exists, container_repo_exists, error, .. } in assets {
         let storage = format!("asset storage of {region}");
+        let is_partly_deleted = asset_bucket_exists == Some(false) || container_repo_exists == Some(false);
         findings.push(match error {
             Some(error) => Finding::problem(format!("{storage}: {}", error.message)),
-            None if [asset_bucket_exists, container_repo_exists].contains(&Some(false)) => {
+            None if is_partly_deleted => {
                 let remedy = format!("{} creates it again", NextCommand::bootstrap(Some(region.as_str())));
                 Finding::problem(format!(
                     "{storage}: its bucket or its image repository was deleted; {remedy}"

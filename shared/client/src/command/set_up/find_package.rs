@@ -37,31 +37,31 @@ impl PackageLocation {
         if beside_program.is_dir() {
             return Self::Built(beside_program);
         }
+        Self::installed_by_cargo(&program).unwrap_or_else(|| Self::Built("target/package".into()))
+    }
+
+    /// Returns the location for a program that `cargo install --git` has installed, or `None` for any other program.
+    fn installed_by_cargo(program: &Path) -> Option<Self> {
         // `cargo install` puts a program into the folder `bin` of its root, so the root is two levels up.
-        let installed_by_cargo = program.ancestors().nth(2).and_then(|cargo_root| {
-            Self::from_cargo_list(
-                cargo_root,
-                &serde_json::from_slice(&fs::read(cargo_root.join(".crates2.json")).ok()?).ok()?,
-            )
-        });
-        installed_by_cargo.unwrap_or_else(|| Self::Built("target/package".into()))
+        let cargo_root = program.ancestors().nth(2)?;
+        let list_file = fs::read(cargo_root.join(".crates2.json")).ok()?;
+        let list: Value = serde_json::from_slice(&list_file).ok()?;
+        Self::from_cargo_list(cargo_root, &list)
     }
 
     /// Reads cargo's list of installed packages, whose keys are like `cdkd-client 1.0.0 (git+URL?branch=main#REVISION)`.
     fn from_cargo_list(cargo_root: &Path, list: &Value) -> Option<Self> {
         let install_key =
             list["installs"].as_object()?.keys().find(|package| package.starts_with("cdkd-client "))?;
-        let (url, revision) = install_key.split_once(" (git+")?.1.strip_suffix(')')?.rsplit_once('#')?;
+        let (_name_and_version, source) = install_key.split_once(" (git+")?;
+        let (url_with_query, revision) = source.strip_suffix(')')?.rsplit_once('#')?;
+
         let folder = cargo_root.join("cdkd").join(revision);
-        Some(if folder.is_dir() {
-            Self::Built(folder)
-        } else {
-            Self::InRepository {
-                url: url.split('?').next()?.to_owned(),
-                revision: revision.to_owned(),
-                folder,
-            }
-        })
+        if folder.is_dir() {
+            return Some(Self::Built(folder));
+        }
+        let url = url_with_query.split('?').next()?;
+        Some(Self::InRepository { url: url.to_owned(), revision: revision.to_owned(), folder })
     }
 
     /// Opens the package. If it has to be built first, `may_build` is called with a question. Returns `None` if the answer is no.
@@ -74,10 +74,11 @@ impl PackageLocation {
             Self::Built(folder) => return Package::open(&folder).map(Some),
             Self::InRepository { url, revision, folder } => (url, revision, folder),
         };
-        if !may_build(&format!(
+        let question = format!(
             "Download the source code of cdkd (git commit {revision:.12}), and build its Lambda \
              functions? That takes a few minutes."
-        ))? {
+        );
+        if !may_build(&question)? {
             return Ok(None);
         }
         terminal.note(&format!("building the functions in {}", folder.display()));

@@ -13,7 +13,7 @@ use cdkd_core::references::abridged;
 use cdkd_core::revision::lost::STATE_BUCKET_DELETED;
 use cdkd_core::{Code, NextCommand};
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::account::connect;
 use crate::assignment;
@@ -61,6 +61,76 @@ impl Install {
         if !self.trust.is_empty() {
             parameters.insert("TrustedAccounts".to_owned(), self.trust.join(","));
         }
+        let Some(package) = self.open_package(config, terminal)? else { return Ok(()) };
+        package.check_parameters(parameters.keys())?;
+
+        let client = connect(config, terminal).await?;
+        let lookup = client.installation().await;
+        // An interrupted `install` may have left a stack that was never complete (`is_fragment`). This is then still a first installation.
+        let is_first_installation = match &lookup {
+            Ok(Some(installation)) => installation.is_fragment(),
+            Ok(None) => true,
+            Err(_) => false,
+        };
+        // With `--print`, the caller may lack the permission to describe the stack.
+        let existing_installation = if config.print { lookup.unwrap_or_default() } else { lookup? };
+        if let Some(existing_installation) = &existing_installation {
+            keep_custom_asset_storage(&client, existing_installation, &mut parameters, terminal).await;
+            warn_of_stacks_left_behind(&client, existing_installation, &parameters, terminal).await;
+        }
+
+        let options = InstallOptions {
+            parameters,
+            role: self.role_arn.clone(),
+            tags: self.tags.iter().cloned().collect(),
+        };
+        if config.print {
+            for line in install_commands(&client, &package, options, is_first_installation) {
+                print::command(config, terminal, &line);
+            }
+            print::invoke(config, terminal, "cdkd-bootstrap", &self.bootstrap_payload());
+            return Ok(());
+        }
+
+        let is_upgrade = existing_installation.is_some();
+        if !self.yes {
+            self.explain_permissions(&options, is_upgrade, terminal);
+            let verb = if is_upgrade { "Upgrade" } else { "Install" };
+            let location = format!("account {}, region {}", client.account, client.region);
+            if !terminal.confirm(&format!("{verb} cdkd {} in {location}?", package.version()))? {
+                return Ok(());
+            }
+        }
+        if is_upgrade && !self.now {
+            refuse_during_runs(&client).await?;
+        }
+
+        // Only a first installation creates asset storage. An upgrade keeps the user's earlier choice.
+        if is_first_installation && !self.no_assets {
+            client.ask_for_asset_storage().await?;
+        }
+        let installed = client.install_with(&package, options, &|line| show_step(terminal, line)).await?;
+        terminal.status("creating the state bucket and asset storage");
+        let bootstrap = client.finish_installation(self.no_assets).await?;
+        terminal.clear();
+
+        if config.json {
+            let changed = existing_installation.as_ref() != Some(&installed);
+            let response =
+                json!({ "outputs": installed.outputs, "bootstrap": bootstrap, "changed": changed });
+            terminal.print(&format!("{response:#}"));
+            return Ok(());
+        }
+        show_success(&client, &package, &bootstrap, terminal);
+        Ok(())
+    }
+
+    /// Opens the package, which has cdkd's Lambda functions and template. Returns `None` if the user declines to build it.
+    fn open_package(&self, config: &Config, terminal: &Terminal) -> Result<Option<Package>> {
+        let location = match &self.package {
+            Some(folder) => PackageLocation::Built(folder.clone()),
+            None => PackageLocation::find(),
+        };
         let may_build = |question: &str| {
             if config.print {
                 Err(not_built("`--print` does not build them"))
@@ -70,84 +140,46 @@ impl Install {
                 terminal.confirm(question)
             }
         };
-        let package_location =
-            self.package.clone().map_or_else(PackageLocation::find, PackageLocation::Built);
-        let Some(package) = package_location.open(terminal, may_build)? else { return Ok(()) };
-        package.check_parameters(parameters.keys())?;
-        let client = connect(config, terminal).await?;
-        let lookup = client.installation().await;
-        // An interrupted `install` may have left a stack that was never complete (`is_fragment`). This is then still a first installation.
-        let is_first_installation = lookup
-            .as_ref()
-            .is_ok_and(|installation| installation.as_ref().is_none_or(Installation::is_fragment));
-        // With `--print`, the caller may lack the permission to describe the stack.
-        let existing_installation = if config.print { lookup.unwrap_or_default() } else { lookup? };
-        if let Some(existing_installation) = &existing_installation {
-            keep_custom_asset_storage(&client, existing_installation, &mut parameters, terminal).await;
-            warn_of_stacks_left_behind(&client, existing_installation, &parameters, terminal).await;
-        }
-        let options =
-            InstallOptions { parameters, role: self.role_arn, tags: self.tags.into_iter().collect() };
-        if config.print {
-            for line in install_commands(&client, &package, options, is_first_installation) {
-                print::command(config, terminal, &line);
-            }
-            let bootstrap = if self.no_assets {
-                json!({ "assets": false, "useCdkBootstrapAssets": true })
-            } else {
-                json!({ "assets": true })
-            };
-            print::invoke(config, terminal, "cdkd-bootstrap", &bootstrap);
-            return Ok(());
-        }
-        let verb = if existing_installation.is_some() { "Upgrade" } else { "Install" };
-        if !self.yes {
-            if existing_installation.is_none() && !options.parameters.contains_key("ExecPolicies") {
-                terminal.note(
-                    "cdkd creates resources with a role of its own, `cdkd-exec`, which gets \
-                     AdministratorAccess. To give it narrower policies instead, install with \
-                     `--parameter ExecPolicies=ARN,…`.",
-                );
-            }
-            if !self.trust.is_empty() {
-                let accounts = self.trust.join(", ");
-                terminal.note(&format!(
-                    "Anyone who is allowed to assume roles in {accounts} can then deploy to this account with all of cdkd's permissions."
-                ));
-            }
-            let location = format!("account {}, region {}", client.account, client.region);
-            if !terminal.confirm(&format!("{verb} cdkd {} in {location}?", package.version()))? {
-                return Ok(());
-            }
-        }
-        if existing_installation.is_some() && !self.now {
-            refuse_during_runs(&client).await?;
-        }
-        // Only a first installation creates asset storage. An upgrade keeps the user's earlier choice.
-        if is_first_installation && !self.no_assets {
-            client.ask_for_asset_storage().await?;
-        }
-        let installed = client.install_with(&package, options, &|line| show_step(terminal, line)).await?;
-        terminal.status("creating the state bucket and asset storage");
-        let bootstrap = client.finish_installation(self.no_assets).await?;
-        terminal.clear();
-        if config.json {
-            let changed = existing_installation.as_ref() != Some(&installed);
-            let response =
-                json!({ "outputs": installed.outputs, "bootstrap": bootstrap, "changed": changed });
-            terminal.print(&format!("{response:#}"));
-            return Ok(());
-        }
-        let done = terminal.paint_result(Color::Green, "installed");
-        terminal.print(&format!("cdkd {} is {done} in {}.", package.version(), client.region));
-        if let Some(bucket) = bootstrap["assets"]["assetBucket"].as_str() {
-            terminal.print(&format!("File assets are published to the bucket `{bucket}`."));
-        }
-        let next_step =
-            format!("Deploy an app with {}, in the folder with its `cdk.json`.", NextCommand::deploy());
-        terminal.print(&terminal.with_account_flags(&next_step));
-        Ok(())
+        location.open(terminal, may_build)
     }
+
+    /// Returns the request to `cdkd-bootstrap` that `--print` shows.
+    fn bootstrap_payload(&self) -> Value {
+        if self.no_assets {
+            json!({ "assets": false, "useCdkBootstrapAssets": true })
+        } else {
+            json!({ "assets": true })
+        }
+    }
+
+    /// Tells the user which broad IAM permissions the installation grants, before the confirmation prompt.
+    fn explain_permissions(&self, options: &InstallOptions, is_upgrade: bool, terminal: &Terminal) {
+        if !is_upgrade && !options.parameters.contains_key("ExecPolicies") {
+            terminal.note(
+                "cdkd creates resources with a role of its own, `cdkd-exec`, which gets \
+                 AdministratorAccess. To give it narrower policies instead, install with \
+                 `--parameter ExecPolicies=ARN,…`.",
+            );
+        }
+        if !self.trust.is_empty() {
+            let accounts = self.trust.join(", ");
+            terminal.note(&format!(
+                "Anyone who is allowed to assume roles in {accounts} can then deploy to this account with all of cdkd's permissions."
+            ));
+        }
+    }
+}
+
+/// Says that cdkd is installed, and what to do next. `bootstrap` is the response of `cdkd-bootstrap`.
+fn show_success(client: &Client, package: &Package, bootstrap: &Value, terminal: &Terminal) {
+    let done = terminal.paint_result(Color::Green, "installed");
+    terminal.print(&format!("cdkd {} is {done} in {}.", package.version(), client.region));
+    if let Some(bucket) = bootstrap["assets"]["assetBucket"].as_str() {
+        terminal.print(&format!("File assets are published to the bucket `{bucket}`."));
+    }
+    let next_step =
+        format!("Deploy an app with {}, in the folder with its `cdk.json`.", NextCommand::deploy());
+    terminal.print(&terminal.with_account_flags(&next_step));
 }
 
 /// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Versions of cdkd without this parameter
@@ -200,8 +232,10 @@ async fn warn_of_stacks_left_behind(
     let value_after_upgrade = |name: &str| {
         parameters.get(name).or(existing_installation.parameters.get(name)).cloned().unwrap_or_default()
     };
-    let bucket = Some(value_after_upgrade("StateBucket")).filter(|name| !name.is_empty());
-    let bucket = bucket.unwrap_or_else(|| format!("cdkd-state-{}", client.account));
+    let mut bucket = value_after_upgrade("StateBucket");
+    if bucket.is_empty() {
+        bucket = format!("cdkd-state-{}", client.account);
+    }
     let prefix = value_after_upgrade("StatePrefix");
 
     // A failure is ignored, because the current bucket may be gone, which is a reason to choose another.
@@ -237,6 +271,7 @@ fn install_commands(
     if is_first_installation {
         parameters.extend(Client::parameters_of_new(package, &parameters));
     }
+
     let as_assignments = |pairs: &BTreeMap<String, String>| {
         let words = pairs.iter().map(|(name, value)| print::quoted(&format!("{name}={value}")));
         words.collect::<Vec<_>>().join(" ")
@@ -291,21 +326,14 @@ pub struct Uninstall {
 impl Uninstall {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
-        let destroy = json!({ "action": "destroy", "includeStateBucket": true });
         if config.print {
-            if self.everything {
-                print::invoke(config, terminal, "cdkd-bootstrap", &destroy);
-            }
-            for purpose in ["runs", "uploads"] {
-                let bucket = format!("cdkd-{purpose}-{}-{}", client.account, client.region);
-                print::command(config, terminal, &format!("aws s3 rm --recursive s3://{bucket}"));
-            }
-            print::command(config, terminal, "aws cloudformation delete-stack --stack-name cdkd");
+            self.print_commands(&client, config, terminal);
             return Ok(());
         }
         if !self.now {
             refuse_during_runs(&client).await?;
         }
+
         // The state records are read only if they are needed, because a stack `cdkd` whose creation failed names no state bucket.
         let on_record = if self.everything || !self.yes { stacks_on_record(&client).await? } else { None };
         let has_state_bucket = on_record.is_some();
@@ -320,19 +348,8 @@ impl Uninstall {
             let to_delete = storage_to_delete(&client, has_state_bucket).await?;
             terminal.announce(&format!("This permanently deletes:\n  - {}", to_delete.join("\n  - ")));
         }
-        if !self.yes {
-            if !stacks.is_empty() && !self.everything {
-                let names: Vec<String> = stacks.iter().map(|stack| stack.key.to_string()).collect();
-                terminal.note(&format!(
-                    "These stacks keep running, and their state is kept, so that cdkd manages them again if you reinstall it: {}",
-                    names.join(", ")
-                ));
-            }
-            let location = format!("account {}, region {}", client.account, client.region);
-            let storage = if self.everything { ", and delete all this" } else { "" };
-            if !terminal.confirm(&format!("Remove cdkd from {location}{storage}?"))? {
-                return Ok(());
-            }
+        if !self.yes && !self.confirm(&client, &stacks, terminal)? {
+            return Ok(());
         }
 
         // The parameters disappear with the stack, so they are printed before a delete that may be interrupted.
@@ -352,6 +369,33 @@ impl Uninstall {
         terminal.clear();
         terminal.print("cdkd is removed.");
         Ok(())
+    }
+
+    /// Prints the equivalent AWS CLI commands, for `--print`.
+    fn print_commands(&self, client: &Client, config: &Config, terminal: &Terminal) {
+        if self.everything {
+            let destroy = json!({ "action": "destroy", "includeStateBucket": true });
+            print::invoke(config, terminal, "cdkd-bootstrap", &destroy);
+        }
+        for purpose in ["runs", "uploads"] {
+            let bucket = format!("cdkd-{purpose}-{}-{}", client.account, client.region);
+            print::command(config, terminal, &format!("aws s3 rm --recursive s3://{bucket}"));
+        }
+        print::command(config, terminal, "aws cloudformation delete-stack --stack-name cdkd");
+    }
+
+    /// Says what happens to the deployed stacks, and asks whether to remove cdkd.
+    fn confirm(&self, client: &Client, stacks: &[DeployedStack], terminal: &Terminal) -> Result<bool> {
+        if !stacks.is_empty() && !self.everything {
+            let names: Vec<String> = stacks.iter().map(|stack| stack.key.to_string()).collect();
+            terminal.note(&format!(
+                "These stacks keep running, and their state is kept, so that cdkd manages them again if you reinstall it: {}",
+                names.join(", ")
+            ));
+        }
+        let location = format!("account {}, region {}", client.account, client.region);
+        let storage = if self.everything { ", and delete all this" } else { "" };
+        terminal.confirm(&format!("Remove cdkd from {location}{storage}?"))
     }
 }
 
@@ -418,9 +462,8 @@ async fn destroy_storage(client: &Client, terminal: &Terminal) -> Result<()> {
         regions.push(client.region.as_str());
     }
     for (position, region) in regions.iter().enumerate() {
-        let payload = json!({
-            "action": "destroy", "region": region, "includeStateBucket": position + 1 == regions.len(),
-        });
+        let is_last_region = position + 1 == regions.len();
+        let payload = json!({ "action": "destroy", "region": region, "includeStateBucket": is_last_region });
         terminal.status(&format!("deleting the storage of {region}"));
         // An invocation that runs out of time is continued by the next one.
         while client.invoke("cdkd-bootstrap", &payload).await?["done"] == false {}

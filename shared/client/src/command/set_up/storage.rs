@@ -43,14 +43,6 @@ pub struct Bootstrap {
 
 impl Bootstrap {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
-        let mut payload = json!({
-            "action": self.destroy.then_some("destroy"), "region": self.region.as_ref().or(config.region.as_ref()), "assetBucket": self.asset_bucket,
-            "containerRepo": self.container_repo, "force": self.force.then_some(true),
-            "assets": self.no_assets.then_some(false), "useCdkBootstrapAssets": self.no_assets.then_some(true),
-        });
-        if let Some(fields) = payload.as_object_mut() {
-            fields.retain(|_, value| !value.is_null());
-        }
         let needs_confirmation = self.destroy && !self.yes && !config.print;
         if needs_confirmation
             && !terminal.confirm(
@@ -59,7 +51,24 @@ impl Bootstrap {
         {
             return Ok(());
         }
-        invoke(&payload, config, terminal).await.map(drop)
+        invoke(&self.payload(config), config, terminal).await.map(drop)
+    }
+
+    /// Returns the request to the function. It has no field for an option that the user has left out.
+    fn payload(&self, config: &Config) -> Value {
+        let mut payload = json!({
+            "action": self.destroy.then_some("destroy"),
+            "region": self.region.as_ref().or(config.region.as_ref()),
+            "assetBucket": self.asset_bucket,
+            "containerRepo": self.container_repo,
+            "force": self.force.then_some(true),
+            "assets": self.no_assets.then_some(false),
+            "useCdkBootstrapAssets": self.no_assets.then_some(true),
+        });
+        if let Some(fields) = payload.as_object_mut() {
+            fields.retain(|_, value| !value.is_null());
+        }
+        payload
     }
 }
 
@@ -85,22 +94,23 @@ pub async fn info(config: &Config, terminal: &Terminal) -> Result<()> {
         info.versions.iter().map(|(version, count)| vec![format!("of version {version}"), count.to_string()]),
     );
     rows.extend(info.unreadable.into_iter().map(|record| vec!["unreadable".to_owned(), record]));
-    let name_with_missing_mark = |name: Option<String>, exists| {
-        name.unwrap_or_default() + if exists == Some(false) { " (missing)" } else { "" }
-    };
+
     for storage in info.assets {
         let bucket = name_with_missing_mark(storage.asset_bucket, storage.asset_bucket_exists);
-        let names = format!(
-            "{bucket}, {}",
-            name_with_missing_mark(storage.container_repo, storage.container_repo_exists)
-        );
-        rows.push(vec![
-            format!("assets in {}", storage.region),
-            storage.error.map_or(names, |error| error.message),
-        ]);
+        let repository = name_with_missing_mark(storage.container_repo, storage.container_repo_exists);
+        let description = match storage.error {
+            Some(error) => error.message,
+            None => format!("{bucket}, {repository}"),
+        };
+        rows.push(vec![format!("assets in {}", storage.region), description]);
     }
     terminal.print(&table(&rows));
     Ok(())
+}
+
+fn name_with_missing_mark(name: Option<String>, exists: Option<bool>) -> String {
+    let mark = if exists == Some(false) { " (missing)" } else { "" };
+    name.unwrap_or_default() + mark
 }
 
 /// Invokes the function until it is done, and prints its message. Returns the response, or `None` with `--print` or `--json`, after which
@@ -117,10 +127,11 @@ async fn invoke(payload: &Value, config: &Config, terminal: &Terminal) -> Result
             break response;
         }
     };
-    terminal.print(&if config.json {
-        format!("{response:#}")
-    } else {
-        terminal.fit_result(response["message"].as_str().unwrap_or_default())
-    });
-    Ok(if config.json { None } else { Some(response) })
+
+    if config.json {
+        terminal.print(&format!("{response:#}"));
+        return Ok(None);
+    }
+    terminal.print(&terminal.fit_result(response["message"].as_str().unwrap_or_default()));
+    Ok(Some(response))
 }

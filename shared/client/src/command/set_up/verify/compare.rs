@@ -16,11 +16,18 @@ use serde_json::{Value, json};
 /// The models of resources by logical id and type. Generated names differ between deploys, so they are replaced by logical ids.
 pub type Models = BTreeMap<(String, String), Value>;
 
+/// A generated name, and the text that stands for it in a model, such as `<Jobs>`.
+struct Replacement {
+    name: String,
+    placeholder: String,
+}
+
 /// Reads the resources of a stack through Cloud Control, however they were created.
 pub async fn models(client: &Client, stack: &str) -> Result<Models> {
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
-    let replacements: Vec<(String, String)> =
+    let replacements: Vec<Replacement> =
         record.resource_states().flat_map(|(id, state)| name_replacements(id, state)).collect();
+
     let mut models = Models::new();
     for (logical_id, state) in record.resource_states() {
         // Only types with direct service calls are compared. All others are created through Cloud Control in both deploys.
@@ -69,20 +76,22 @@ pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<
 }
 
 /// Returns the names in the physical id and the attributes of a resource, each with the text that replaces it.
-fn name_replacements(logical_id: &str, state: &ResourceState) -> Vec<(String, String)> {
+fn name_replacements(logical_id: &str, state: &ResourceState) -> Vec<Replacement> {
     let attributes = state.attributes();
     let texts = attributes.values().filter_map(Value::as_str).chain([state.id().as_str()]);
     // The last segment of an ARN or id is the name. Short ones could also occur by chance.
     let last_segments = texts.filter_map(|text| text.rsplit(['/', ':']).next()).filter(|name| name.len() > 8);
-    last_segments.map(|name| (name.to_owned(), format!("<{logical_id}>"))).collect()
+    last_segments
+        .map(|name| Replacement { name: name.to_owned(), placeholder: format!("<{logical_id}>") })
+        .collect()
 }
 
 /// Normalizes a model for the comparison: replaces generated names, removes cdkd's own tags, and sorts lists.
-fn normalize(value: &mut Value, replacements: &[(String, String)]) {
+fn normalize(value: &mut Value, replacements: &[Replacement]) {
     match value {
         Value::String(text) => {
-            for (name, replacement) in replacements {
-                *text = text.replace(name, replacement);
+            for Replacement { name, placeholder } in replacements {
+                *text = text.replace(name, placeholder);
             }
         }
         Value::Array(items) => {
@@ -110,14 +119,7 @@ pub fn differences(expected_models: &Models, actual_models: &Models) -> Vec<Stri
             lines.push(format!("  `{logical_id}` ({type_name}) is missing"));
             continue;
         };
-        let mut properties: Vec<&String> = [expected, actual]
-            .into_iter()
-            .filter_map(Value::as_object)
-            .flat_map(|fields| fields.keys())
-            .collect();
-        properties.sort();
-        properties.dedup();
-        for property in properties.into_iter().filter(|property| expected[*property] != actual[*property]) {
+        for property in differing_properties(expected, actual) {
             lines.push(format!(
                 "  `{logical_id}` ({type_name}): `{property}` is {} instead of {}",
                 actual[property], expected[property]
@@ -125,6 +127,20 @@ pub fn differences(expected_models: &Models, actual_models: &Models) -> Vec<Stri
         }
     }
     lines
+}
+
+/// Returns the sorted names of the properties that differ between two models, or that only one of them has.
+fn differing_properties<'m>(expected: &'m Value, actual: &'m Value) -> Vec<&'m String> {
+    let mut names: Vec<&String> = Vec::new();
+    for model in [expected, actual] {
+        if let Some(properties) = model.as_object() {
+            names.extend(properties.keys());
+        }
+    }
+    names.sort();
+    names.dedup();
+    names.retain(|name| expected[name.as_str()] != actual[name.as_str()]);
+    names
 }
 
 #[cfg(test)]
@@ -138,7 +154,7 @@ mod tests {
                 "QueueName": name, "VisibilityTimeout": seconds, "Policy": { "Actions": actions },
                 "Tags": [{ "Key": "cdkd:token", "Value": name }, { "Key": "team", "Value": "a" }],
             });
-            normalize(&mut model, &[(name.to_owned(), "<Jobs>".to_owned())]);
+            normalize(&mut model, &[Replacement { name: name.to_owned(), placeholder: "<Jobs>".to_owned() }]);
             Models::from([(("Jobs".to_owned(), "AWS::SQS::Queue".to_owned()), model)])
         };
         let first = model("WebApp-Jobs-1", 30, ["a", "b"]);

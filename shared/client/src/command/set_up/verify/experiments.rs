@@ -88,7 +88,7 @@ impl Experiment {
     }
 
     /// Deploys the first template, with CloudFormation if the experiment adopts it, and then runs the experiment's own steps.
-    pub async fn play(self, bench: &mut Workbench<'_>) -> Result<()> {
+    pub async fn run_steps(self, bench: &mut Workbench<'_>) -> Result<()> {
         let template = self.json_field("template");
         if matches!(self, Self::Literals | Self::Handover) {
             bench.create_in_cloudformation(bench.name(), &template).await?;
@@ -113,7 +113,10 @@ impl Experiment {
 /// consumer, with one wait condition handle.
 async fn adopt_producer(bench: &mut Workbench<'_>, consumer_resources: &Value) -> Result<()> {
     // The consumer holds its import in an output, as a proxy stack does.
-    let consumer = json!({ "Resources": consumer_resources, "Outputs": { "Imported": { "Value": { "Fn::ImportValue": bench.name() } } } });
+    let consumer = json!({
+        "Resources": consumer_resources,
+        "Outputs": { "Imported": { "Value": { "Fn::ImportValue": bench.name() } } },
+    });
     bench.create_in_cloudformation(format!("{}-Consumer", bench.name()), &consumer).await?;
 
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
@@ -158,16 +161,24 @@ async fn cancel_hanging_deploy(bench: &Workbench<'_>, hanging: &Value) -> Result
     // Wait until the parameter has changed. The update of the table begins at the same time, and is still in progress then.
     let execution = bench.start_deploy(hanging).await?;
     let mut last_response = Instant::now();
-    while bench.live_properties("Setting").await.is_ok_and(|model| model["Value"] == before["Value"])
-        && matches!(client.poll_with_retries(&execution, &mut last_response).await, Ok(None))
-    {
+    loop {
+        let is_unchanged =
+            bench.live_properties("Setting").await.is_ok_and(|model| model["Value"] == before["Value"]);
+        if !is_unchanged {
+            break;
+        }
+        let is_running = matches!(client.poll_with_retries(&execution, &mut last_response).await, Ok(None));
+        if !is_running {
+            break;
+        }
         tokio::time::sleep(PAUSE).await;
     }
 
     // Without the cancel, the wait condition ends the run after its time limit.
     let cancelled = client.cancel(&execution).await;
     let outcome = client.follow(&execution).await?.output();
-    cancelled.and(expect_error(outcome, Code::Cancelled))?;
+    cancelled?;
+    expect_error(outcome, Code::Cancelled)?;
 
     let after = properties_that_deploy_changes(bench).await?;
     expect(
@@ -201,6 +212,7 @@ async fn delete_and_restore_record(bench: &Workbench<'_>, template: &Value) -> R
     let deleted = s3.delete_object().bucket(bucket).key(key).send().await;
     deleted.map_err(|error| Error::with_code(Code::AccessDenied, Failure::from_sdk(&error).message))?;
 
+    // The record is restored before the outcome is checked, because the clean-up needs it.
     let deploy_without_record = bench.deploy(template).await;
     let request = json!({ "action": "restore", "stack": bench.name(), "region": bench.key.region });
     bench.client.invoke("cdkd-save-state", &request).await?;

@@ -82,16 +82,18 @@ async fn remaining_stacks(client: &Client, prefix: &str) -> Result<Vec<String>> 
         !matches!(stack.stack_status(), Some(StackStatus::DeleteComplete | StackStatus::DeleteInProgress))
     });
 
-    let is_from_scenario =
-        |name: &String| name.trim_start_matches("cdkd-resource-").starts_with(&format!("{prefix}-"));
-    Ok(listed_stacks
-        .into_iter()
-        .filter_map(|stack| stack.stack_name)
-        .filter(is_from_scenario)
-        .map(|name| format!("the stack {name}"))
-        .collect())
+    let scenario_prefix = format!("{prefix}-");
+    let mut remaining = Vec::new();
+    for name in listed_stacks.into_iter().filter_map(|stack| stack.stack_name) {
+        let app_stack_name = name.trim_start_matches("cdkd-resource-");
+        if app_stack_name.starts_with(&scenario_prefix) {
+            remaining.push(format!("the stack {name}"));
+        }
+    }
+    Ok(remaining)
 }
 
+/// Returns the manual snapshots of an RDS instance, which include its final snapshot.
 async fn remaining_snapshots(client: &Client, database: &str) -> Result<Vec<String>> {
     let form = format!(
         "Action=DescribeDBSnapshots&Version=2014-10-31&SnapshotType=manual&DBInstanceIdentifier={database}"

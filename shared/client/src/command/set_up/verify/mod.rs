@@ -42,7 +42,7 @@ use crate::app::settings::write;
 use crate::config::Config;
 use crate::screen::terminal::Terminal;
 
-/// An estimate for the four runs of a scenario.
+/// The estimated time for the three deploys and the destroy of a scenario.
 const MINUTES_PER_SCENARIO: usize = 3;
 
 const OFFER_OF_SLOW: &str = "`--only slow` tests containers, a load balancer, CloudFront and a database, and \
@@ -84,6 +84,7 @@ impl Verify {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<ExitCode> {
         let scenarios = self.scenarios(config)?;
         let client = connect(config, terminal).await?;
+
         // Everything that could prevent the start is checked before the announcement.
         let Some(installation) = client.installation().await? else {
             let message =
@@ -99,6 +100,7 @@ impl Verify {
         if !self.yes && !terminal.confirm("Go on?")? {
             return Ok(ExitCode::FAILURE);
         }
+
         let mut report = Report::new(&client, &installation);
         write(&self.report, &report.markdown())?;
         let interrupted = &catch_signals();
@@ -113,21 +115,19 @@ impl Verify {
             let _written = write(&self.report, &report.markdown());
         };
         for scenario in scenarios.into_iter().take_while(|_| !interrupted.load(Ordering::Relaxed)) {
-            let client = &client;
-            let samples = &samples;
-            let prefix = &self.stack_prefix;
             let run = ScenarioRun {
-                client,
+                client: &client,
                 scenario,
-                samples,
-                prefix,
+                samples: &samples,
+                prefix: &self.stack_prefix,
                 interrupted,
                 inventory: &inventory,
                 timings: Timings::default(),
             };
             // The clean-up runs even if the scenario has failed.
-            let errors = [Box::pin(run.run_steps()).await.err(), run.clean_up().await.err()];
-            add_row(Row::new(scenario.name, run.timings, errors));
+            let steps_error = Box::pin(run.run_steps()).await.err();
+            let clean_up_error = run.clean_up().await.err();
+            add_row(Row::new(scenario.name, run.timings, [steps_error, clean_up_error]));
         }
 
         for experiment in self.experiments().take_while(|_| !interrupted.load(Ordering::Relaxed)) {
@@ -136,14 +136,15 @@ impl Verify {
                 client: &client,
                 key,
                 inventory: &inventory,
-                created: Vec::new(),
+                cloudformation_stacks: Vec::new(),
                 timings: Timings::default(),
             };
 
             let began = Instant::now();
-            let errors = [Box::pin(experiment.play(&mut bench)).await.err(), bench.clean_up().await.err()];
+            let steps_error = Box::pin(experiment.run_steps(&mut bench)).await.err();
+            let clean_up_error = bench.clean_up().await.err();
             bench.timings.note("total", began);
-            add_row(Row::new(experiment.name(), bench.timings, errors));
+            add_row(Row::new(experiment.name(), bench.timings, [steps_error, clean_up_error]));
         }
 
         let leftover_search = inventory.search(&client, &self.stack_prefix).await;
@@ -159,10 +160,12 @@ impl Verify {
         Experiment::ALL.into_iter().filter(|experiment| self.is_wanted(experiment.name()))
     }
 
+    /// Whether `--only` selects a scenario or an experiment. Without that flag, all but the slow scenario run.
     fn is_wanted(&self, name: &str) -> bool {
         if self.only.is_empty() { name != SLOW } else { self.only.iter().any(|only| only == name) }
     }
 
+    /// Checks the arguments, and returns the scenarios that they select.
     fn scenarios(&self, config: &Config) -> Result<Vec<&'static Scenario>> {
         if config.print {
             return Err(Error::with_code(
@@ -209,19 +212,16 @@ impl Verify {
         let account = &client.account;
         let region = &client.region;
         let prefix = &self.stack_prefix;
-        let mut apps = scenarios
-            .iter()
-            .map(|scenario| Ok((scenario.name, scenario.resource_count(samples)?, scenario.about)))
-            .collect::<Result<Vec<_>>>()?;
-        apps.extend(
-            self.experiments()
-                .map(|experiment| (experiment.name(), experiment.resource_count(), experiment.about())),
-        );
-        let minutes = MINUTES_PER_SCENARIO * apps.len();
-        let lines: Vec<String> = apps
-            .iter()
-            .map(|(name, count, about)| format!("  {name:12} {count:3} resources: {about}"))
-            .collect();
+
+        let mut lines = Vec::new();
+        for scenario in scenarios {
+            lines.push(announcement_line(scenario.name, scenario.resource_count(samples)?, scenario.about));
+        }
+        for experiment in self.experiments() {
+            lines.push(announcement_line(experiment.name(), experiment.resource_count(), experiment.about()));
+        }
+
+        let minutes = MINUTES_PER_SCENARIO * lines.len();
         let note_on_slow_scenario = if self.is_wanted(SLOW) { COST_OF_SLOW } else { OFFER_OF_SLOW };
         Ok(format!(
             "This deploys sample apps to account {account}, region {region}, and destroys them \
@@ -234,6 +234,10 @@ impl Verify {
             NextCommand::gc()
         ))
     }
+}
+
+fn announcement_line(name: &str, resource_count: usize, about: &str) -> String {
+    format!("  {name:12} {resource_count:3} resources: {about}")
 }
 
 /// Returns a flag that says whether the command was asked to end.

@@ -16,23 +16,35 @@ const USUAL_SECONDS: f32 = 3.0;
 /// Returns the seconds needed to take a stack from the state `before` to the state `after`: the longest dependency chain of creates and
 /// updates, plus that of the deletes. `None` is a stack that does not exist.
 pub fn critical_path(before: Option<&Record>, after: Option<&Record>) -> f32 {
-    let find = |record: Option<&Record>, address: &ResourceAddress| record?.resource(address.as_str());
-
-    let change = |address: &ResourceAddress, state: &ResourceState| match find(before, address) {
-        Some(old) if old.id() == state.id() && old.properties() == state.properties() => 0.0,
-        Some(old) if old.id() == state.id() => seconds(state, "update"),
-        _ => seconds(state, "create"),
-    };
-    let delete = |address: &ResourceAddress, state: &ResourceState| match find(after, address) {
-        Some(new) if new.id() == state.id() => 0.0,
-        _ if state.deletion_policy() == Some(DeletionPolicy::Retain) => 0.0,
-        _ => seconds(state, "delete"),
-    };
-
-    after.map_or(0.0, |record| longest_chain(record, change))
-        + before.map_or(0.0, |record| longest_chain(record, delete))
+    let mut total = 0.0;
+    if let Some(record) = after {
+        total += longest_chain(record, |address, state| seconds_to_apply(before, address, state));
+    }
+    if let Some(record) = before {
+        total += longest_chain(record, |address, state| seconds_to_delete(after, address, state));
+    }
+    total
 }
 
+/// Returns the seconds needed to create or update a resource. Another physical id means that the resource was replaced.
+fn seconds_to_apply(before: Option<&Record>, address: &ResourceAddress, new: &ResourceState) -> f32 {
+    match before.and_then(|record| record.resource(address.as_str())) {
+        Some(old) if old.id() == new.id() && old.properties() == new.properties() => 0.0,
+        Some(old) if old.id() == new.id() => seconds(new, "update"),
+        _ => seconds(new, "create"),
+    }
+}
+
+/// Returns the seconds needed to delete a resource, or zero if it stays in the stack or is retained.
+fn seconds_to_delete(after: Option<&Record>, address: &ResourceAddress, old: &ResourceState) -> f32 {
+    match after.and_then(|record| record.resource(address.as_str())) {
+        Some(new) if new.id() == old.id() => 0.0,
+        _ if old.deletion_policy() == Some(DeletionPolicy::Retain) => 0.0,
+        _ => seconds(old, "delete"),
+    }
+}
+
+/// Looks up the duration of an operation in [`DURATIONS`].
 fn seconds(state: &ResourceState, operation: &str) -> f32 {
     let start = format!("{}\t{operation}\t", state.type_name());
     let row = DURATIONS.lines().find_map(|line| line.strip_prefix(&start));
@@ -47,10 +59,12 @@ fn longest_chain(record: &Record, seconds_of: impl Fn(&ResourceAddress, &Resourc
         .map(|(address, state)| (address, state, seconds_of(address, state)))
         .collect();
 
+    // This map says after how many seconds each resource is done.
     let mut ends = BTreeMap::new();
     for _ in &resources {
         for (address, state, seconds) in &resources {
-            let start = state.depends_on().filter_map(|need| ends.get(need).copied()).fold(0.0, f32::max);
+            let start =
+                state.depends_on().filter_map(|dependency| ends.get(dependency).copied()).fold(0.0, f32::max);
             ends.insert(*address, start + seconds);
         }
     }

@@ -16,16 +16,7 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
     let key = bench.key.clone();
     let record = client.record(&key).await?;
 
-    let repository = bench.live_properties("Images").await?["RepositoryName"].take();
-    let policy = json!({ "Version": "2012-10-17", "Statement": [{
-        "Sid": "LambdaECRImageRetrievalPolicy", "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" },
-        "Action": ["ecr:BatchGetImage", "ecr:GetDownloadUrlForLayer"],
-        "Condition": { "StringEquals": { "aws:SourceAccount": client.account } },
-    }] });
-    let input = json!({ "repositoryName": repository, "policyText": policy.to_string() });
-    let action = "AmazonEC2ContainerRegistry_V20150921.SetRepositoryPolicy";
-    let set = cdkd_http::json(client.config(), &key.region, "ecr", action, &input).await;
-    set.map_err(|failure| Error::with_code(Code::Unexpected, failure.message))?;
+    set_lambda_pull_policy(bench).await?;
 
     let before = models(bench, &record).await?;
     let has_policy = before.values().any(|model| model.get("RepositoryPolicyText").is_some());
@@ -37,14 +28,16 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
     // These are the steps of `cdkdctl release`: the import, a destroy that retains all resources, and the final update.
     let plans = client.plan_release(&key).await?;
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
-    bench.created.push(bench.name());
+    bench.cloudformation_stacks.push(bench.name());
     let imported = models(bench, &record).await;
 
     // Only a finished release can be cleaned up, so the comparisons come last.
     bench.run(Machine::Destroy, json!({ "retainAll": true })).await?;
     client.finish_release(&key, &[]).await?;
 
-    for (step, after) in [("import", imported?), ("release", models(bench, &record).await?)] {
+    let imported = imported?;
+    let released = models(bench, &record).await?;
+    for (step, after) in [("import", imported), ("release", released)] {
         let differences = compare::differences(&before, &after);
         expect(
             differences.is_empty(),
@@ -57,7 +50,24 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Reads the resources of a record, without the tags that say who manages them.
+/// Gives the repository the policy that Lambda would add, outside of any deploy.
+async fn set_lambda_pull_policy(bench: &Workbench<'_>) -> Result<()> {
+    let client = bench.client;
+    let repository = bench.live_properties("Images").await?["RepositoryName"].take();
+    let policy = json!({ "Version": "2012-10-17", "Statement": [{
+        "Sid": "LambdaECRImageRetrievalPolicy", "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" },
+        "Action": ["ecr:BatchGetImage", "ecr:GetDownloadUrlForLayer"],
+        "Condition": { "StringEquals": { "aws:SourceAccount": client.account } },
+    }] });
+    let input = json!({ "repositoryName": repository, "policyText": policy.to_string() });
+    let action = "AmazonEC2ContainerRegistry_V20150921.SetRepositoryPolicy";
+    let response = cdkd_http::json(client.config(), &bench.key.region, "ecr", action, &input).await;
+    response.map_err(|failure| Error::with_code(Code::Unexpected, failure.message))?;
+    Ok(())
+}
+
+/// Reads the live properties of the resources of a record. It leaves out the tags that say who manages them, which have a colon in their
+/// key, such as `aws:cloudformation:stack-name`.
 async fn models(bench: &Workbench<'_>, record: &Record) -> Result<Models> {
     let mut models = Models::new();
     for (logical_id, state) in record.resource_states() {

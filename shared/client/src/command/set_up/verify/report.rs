@@ -25,6 +25,7 @@ pub struct Row {
 }
 
 impl Row {
+    /// `errors` has the error of the scenario's steps, and that of its clean-up.
     pub fn new(scenario: &'static str, timings: Timings, errors: [Option<Error>; 2]) -> Self {
         Self {
             scenario,
@@ -67,11 +68,14 @@ impl Report {
     }
 
     fn verdict(&self) -> &'static str {
-        match self.rows.as_slice() {
-            _ if self.was_interrupted => "The command was interrupted.",
-            [] => "No scenario has finished yet.",
-            _ if self.has_passed() => "All scenarios have passed.",
-            _ => "Not all scenarios have passed.",
+        if self.was_interrupted {
+            "The command was interrupted."
+        } else if self.rows.is_empty() {
+            "No scenario has finished yet."
+        } else if self.has_passed() {
+            "All scenarios have passed."
+        } else {
+            "Not all scenarios have passed."
         }
     }
 
@@ -88,14 +92,16 @@ impl Report {
     }
 
     pub fn markdown(&self) -> String {
-        let facts = self.facts.iter().map(|(name, value)| format!("{name}: {value}"));
-        let lines: Vec<String> =
-            facts.chain([String::new()]).chain(self.rows.iter().map(Row::in_words)).collect();
+        let mut lines: Vec<String> =
+            self.facts.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+        lines.push(String::new());
+        lines.extend(self.rows.iter().map(Row::in_words));
+
         // In Markdown, indented lines are a code block, so nothing in an error is interpreted as markup.
-        let lines =
-            lines.join("\n").replace('\n', "\n    ").replace(&format!("/{}", self.caller), "/<caller>");
+        let indented = lines.join("\n").replace('\n', "\n    ");
+        let details = indented.replace(&format!("/{}", self.caller), "/<caller>");
         without_account_ids(&format!(
-            "# cdkdctl verify\n\n{}\n\n    {lines}\n\n{ABOUT_MODEL}\n",
+            "# cdkdctl verify\n\n{}\n\n    {details}\n\n{ABOUT_MODEL}\n",
             self.verdict()
         ))
     }

@@ -16,6 +16,7 @@ const APIS: [(&str, &str); 2] = [("RestApiId", "/prod"), ("HttpApiId", "")];
 /// How long API Gateway may take until a stage serves its new deployment everywhere.
 const PROPAGATION: Duration = Duration::from_mins(2);
 
+/// Calls a route on both APIs of a stack, and fails unless both serve it.
 pub async fn call(client: &Client, stack: &str, route: &str) -> Result<()> {
     let outputs = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?.outputs();
     for (output, stage) in APIS {
@@ -25,23 +26,27 @@ pub async fn call(client: &Client, stack: &str, route: &str) -> Result<()> {
                 format!("the sample stack `{stack}` was deployed, but has no output `{output}`"),
             ));
         };
-        let path = format!("{stage}/{route}");
-
-        let began = Instant::now();
-        loop {
-            let response = get(client, api, &path).await;
-            if response == route {
-                break;
-            }
-            if began.elapsed() > PROPAGATION {
-                let message =
-                    format!("after the deploy, the sample API `{api}` does not serve `{path}`: {response}");
-                return Err(Error::with_code(Code::Unexpected, message));
-            }
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
+        wait_until_served(client, api, stage, route).await?;
     }
     Ok(())
+}
+
+/// Repeats a request until the API responds with the name of the route, or until [`PROPAGATION`] has passed.
+async fn wait_until_served(client: &Client, api: &str, stage: &str, route: &str) -> Result<()> {
+    let path = format!("{stage}/{route}");
+    let began = Instant::now();
+    loop {
+        let response = get(client, api, &path).await;
+        if response == route {
+            return Ok(());
+        }
+        if began.elapsed() > PROPAGATION {
+            let message =
+                format!("after the deploy, the sample API `{api}` does not serve `{path}`: {response}");
+            return Err(Error::with_code(Code::Unexpected, message));
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Returns the body of the response, or why there is none.

@@ -92,6 +92,7 @@ impl ScenarioRun<'_> {
         self.execute(Machine::Deploy, &input).await?.output()?;
         let via_cloud_control = self.models().await?;
         self.clean_up().await?;
+
         self.expect_deploy("deploy", "deployed", assembly).await?;
         let differences = compare::differences(&via_cloud_control, &self.models().await?);
         if differences.is_empty() {
@@ -132,6 +133,7 @@ impl ScenarioRun<'_> {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
+
         tokio::time::sleep(pause).await;
         self.client.stop(&execution).await?;
         let outcome = self.client.follow(&execution).await?;
@@ -147,7 +149,7 @@ impl ScenarioRun<'_> {
         }
     }
 
-    /// Returns the models of all resources as AWS has them.
+    /// Returns the *models* of all resources: their live properties, as Cloud Control returns them.
     async fn models(&self) -> Result<compare::Models> {
         let mut models = BTreeMap::new();
         for stack in self.scenario.stacks {
@@ -172,37 +174,35 @@ impl ScenarioRun<'_> {
     /// Uploads the sample app, or its changed version, with the scenario's prefix added to the names of stacks and exports.
     async fn upload(&self, version: Version) -> Result<String> {
         let folder = self.samples.join(self.scenario.app);
-        let read_subfolder =
-            |name: &str| Archive::from_folder(&folder.join(name)).map_err(|error| unusable(&folder, &error));
-        let mut archive = read_subfolder("cdk.out")?;
-        // The changed version has only the files that differ, which replace those of the original.
-        if version == Version::Changed {
-            archive = read_subfolder("cdk.out.changed")?
-                .files()
-                .fold(archive, |merged, (name, content)| merged.file(name, content.to_vec()));
-        }
-        let text_of_file = |name: &str| {
-            let found = archive.files().find(|file| file.0 == name).map(|file| file.1);
-            String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
-        };
-        let mut manifest: Value =
-            text_of_file("manifest.json").parse().map_err(|error| unusable(&folder, &error))?;
+        let archive = read_sample(&folder, version)?;
+        let archive = self.with_prefixed_names(archive).map_err(|error| unusable(&folder, &error))?;
+
+        let compression_level = 6;
+        let zip = archive.zip(compression_level).map_err(|error| unusable(&folder, &error))?;
+        self.client.upload_zip(zip).await
+    }
+
+    /// Adds the scenario's prefix to the stack names in the manifest, and to the export names in the templates.
+    fn with_prefixed_names(&self, mut archive: Archive) -> serde_json::Result<Archive> {
+        let mut manifest: Value = text_of_file(&archive, "manifest.json").parse()?;
         for (id, artifact) in manifest["artifacts"].as_object_mut().into_iter().flatten() {
             if artifact["type"] == "aws:cloudformation:stack" {
                 artifact["properties"]["stackName"] = json!(self.prefixed_name(id));
             }
         }
-        let template_names = self.scenario.stacks.iter().map(|stack| format!("{stack}.template.json"));
-        let mut files: Vec<_> = template_names.map(|name| (name.clone(), text_of_file(&name))).collect();
-        rename_exports(&mut files, |export| self.prefixed_name(export))
-            .map_err(|error| unusable(&folder, &error))?;
-        files.push(("manifest.json".to_owned(), manifest.to_string()));
-        let archive =
-            files.into_iter().fold(archive, |merged, (name, text)| merged.file(&name, text.into_bytes()));
-        let compression_level = 6;
-        self.client
-            .upload_zip(archive.zip(compression_level).map_err(|error| unusable(&folder, &error))?)
-            .await
+
+        let mut templates = Vec::new();
+        for stack in self.scenario.stacks {
+            let name = format!("{stack}.template.json");
+            let text = text_of_file(&archive, &name);
+            templates.push((name, text));
+        }
+        rename_exports(&mut templates, |export| self.prefixed_name(export))?;
+
+        for (name, text) in templates {
+            archive = archive.file(&name, text.into_bytes());
+        }
+        Ok(archive.file("manifest.json", manifest.to_string().into_bytes()))
     }
 
     /// Carries out a deploy, notes how long it took, and returns its outcome.
@@ -266,19 +266,45 @@ impl ScenarioRun<'_> {
         let run = Box::pin(self.execute(Machine::Destroy, &input));
         let outcome = self.timings.time("destroy", self.client, &stacks, run).await?;
         match outcome.output() {
-            // The first deploy failed before it created a stack.
-            Err(error) if error.code == "StackNotFound" => Ok(()),
-            other => other.map(drop).map_err(|error| {
-                let stacks = self.scenario.stacks(self.prefix);
+            // `StackNotFound` means that the first deploy failed before it created a stack.
+            Err(error) if error.code != "StackNotFound" => {
                 let destroy = NextCommand::destroy_named(stacks.iter().map(String::as_str), None);
-                error.hint(format!("the sample stacks may still exist; fix the cause, and run {destroy}"))
-            }),
+                Err(error
+                    .hint(format!("the sample stacks may still exist; fix the cause, and run {destroy}")))
+            }
+            _ => Ok(()),
         }
+    }
+}
+
+/// Reads the cloud assembly of one version of the sample app in `folder`.
+fn read_sample(folder: &Path, version: Version) -> Result<Archive> {
+    let read_subfolder =
+        |name: &str| Archive::from_folder(&folder.join(name)).map_err(|error| unusable(folder, &error));
+
+    let mut archive = read_subfolder("cdk.out")?;
+    // The changed version has only the files that differ, which replace those of the original.
+    if version == Version::Changed {
+        let changes = read_subfolder("cdk.out.changed")?;
+        for (name, content) in changes.files() {
+            archive = archive.file(name, content.to_vec());
+        }
+    }
+    Ok(archive)
+}
+
+/// Returns the text of a file, which is empty if the archive lacks the file.
+fn text_of_file(archive: &Archive, name: &str) -> String {
+    match archive.files().find(|(file_name, _)| *file_name == name) {
+        Some((_, content)) => String::from_utf8_lossy(content).into_owned(),
+        None => String::new(),
     }
 }
 
 /// Gives the exports of templates other names, also where the templates import them. Export names are unique in an
 /// account and region, so without this an app could not be deployed beside another copy of it.
+///
+/// Each of the `templates` is a file name with the text of that file.
 fn rename_exports(
     templates: &mut [(String, String)],
     new_name_of: impl Fn(&str) -> String,

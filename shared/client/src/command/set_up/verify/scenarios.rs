@@ -138,10 +138,11 @@ impl Scenario {
 
     /// Returns how many resources the templates have.
     pub fn resource_count(&self, samples: &Path) -> Result<usize> {
-        let count = |stack: &&str| {
+        let mut count = 0;
+        for stack in self.stacks {
             let template = read_json(&samples.join(format!("{}/cdk.out/{stack}.template.json", self.app)))?;
-            Ok(template["Resources"].as_object().map_or(0, serde_json::Map::len))
-        };
-        self.stacks.iter().map(count).sum()
+            count += template["Resources"].as_object().map_or(0, serde_json::Map::len);
+        }
+        Ok(count)
     }
 }

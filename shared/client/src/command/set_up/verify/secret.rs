@@ -7,6 +7,7 @@ use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::local::FUNCTION;
 use cdkd_core::name::RecordKey;
+use cdkd_core::state::Record;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::Secret;
 
@@ -17,26 +18,20 @@ const CLOCK_SKEW: Duration = Duration::from_mins(15);
 
 /// Searches everything that cdkd has written since `began`, the time of the first deploy.
 pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()> {
-    let unexpected = |message: String| Error::with_code(Code::Unexpected, message);
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
-    let physical_id = |construct: &str| {
-        let mut resources = record.resource_states();
-        let found = resources.find(|(logical_id, _)| is_of_construct(logical_id, construct));
-        let missing = || {
-            unexpected(format!("the sample stack `{stack}` was deployed, but has no resource `{construct}`"))
-        };
-        found.map(|(_, state)| state.id().as_str()).ok_or_else(missing)
-    };
-    let reference = Secret::own(format!("{{{{resolve:secretsmanager:{}}}}}", physical_id("Password")?));
+    let secret_id = physical_id(&record, stack, "Password")?;
+    let reference = Secret::own(format!("{{{{resolve:secretsmanager:{secret_id}}}}}"));
     let plaintext = client.read_secret(&reference, &client.region).await?;
 
     // The search proves something only if cdkd has really handled the secret.
-    let function = compare::read(client, FUNCTION, physical_id("Reader")?).await?.unwrap_or_default();
+    let function_name = physical_id(&record, stack, "Reader")?;
+    let function = compare::read(client, FUNCTION, function_name).await?.unwrap_or_default();
     if function["Environment"]["Variables"]["PASSWORD"] != plaintext {
         return Err(unexpected(
             "the sample Lambda function did not receive the secret in its environment".to_owned(),
         ));
     }
+
     let places = client.places_with(&plaintext, (began - CLOCK_SKEW).as_secs()).await?;
     if places.is_empty() {
         return Ok(());
@@ -45,6 +40,20 @@ pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()
         "the sample secret must never be stored in plain text, but it is stored in:\n  {}",
         places.join("\n  ")
     )))
+}
+
+/// Returns the physical id of the resource that a construct of the sample app has created.
+fn physical_id<'r>(record: &'r Record, stack: &str, construct: &str) -> Result<&'r str> {
+    for (logical_id, state) in record.resource_states() {
+        if is_of_construct(logical_id, construct) {
+            return Ok(state.id().as_str());
+        }
+    }
+    Err(unexpected(format!("the sample stack `{stack}` was deployed, but has no resource `{construct}`")))
+}
+
+fn unexpected(message: String) -> Error {
+    Error::with_code(Code::Unexpected, message)
 }
 
 /// CDK ends a logical id with a hash of eight digits.

@@ -52,6 +52,7 @@ impl Timings {
         self.seconds.borrow_mut().insert(step, began.elapsed().as_secs_f32());
     }
 
+    /// Returns a text for each step that was timed, such as `deploy 7.1 s (modelled 5.3)`.
     pub fn in_words(&self) -> impl Iterator<Item = String> {
         STEPS.iter().filter_map(|step| {
             let measured = format!("{step} {:.1} s", self.seconds.borrow().get(step)?);
@@ -63,6 +64,7 @@ impl Timings {
     }
 }
 
+/// Reads the state record of each stack. A stack that does not exist, or cannot be read, gives `None`.
 async fn records(client: &Client, stacks: &[String]) -> Vec<Option<Record>> {
     let mut records = Vec::new();
     for stack in stacks {

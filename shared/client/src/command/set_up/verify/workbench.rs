@@ -27,7 +27,7 @@ pub struct Workbench<'w> {
     pub key: RecordKey,
     pub inventory: &'w Inventory,
     /// The names of the stacks that exist in CloudFormation, and have to be deleted there.
-    pub created: Vec<String>,
+    pub cloudformation_stacks: Vec<String>,
     pub timings: Timings,
 }
 
@@ -36,6 +36,7 @@ pub fn expect(condition: bool, failure_message: &str) -> Result<()> {
     if condition { Ok(()) } else { Err(Error::with_code(Code::Unexpected, failure_message)) }
 }
 
+/// Fails unless the run has failed with this code.
 pub fn expect_error(outcome: Result<Value>, code: Code) -> Result<()> {
     match outcome {
         Err(error) if error.is(code) => Ok(()),
@@ -74,12 +75,14 @@ impl Workbench<'_> {
         let zip = archive
             .zip(compression_level)
             .map_err(|error| Error::with_code(Code::Unexpected, error.to_string()))?;
-        self.client.start(Machine::Deploy, &json!({ "assembly": self.client.upload_zip(zip).await? })).await
+        let assembly = self.client.upload_zip(zip).await?;
+        self.client.start(Machine::Deploy, &json!({ "assembly": assembly })).await
     }
 
     /// Deploys a template with cdkd, and returns the output of the run.
     pub async fn deploy(&self, template: &Value) -> Result<Value> {
-        let outcome = self.client.follow(&self.start_deploy(template).await?).await?;
+        let execution = self.start_deploy(template).await?;
+        let outcome = self.client.follow(&execution).await?;
         self.inventory.note(self.client, &self.name()).await;
         outcome.output()
     }
@@ -92,13 +95,15 @@ impl Workbench<'_> {
     /// Runs a state machine for the stack.
     pub async fn run(&self, machine: Machine, mut input: Value) -> Result<Value> {
         input["stacks"] = json!([self.name()]);
-        self.client.follow(&self.client.start(machine, &input).await?).await?.output()
+        let execution = self.client.start(machine, &input).await?;
+        self.client.follow(&execution).await?.output()
     }
 
     /// Destroys the stack. This is timed only if the stack has a state record.
     pub async fn destroy(&self) -> Result<Value> {
         let run = Box::pin(self.run(Machine::Destroy, json!({})));
-        if self.client.record(&self.key).await.is_ok() { self.time("destroy", run).await } else { run.await }
+        let has_record = self.client.record(&self.key).await.is_ok();
+        if has_record { self.time("destroy", run).await } else { run.await }
     }
 
     /// Returns the live properties of a resource of the stack, from Cloud Control.
@@ -120,14 +125,14 @@ impl Workbench<'_> {
             .create(body, &StackSettings::default(), OnFailure::RollBack)
             .await
             .map_err(cloudformation_error)?;
-        self.created.push(name.clone());
+        self.cloudformation_stacks.push(name.clone());
         self.wait_for_status(&name, "CREATE_COMPLETE").await
     }
 
     /// Removes all stacks of the experiment. The other CloudFormation stacks go first, because they import from the experiment's stack.
     pub async fn clean_up(&self) -> Result<()> {
         let (main_stack, consumers): (Vec<_>, Vec<_>) =
-            self.created.iter().partition(|name| **name == self.name());
+            self.cloudformation_stacks.iter().partition(|name| **name == self.name());
         for name in consumers {
             self.delete_in_cloudformation(name).await?;
         }
