@@ -1,7 +1,7 @@
 //! Resolves the arguments of `destroy`, `drift`, `release` and similar commands to stacks that exist.
 //!
 //! These commands can do harm, so a pattern such as `'Dev/*'` only matches stacks of the current app, never those of another app. A stack
-//! is *on record* if the state bucket has a state record for it.
+//! is *on record* if the state bucket has a state record for it. A *word* is one stack argument. Start with `Deployed::existing`.
 
 use std::collections::BTreeSet;
 
@@ -151,7 +151,9 @@ impl Deployed<'_> {
                 Err(error) if error.is(Code::StackNotFound) && !stacks.is_empty() => {
                     self.terminal.warn(&error.message);
                 }
-                key => drop(stacks.insert(key?, BTreeSet::new())),
+                key => {
+                    stacks.insert(key?, BTreeSet::new());
+                }
             }
         }
         Ok(Existing::Found { stacks, missing, on_record })
@@ -162,9 +164,9 @@ impl Deployed<'_> {
     async fn not_in_app_error(&self, assembly: &Assembly, word: &str) -> Error {
         let error = Error::from(stack_not_found(assembly, word));
         let name_in_aws = word.replace('/', "-");
-        if !is_exact_name(&name_in_aws)
-            || self.client.find_stack(&name_in_aws, self.config.only_region()).await.is_err()
-        {
+        let is_still_deployed = is_exact_name(&name_in_aws)
+            && self.client.find_stack(&name_in_aws, self.config.only_region()).await.is_ok();
+        if !is_still_deployed {
             return with_hint_to_use_names(error);
         }
 

@@ -36,6 +36,9 @@ use crate::deploy::region_runs;
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
 use crate::screen::terminal::Terminal;
 
+/// How many stacks have their resources read at the same time.
+const STACKS_AT_A_TIME: usize = 8;
+
 /// Looks up the stack arguments in `config`. The submodules add the lookups for particular commands.
 #[derive(Clone, Copy)]
 pub struct Deployed<'a> {
@@ -100,7 +103,9 @@ impl Deployed<'_> {
         let on_record = self.on_record(&in_app).await?;
         self.warn_of_namesakes(&in_app, &on_record);
         // Patterns select only the deployed stacks, unless none of their matches is deployed.
-        if words.iter().all(|word| is_pattern(word)) && in_app.keys().any(|key| on_record.contains(key)) {
+        let are_all_patterns = words.iter().all(|word| is_pattern(word));
+        let is_any_deployed = in_app.keys().any(|key| on_record.contains(key));
+        if are_all_patterns && is_any_deployed {
             in_app.retain(|key, _| on_record.contains(key));
         }
 
@@ -143,13 +148,7 @@ impl Deployed<'_> {
     fn look_up(&self, assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Lookup> {
         for word in words.iter().filter(|word| !patterns::is_exclusion(word)) {
             let found = patterns::matches(assembly, std::slice::from_ref(word), wildcards)?.stacks;
-            // This is `None` as soon as one of the stacks is reachable.
-            let obstacles: Option<Vec<Error>> =
-                patterns::stacks_at(assembly, &found).map(|stack| self.reachable_key(stack).err()).collect();
-            // Only another account is an error here, because `--region` may legitimately exclude some of the named stacks.
-            if let Some(error) = obstacles.into_iter().flatten().find(|error| error.is(Code::WrongAccount)) {
-                return Err(error);
-            }
+            self.refuse_stacks_of_other_account(assembly, &found)?;
         }
 
         let found = patterns::matches(assembly, words, wildcards)?;
@@ -165,6 +164,23 @@ impl Deployed<'_> {
             self.terminal.warn(&format!("{}, so it is left out", obstacle.message));
         }
         Ok(Lookup { in_app, others: found.unknown })
+    }
+
+    /// Fails if none of the stacks is [reachable](Self::reachable_key), and at least one of them is in another account.
+    fn refuse_stacks_of_other_account(&self, assembly: &Assembly, indices: &Indices) -> Result<()> {
+        let mut obstacles = Vec::new();
+        for stack in patterns::stacks_at(assembly, indices) {
+            match self.reachable_key(stack) {
+                Ok(_) => return Ok(()),
+                Err(obstacle) => obstacles.push(obstacle),
+            }
+        }
+
+        // Only another account is an error here, because `--region` may legitimately exclude some of the named stacks.
+        match obstacles.into_iter().find(|obstacle| obstacle.is(Code::WrongAccount)) {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 
     /// Returns the record key of a stack of the app. Fails if the stack is in another account, or if `--region` excludes it.
@@ -267,9 +283,9 @@ impl Deployed<'_> {
         let may_be_undeployed: Vec<RecordKey> =
             if are_exact_names { Vec::new() } else { stacks.keys().cloned().collect() };
         for key in may_be_undeployed {
-            if client.in_cloudformation(&key).await? == InCloudFormation::Nothing
-                && client.record(&key).await.is_err()
-            {
+            let exists_nowhere = client.in_cloudformation(&key).await? == InCloudFormation::Nothing
+                && client.record(&key).await.is_err();
+            if exists_nowhere {
                 self.terminal.note(&format!("CloudFormation does not have {key}, so it is skipped"));
                 stacks.remove(&key);
             }
@@ -335,28 +351,32 @@ fn with_hint_to_use_names(error: Error) -> Error {
 pub async fn resources_of(client: &Client, stacks: &[String], region: Option<&str>) -> Vec<DeployedResource> {
     let read_resources =
         |stack| async move { client.resources(&client.find_stack(stack, region).await?).await };
-    let results_by_stack: Vec<_> =
-        stream::iter(stacks.iter().map(String::as_str)).map(read_resources).buffered(8).collect().await;
+    let results_by_stack: Vec<_> = stream::iter(stacks.iter().map(String::as_str))
+        .map(read_resources)
+        .buffered(STACKS_AT_A_TIME)
+        .collect()
+        .await;
     results_by_stack.into_iter().flatten().flatten().collect()
 }
 
 /// Replaces each construct path in `names` by the logical id of its resource.
 pub fn logical_ids(names: &[String], resources: &[DeployedResource]) -> Result<Vec<String>> {
-    let to_logical_id =
-        |name: &String| match resources.iter().find(|resource| resource.path.as_ref() == Some(name)) {
-            Some(resource) => Ok(resource.address().logical_id().into()),
-            None if name.contains('/') => {
-                let error = Error::with_code(
-                    Code::InvalidInput,
-                    format!("no resource of these stacks has the construct path `{name}`"),
-                );
-                let Some(first) = resources.first() else { return Err(error) };
-                Err(error.hint(format!(
-                    "{} lists the paths and the logical ids",
-                    NextCommand::resources(&first.stack)
-                )))
-            }
-            None => Ok(name.clone()),
-        };
-    names.iter().map(to_logical_id).collect()
+    names.iter().map(|name| logical_id_of(name, resources)).collect()
+}
+
+/// Returns the logical id of the resource with this construct path. Any other name without a slash is taken as a logical id.
+fn logical_id_of(name: &str, resources: &[DeployedResource]) -> Result<String> {
+    if let Some(resource) = resources.iter().find(|resource| resource.path.as_deref() == Some(name)) {
+        return Ok(resource.address().logical_id().into());
+    }
+    if !name.contains('/') {
+        return Ok(name.to_owned());
+    }
+
+    let error = Error::with_code(
+        Code::InvalidInput,
+        format!("no resource of these stacks has the construct path `{name}`"),
+    );
+    let Some(first) = resources.first() else { return Err(error) };
+    Err(error.hint(format!("{} lists the paths and the logical ids", NextCommand::resources(&first.stack))))
 }

@@ -27,11 +27,13 @@ impl StackFilter {
         };
 
         let (exclusions, inclusions): (Vec<_>, Vec<_>) = words.iter().partition(|word| is_exclusion(word));
-        region.as_ref().is_none_or(|region| region.eq_ignore_ascii_case(key.region.as_str()))
-            && (inclusions.is_empty() || inclusions.iter().any(|word| matches(word)))
-            && !exclusions.iter().any(|word| matches(&word[1..]))
+        let is_in_region =
+            region.as_ref().is_none_or(|region| region.eq_ignore_ascii_case(key.region.as_str()));
+        let is_included = inclusions.is_empty() || inclusions.iter().any(|word| matches(word));
+        is_in_region && is_included && !exclusions.iter().any(|word| matches(&word[1..]))
     }
 
+    /// Returns the names and patterns of the filter.
     pub fn words(&self) -> &[String] {
         &self.0.stacks
     }

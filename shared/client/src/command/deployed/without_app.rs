@@ -10,10 +10,8 @@ use cdkd_core::Code;
 use cdkd_core::name::{RecordKey, StackName};
 use futures::{StreamExt as _, stream};
 
-use super::{Deployed, Stacks, is_exact_name};
+use super::{Deployed, STACKS_AT_A_TIME, Stacks, is_exact_name};
 use crate::deploy::region_runs::NamedStacks;
-
-const STACKS_AT_A_TIME: usize = 8;
 
 impl Deployed<'_> {
     /// Finds the stacks by their default names. Returns `None` unless the deployed resources confirm each construct path, because the
@@ -28,11 +26,7 @@ impl Deployed<'_> {
         for word in words {
             // A pattern is no valid name, and is refused here, because it could match the stacks of other apps.
             let name_in_aws: StackName = word.replace('/', "-").parse().ok()?;
-            let found = async {
-                let key = self.client.find_stack(name_in_aws.as_str(), self.config.region.as_deref()).await?;
-                Ok::<_, Error>((self.client.resources(&key).await?, key))
-            };
-            let found = found.await;
+            let found = self.resources_and_key(name_in_aws.as_str()).await;
             if found.as_ref().is_err_and(|error| error.is(Code::StackNotFound))
                 && let Some(key) = self.released(name_in_aws.as_str(), among).await.ok()?
             {
@@ -53,7 +47,7 @@ impl Deployed<'_> {
             }
             keys.insert(key);
         }
-        (!keys.is_empty()).then(|| NamedStacks::from_keys(&keys))
+        if keys.is_empty() { None } else { Some(NamedStacks::from_keys(&keys)) }
     }
 
     /// Returns the first argument that may also be a construct path. The app could map it to a stack of another name, such as `Api` to the
@@ -62,13 +56,8 @@ impl Deployed<'_> {
     /// An argument is ruled out only if no such stack is deployed, or if the stack's resources have construct paths that begin otherwise.
     pub async fn possible_construct_path(&self) -> Option<&str> {
         for name in &self.config.stacks {
-            let found = async {
-                let key =
-                    self.client.find_stack(&name.replace('/', "-"), self.config.region.as_deref()).await?;
-                self.client.resources(&key).await
-            };
-            let may_be_path = match found.await {
-                Ok(resources) => {
+            let may_be_path = match self.resources_and_key(&name.replace('/', "-")).await {
+                Ok((resources, _)) => {
                     have_stack_path(&resources, name)
                         || resources.iter().all(|resource| resource.path.is_none())
                 }
@@ -79,6 +68,13 @@ impl Deployed<'_> {
             }
         }
         None
+    }
+
+    /// Finds the deployed stack that has this name in AWS, and reads its resources.
+    async fn resources_and_key(&self, name_in_aws: &str) -> Result<(Vec<DeployedResource>, RecordKey)> {
+        let key = self.client.find_stack(name_in_aws, self.config.region.as_deref()).await?;
+        let resources = self.client.resources(&key).await?;
+        Ok((resources, key))
     }
 
     /// Refuses a name that is also the construct path of a differently named stack. For example, `Api` may be the production stack, and

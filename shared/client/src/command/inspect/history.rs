@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_client::{DeployedResource, EntryStatus, Error, FormerDeploy, HistoryItem, Result};
+use cdkd_client::{Client, DeployedResource, EntryStatus, Error, FormerDeploy, HistoryItem, Result};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::history::Entry;
 use cdkd_core::text::one_line;
@@ -24,6 +24,8 @@ use crate::screen::{print, show};
 const MAX_LISTED_CHANGES: usize = 3;
 /// How many characters of a commit are shown.
 const COMMIT_LENGTH: usize = 8;
+/// How many stacks have their resources read at the same time.
+const STACKS_AT_A_TIME: usize = 8;
 
 const COLUMNS: [&str; 7] = ["time", "run", "stack", "region", "by (claimed)", "commit (claimed)", "action"];
 
@@ -63,6 +65,7 @@ impl History {
             return Err(Error::with_code(Code::StackNotFound, message)
                 .hint(format!("{} lists all stacks", NextCommand::status())));
         }
+
         if config.json {
             terminal.print(&format!("{:#}", items.iter().map(as_json).collect::<Value>()));
         } else if items.is_empty() {
@@ -70,16 +73,20 @@ impl History {
         } else {
             let header_row = COLUMNS.into_iter().chain(["planned changes"]).map(str::to_owned).collect();
             // An entry has only logical ids. For resources that are still deployed, the construct path is shown instead.
-            let stacks: BTreeSet<&RecordKey> = items.iter().map(|item| &item.stack).collect();
-            let results_by_stack: Vec<_> =
-                stream::iter(stacks).map(|stack| client.resources(stack)).buffered(8).collect().await;
-            let deployed_resources: Vec<DeployedResource> =
-                results_by_stack.into_iter().flatten().flatten().collect();
+            let deployed_resources = read_resources(&client, &items).await;
             let rows = items.iter().map(|item| row(item, &deployed_resources, config.verbose));
             terminal.print_table(&[header_row].into_iter().chain(rows).collect::<Vec<_>>());
         }
         Ok(())
     }
+}
+
+/// Reads the deployed resources of the stacks that `items` belong to, and skips each stack that cannot be read.
+async fn read_resources(client: &Client, items: &[HistoryItem]) -> Vec<DeployedResource> {
+    let stacks: BTreeSet<&RecordKey> = items.iter().map(|item| &item.stack).collect();
+    let results_by_stack: Vec<_> =
+        stream::iter(stacks).map(|stack| client.resources(stack)).buffered(STACKS_AT_A_TIME).collect().await;
+    results_by_stack.into_iter().flatten().flatten().collect()
 }
 
 /// Prints the deploys of stacks that were destroyed or released since.
@@ -117,6 +124,7 @@ fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Val
     })
 }
 
+/// Returns the cells of an entry: those of [`COLUMNS`], and then the planned changes.
 fn row(
     HistoryItem { stack, key, entry, fate: status }: &HistoryItem,
     deployed_resources: &[DeployedResource],
@@ -145,6 +153,7 @@ fn row(
     ]
 }
 
+/// Lists the first `limit` moves and changes of an entry, and counts the rest.
 fn summary_of_changes(entry: &Entry, name_of: impl Fn(&str) -> String, limit: usize) -> String {
     let moves = entry.moves.iter().map(|moved| format!("move {} to {}", moved.from, moved.to));
     let resource_changes = entry

@@ -59,6 +59,7 @@ impl Outputs {
                 stack_outputs.into_iter().map(|(name, value)| (format!("{name_prefix}{name}"), value)),
             );
         }
+
         let lines = if config.json && !config.print {
             vec![format!("{:#}", Value::Object(outputs))]
         } else if self.env {
@@ -107,18 +108,14 @@ fn export_commands(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<Str
             )
             .hint(hint))
         };
-        let is_reserved = |reserved: &str| {
-            variable == reserved || reserved.ends_with('_') && variable.starts_with(reserved)
-        };
-        if variable.starts_with(|first: char| first.is_ascii_digit())
-            || variable.contains(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
-        {
+
+        if !is_valid_variable_name(&variable) {
             return refused(
                 "which is not a valid variable name",
                 "add a prefix of letters, such as `--prefix APP_`",
             );
         }
-        if RESERVED.split_whitespace().any(is_reserved) {
+        if is_reserved(&variable) {
             return refused("which the shell itself uses", "add a prefix, such as `--prefix APP_`");
         }
         if let Some(other_output) = output_by_variable.insert(variable.clone(), output_name) {
@@ -127,6 +124,19 @@ fn export_commands(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<Str
         lines.push(format!("export {variable}={}", print::quoted(&plain(value))));
     }
     Ok(lines)
+}
+
+/// Whether a name has only letters, digits and underscores, and does not begin with a digit.
+fn is_valid_variable_name(name: &str) -> bool {
+    let begins_with_digit = name.starts_with(|first: char| first.is_ascii_digit());
+    !begins_with_digit && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+}
+
+fn is_reserved(variable: &str) -> bool {
+    RESERVED.split_whitespace().any(|reserved| {
+        let is_prefix = reserved.ends_with('_');
+        if is_prefix { variable.starts_with(reserved) } else { variable == reserved }
+    })
 }
 
 /// Returns the name of the variable for an output, such as `API_URL` for `ApiUrl`.

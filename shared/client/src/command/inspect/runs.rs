@@ -48,23 +48,7 @@ impl Runs {
         }
         let mut rows = Vec::new();
         for execution in newest_executions(&client, self.number).await? {
-            let mut described = client.describe(&execution.arn).await?;
-            // The input of a deploy of a saved plan has only the plan's id, so its stacks are read from the run's documents.
-            if described.input["planId"].is_string()
-                && let Ok(Some(stacks)) = stacks_of_run(&client, &folder_of(&execution.arn)).await
-            {
-                described.input["stacks"] = stacks.iter().map(|stack| stack.stack.as_str()).collect();
-            }
-
-            let outcome = described.output["outcome"].as_str().unwrap_or("at work");
-            rows.push(RunRow {
-                name: execution.name().to_owned(),
-                machine: if is_plan(&execution) { "cdkd-plan" } else { execution.machine.name() },
-                started: execution.started,
-                ended: execution.ended,
-                result: described.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
-                input: described.input,
-            });
+            rows.push(read_row(&client, &execution).await?);
         }
         if config.json {
             terminal.print(&show::runs_as_json(&rows));
@@ -73,6 +57,27 @@ impl Runs {
         }
         Ok(())
     }
+}
+
+/// Reads the input and the result of a run, for its row in the list.
+async fn read_row(client: &Client, execution: &Execution) -> Result<RunRow> {
+    let mut described = client.describe(&execution.arn).await?;
+    // The input of a deploy of a saved plan has only the plan's id, so its stacks are read from the run's documents.
+    if described.input["planId"].is_string()
+        && let Ok(Some(stacks)) = stacks_of_run(client, &folder_of(&execution.arn)).await
+    {
+        described.input["stacks"] = stacks.iter().map(|stack| stack.stack.as_str()).collect();
+    }
+
+    let outcome = described.output["outcome"].as_str().unwrap_or("at work");
+    Ok(RunRow {
+        name: execution.name().to_owned(),
+        machine: if is_plan(execution) { "cdkd-plan" } else { execution.machine.name() },
+        started: execution.started,
+        ended: execution.ended,
+        result: described.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
+        input: described.input,
+    })
 }
 
 /// Returns the most recent deploys, plans and destroys, newest first.
@@ -100,6 +105,7 @@ pub struct RunArgument {
 }
 
 impl RunArgument {
+    /// Prints the steps and the result of a run. A run that has not ended is followed until it does.
     pub async fn logs(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
         let with_plans = true;
@@ -114,15 +120,15 @@ impl RunArgument {
                 let folder = folder_of(&execution);
                 let ended = read_result(&client, &folder, &outcome).await;
                 if !config.json {
-                    steps_of_ended(&client, &folder, &ended, terminal)
-                        .await
-                        .iter()
-                        .for_each(|line| terminal.print(line));
+                    for line in &steps_of_ended(&client, &folder, &ended, terminal).await {
+                        terminal.print(line);
+                    }
                 }
                 ended
             }
             None => follow_as_onlooker(&client, &execution, terminal).await?,
         };
+
         if let Some(plan) = ended.plan.as_ref()
             && !config.json
         {
@@ -130,27 +136,18 @@ impl RunArgument {
         } else {
             terminal.print(&show::result(&ended, config.json, terminal));
         }
-        let Some(error) = ended.error else { return Ok(()) };
-        if config.json {
-            return Ok(());
+        if let Some(error) = ended.error
+            && !config.json
+        {
+            terminal.print_error(&error);
         }
-        terminal.print_error(&error);
         Ok(())
     }
 
     /// Returns the ARN of the run that the argument selects. Without one, that is the latest run, which may be a plan only if `with_plans`.
     async fn find(&self, deployed: Deployed<'_>, with_plans: bool) -> Result<String> {
         let client = deployed.client;
-        let Some(target) = &self.target else {
-            let mut newest_first =
-                newest_executions(client, if with_plans { 1 } else { MAX_RUNS }).await?.into_iter();
-            let newest = newest_first.find(|execution| with_plans || !is_plan(execution));
-            return newest.map(|execution| execution.arn).ok_or_else(|| {
-                no_run(
-                    "there are no runs yet: nothing was planned, deployed or destroyed in this account and region",
-                )
-            });
-        };
+        let Some(target) = &self.target else { return latest_run(client, with_plans).await };
         if target.starts_with("arn:") {
             return Ok(target.clone());
         }
@@ -181,6 +178,20 @@ impl RunArgument {
             ))),
         }
     }
+}
+
+/// Returns the ARN of the latest run, which may be a plan only if `with_plans`.
+async fn latest_run(client: &Client, with_plans: bool) -> Result<String> {
+    // If plans are skipped, any number of them may be newer than the wanted run.
+    let number = if with_plans { 1 } else { MAX_RUNS };
+    for execution in newest_executions(client, number).await? {
+        if with_plans || !is_plan(&execution) {
+            return Ok(execution.arn);
+        }
+    }
+    Err(no_run(
+        "there are no runs yet: nothing was planned, deployed or destroyed in this account and region",
+    ))
 }
 
 /// Returns the ARN of the first run in the list that includes a stack of the filter, and is not a dry run.

@@ -35,15 +35,14 @@ pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
     let deployed = Deployed { client: &client, config, terminal };
     let has_pattern = config.stacks.iter().any(|word| is_pattern(word));
 
-    let mut keys = Vec::new();
-    if has_pattern {
-        keys = deployed.matching_keys().await?;
+    let keys = if has_pattern {
+        deployed.matching_keys().await?
     } else {
         let (stack, region) = deployed.name().await?;
-        // With `--print`, the region defaults to that of the client.
-        let region = region.as_deref().or(config.print.then_some(client.region.as_str()));
-        keys.push(client.find_stack(&stack, region).await?);
-    }
+        let default_region = if config.print { Some(client.region.as_str()) } else { None };
+        let key = client.find_stack(&stack, region.as_deref().or(default_region)).await?;
+        vec![key]
+    };
     if config.print {
         for key in &keys {
             let payload = payload_for_stack(key.stack.as_str(), Some(key.region.as_str()), &client);
@@ -78,6 +77,7 @@ pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
     Ok(())
 }
 
+/// Returns a row for each import of an export of the stack `key`, and for each read of one of its outputs.
 fn json_rows(key: &RecordKey, consumers: &[Consumer], reads: &OutputReads) -> Vec<Value> {
     let mut rows = Vec::new();
     for consumer in consumers {
@@ -107,6 +107,7 @@ async fn print_consumers_and_readers(
         terminal.print(&format!("{subject} imports from {key} or reads its outputs"));
         return;
     }
+
     let resources = client.resources(key).await.unwrap_or_default();
     let paths = resources
         .into_iter()
@@ -115,6 +116,7 @@ async fn print_consumers_and_readers(
     // CDK generates cryptic names for automatic exports, so they are described by the resource that they refer to.
     let describe_if_automatic =
         |name: &str| if terminal.is_verbose() { None } else { automatic_output::in_words(name, &paths) };
+
     for Consumer { stack, region, export } in consumers {
         terminal.print(&match describe_if_automatic(&export) {
             Some(description) => format!("{stack} ({region}) uses {}", one_line(&description)),

@@ -12,7 +12,6 @@ use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::render::graph::PictureView;
 use cdkd_core::revision::lost::Loss;
 use cdkd_core::revision::restore::LossReport;
-
 use cdkd_core::run::rollback::live::PartialDeploy;
 use cdkd_core::text::one_line;
 use cdkd_core::timestamp::Timestamp;
@@ -64,15 +63,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     }
 
     if config.json {
-        let losses_of_unlisted_stacks = details
-            .lost
-            .iter()
-            .filter(|lost| stacks.iter().all(|stack| stack.key != root_stack_of(&lost.key)));
-        let rows: Value = stacks
-            .iter()
-            .map(|stack| details.json_row(stack))
-            .chain(losses_of_unlisted_stacks.map(json_row_of_lost))
-            .collect();
+        let rows = details.json_rows(&stacks);
         terminal.print(&format!("{rows:#}"));
         return Ok(());
     }
@@ -86,9 +77,8 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
 
     let lost_records = details.describe_losses(terminal).into_iter();
     let partial_deploys = details.deploys.partial.iter().map(describe_partial_deploy);
-    for remark in
-        lost_records.chain(partial_deploys).chain(stacks.iter().flat_map(|stack| details.remarks(stack)))
-    {
+    let remarks_on_stacks = stacks.iter().flat_map(|stack| details.remarks(stack));
+    for remark in lost_records.chain(partial_deploys).chain(remarks_on_stacks) {
         terminal.print_prose(&one_line(&remark));
     }
     Ok(())
@@ -181,6 +171,7 @@ impl Details {
         sentences
     }
 
+    /// Returns the color and the name of the state that is shown for a stack. The first case that applies wins.
     fn state(&self, stack: &DeployedStack) -> (Color, &'static str) {
         match stack.state {
             StackState::Locked => (Color::Yellow, stack.state.name()),
@@ -191,7 +182,8 @@ impl Details {
         }
     }
 
-    /// Pending deletes are not shown while a run works on the stack, or if its destroy is incomplete.
+    /// Returns the old resources that an earlier deploy did not delete. They are not shown while a run works on the stack, or if its
+    /// destroy is incomplete.
     fn pending_deletes(&self, stack: &DeployedStack) -> Option<&BTreeSet<String>> {
         let is_idle =
             stack.state != StackState::Locked && !self.endings.partly_destroyed.contains(&stack.key);
@@ -212,6 +204,18 @@ impl Details {
 
     fn expired(&self, key: &RecordKey) -> Option<&ExpiredStack> {
         self.expired.iter().find(|stack| stack.key == *key)
+    }
+
+    /// Returns a row for each stack, and then one for each lost record whose root stack is not among `stacks`.
+    fn json_rows(&self, stacks: &[DeployedStack]) -> Value {
+        let mut rows: Vec<Value> = stacks.iter().map(|stack| self.json_row(stack)).collect();
+        for lost in &self.lost {
+            let root = root_stack_of(&lost.key);
+            if stacks.iter().all(|stack| stack.key != root) {
+                rows.push(json_row_of_lost(lost));
+            }
+        }
+        Value::Array(rows)
     }
 
     fn json_row(&self, stack: &DeployedStack) -> Value {
@@ -248,14 +252,9 @@ impl Details {
             format!("changed {} ago", span(now.since(Timestamp::from_secs(stack.changed)))),
         ];
         if !self.deploys.commits.is_empty() {
-            cells.push(
-                self.deploys
-                    .commits
-                    .get(key)
-                    // `.8` cuts the commit to eight characters.
-                    .map(|commit| format!("{:.8}", one_line(commit)))
-                    .unwrap_or_default(),
-            );
+            let commit = self.deploys.commits.get(key);
+            // `.8` cuts the commit to eight characters.
+            cells.push(commit.map(|commit| format!("{:.8}", one_line(commit))).unwrap_or_default());
         }
 
         let (color, state) = self.state(stack);
@@ -271,11 +270,8 @@ impl Details {
         }
         if let Some(&expires_at) = self.endings.expiring.get(key) {
             let expires_at = Timestamp::from_secs(expires_at);
-            notes.push(format!(
-                "{} {}",
-                if expires_at > now { "expires" } else { "expired" },
-                date(expires_at)
-            ));
+            let verb = if expires_at > now { "expires" } else { "expired" };
+            notes.push(format!("{verb} {}", date(expires_at)));
         }
         cells.push(notes.join(", "));
         cells
@@ -297,21 +293,32 @@ impl Details {
 
         // While a stack is locked, its run may have given it new values that are not published yet.
         if stack.state != StackState::Locked {
-            for read in self.reads.outdated_in(key) {
-                // Without its record, a producer seems to have no outputs.
-                let producer = RecordKey::parse(&read.stack, &read.region).map(|key| root_stack_of(&key));
-                if producer.is_ok_and(|producer| self.roots_with_lost_record.contains(&producer)) {
-                    continue;
-                }
-                let output_description =
-                    format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
-                remarks.push(format!(
-                    "{key} reads {output_description}, {}",
-                    read.problem().unwrap_or_default()
-                ));
-            }
+            remarks.extend(self.describe_outdated_reads(key));
         }
 
+        remarks.extend(self.describe_retired_exports(key));
+        remarks
+    }
+
+    /// Returns a sentence for each output that the stack reads with `Fn::GetStackOutput`, and that has changed or is gone.
+    fn describe_outdated_reads(&self, key: &RecordKey) -> Vec<String> {
+        let mut remarks = Vec::new();
+        for read in self.reads.outdated_in(key) {
+            // Without its record, a producer seems to have no outputs.
+            let producer = RecordKey::parse(&read.stack, &read.region).map(|key| root_stack_of(&key));
+            if producer.is_ok_and(|producer| self.roots_with_lost_record.contains(&producer)) {
+                continue;
+            }
+            let output_description =
+                format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
+            remarks.push(format!("{key} reads {output_description}, {}", read.problem().unwrap_or_default()));
+        }
+        remarks
+    }
+
+    /// Returns a sentence for each export that was removed from the app, but that the stack still has.
+    fn describe_retired_exports(&self, key: &RecordKey) -> Vec<String> {
+        let mut remarks = Vec::new();
         for export in self.graph.retired(key) {
             let importers: Vec<&str> =
                 export.importers.iter().map(|importer| importer.stack.as_str()).collect();

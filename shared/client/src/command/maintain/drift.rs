@@ -1,7 +1,7 @@
 //! `drift` finds resources that were changed outside of cdkd, by running the state machine `cdkd-drift`.
 //!
 //! With `--accept`, the live values are saved in the state record. `--revert` does that too, and then deploys the last deployed templates
-//! again, which changes the resources back.
+//! again, which changes the resources back. Start with `Drift::run`.
 
 use std::collections::BTreeMap;
 
@@ -140,6 +140,7 @@ impl Drift {
             print::start(config, terminal, &client, Machine::Drift, &input);
             return Ok(());
         }
+
         terminal.status("comparing AWS with what was deployed");
         let (response, twins) = futures::join!(
             run_check(&client, Machine::Drift, &input, config, terminal),
@@ -170,10 +171,10 @@ impl Drift {
         let checked = checked_stacks(client, response).await?;
         let mut stacks_by_region: BTreeMap<&Region, Vec<&str>> = BTreeMap::new();
         // An earlier revert may have saved the drift, and ended before its deploy.
-        let needs_revert = |stack: &&CheckedStack| stack.has_drifted() || stack.accepted_earlier;
-        for key in checked.iter().filter(needs_revert).map(|stack| &stack.key) {
-            stacks_by_region.entry(&key.region).or_default().push(key.stack.as_str());
+        for stack in checked.iter().filter(|stack| stack.has_drifted() || stack.accepted_earlier) {
+            stacks_by_region.entry(&stack.key.region).or_default().push(stack.key.stack.as_str());
         }
+
         let names: Vec<&str> = stacks_by_region.values().flatten().copied().collect();
         let question =
             format!("Update these resources to match the deployed templates of {}?", names.join(", "));
@@ -226,14 +227,15 @@ impl Drift {
                 // With `--json`, nobody has seen the report.
                 confirmed_drift: (!config.json).then_some(checked.as_slice()),
             };
-            Box::pin(run_confirmed(client, &redeploy, confirmation, config, terminal)).await.inspect_err(
-                |_| {
-                    terminal.announce(
-                        "the revert did not finish. cdkd has recorded the drift, so the next deploy reverts \
+            if let Err(error) =
+                Box::pin(run_confirmed(client, &redeploy, confirmation, config, terminal)).await
+            {
+                terminal.announce(
+                    "the revert did not finish. cdkd has recorded the drift, so the next deploy reverts \
                      it; to revert it now, run this command again",
-                    );
-                },
-            )?;
+                );
+                return Err(error);
+            }
         }
         Ok(())
     }

@@ -5,7 +5,6 @@
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
-use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::restore::RestoreReport;
 use cdkd_core::text::{format_time, one_line};
@@ -106,6 +105,7 @@ impl Restore {
     }
 }
 
+/// Invokes the function, and returns its response both as it came, for `--json`, and parsed.
 async fn invoke(client: &Client, payload: &Value) -> Result<(Value, RestoreResponse)> {
     let response = client.invoke(SAVE_STATE_FUNCTION, payload).await?;
     let restored = RestoreResponse::deserialize(&response).map_err(|_| {
@@ -118,6 +118,7 @@ async fn invoke(client: &Client, payload: &Value) -> Result<(Value, RestoreRespo
     Ok((response, restored))
 }
 
+/// Returns the lines that say what is wrong with one record, and which resources a restore adds to it or removes from it.
 fn describe(
     RestoreReport { loss, written_at, restored, forgotten }: &RestoreReport,
     terminal: &Terminal,
@@ -130,18 +131,16 @@ fn describe(
         );
     }
 
-    let restored_lines: Vec<String> = if restored.len() > MAX_LISTED_RESOURCES && !terminal.is_verbose() {
-        vec![format!("  + {} resources are tracked again; `--verbose` lists them", restored.len())]
+    let mut lines = vec![heading];
+    if restored.len() > MAX_LISTED_RESOURCES && !terminal.is_verbose() {
+        lines.push(format!("  + {} resources are tracked again; `--verbose` lists them", restored.len()));
     } else {
-        restored
-            .iter()
-            .map(|address: &ResourceAddress| {
-                format!("  + {address}  is tracked again, and stays as it is in AWS")
-            })
-            .collect()
-    };
-    let forgotten_lines = forgotten
-        .iter()
-        .map(|address| format!("  - {address}  is no longer in this stack, and stays in AWS"));
-    [heading].into_iter().chain(restored_lines).chain(forgotten_lines).collect()
+        for address in restored {
+            lines.push(format!("  + {address}  is tracked again, and stays as it is in AWS"));
+        }
+    }
+    for address in forgotten {
+        lines.push(format!("  - {address}  is no longer in this stack, and stays in AWS"));
+    }
+    lines
 }

@@ -69,9 +69,11 @@ impl Scrub {
 /// Returns the short text of the report. Returns `None` with `--json` or `--verbose`, or if another version of cdkd wrote the report in a
 /// different format.
 async fn brief_scrub_report(client: &Client, response: &Value, config: &Config) -> Result<Option<String>> {
-    let Some(key) = view::<OutputView>(response).report.filter(|_| !config.json && !config.verbose) else {
+    if config.json || config.verbose {
         return Ok(None);
-    };
+    }
+    let Some(key) = view::<OutputView>(response).report else { return Ok(None) };
+
     let document = client.document(&key).await?.unwrap_or_default();
     let document: Value = serde_json::from_slice(&document).unwrap_or_default();
     Ok(ScrubReport::from_document(&document).map(|report| report.brief_text()))

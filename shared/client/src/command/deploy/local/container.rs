@@ -19,6 +19,14 @@ use crate::app::settings::variable;
 /// environment of `docker`.
 const DOCKER_VARIABLES: [&str; 7] = ["CONTAINER", "DOCKER_", "HOME", "LD_", "PATH", "TMPDIR", "XDG_"];
 
+/// Whether `docker` itself reads an environment variable of this name.
+fn configures_docker(name: &str) -> bool {
+    DOCKER_VARIABLES.iter().any(|reserved| {
+        let is_prefix = reserved.ends_with('_') || *reserved == "CONTAINER";
+        if is_prefix { name.starts_with(reserved) } else { name == *reserved }
+    })
+}
+
 fn docker() -> Command {
     let mut docker = Command::new(variable("CDK_DOCKER").unwrap_or_else(|| "docker".to_owned()));
     docker.stdin(Stdio::null());
@@ -52,7 +60,8 @@ pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
             target.terminal.note(&format!("building the image {name}"));
             command.args(["build", "--tag", &name]).args(build_arguments(build)?).arg(".");
             command.current_dir(assembly.join(&build.folder)).stdout(io::stderr());
-            run_and_capture(&mut command, Code::ImageBuildFailed, "build the image").map(|_| name)
+            run_and_capture(&mut command, Code::ImageBuildFailed, "build the image")?;
+            Ok(name)
         }
         ImageSource::Archive(path) => {
             let load_message = run_and_capture(
@@ -87,13 +96,6 @@ pub struct Container(String);
 impl Container {
     /// Creates a container, without starting it.
     pub fn create(Launch { image, entry_point, command, environment, options }: Launch<'_>) -> Result<Self> {
-        // `CONTAINER` and the entries that end with `_` are prefixes. The others are whole names.
-        let configures_docker = |name: &str| {
-            DOCKER_VARIABLES.iter().any(|reserved| {
-                name == *reserved
-                    || name.starts_with(reserved) && (reserved.ends_with('_') || *reserved == "CONTAINER")
-            })
-        };
         if let Some((name, _)) = environment.secret.iter().find(|(name, _)| configures_docker(name)) {
             return Err(Error::with_code(
                 Code::InvalidInput,
@@ -102,18 +104,21 @@ impl Container {
                 ),
             ).hint("give the variable another name in the app"));
         }
+
         let container = Self(format!("cdkd-local-{}", uuid::Uuid::new_v4()));
         let mut docker_create = docker();
         docker_create.args(["create", "--network=host", "--name", &container.0]).args(options);
         docker_create.args(environment.plain.iter().map(|(name, value)| format!("--env={name}={value}")));
+        // For `--env=NAME` without a value, `docker` takes the value from its own environment.
         docker_create
             .args(environment.secret.iter().map(|(name, _)| format!("--env={name}")))
             .envs(environment.secret);
         // `--entrypoint` takes only the program, so the rest of the entry point goes before the command.
         docker_create.args(entry_point.first().map(|program| format!("--entrypoint={program}")));
         docker_create.args(["--", image]).args(entry_point.iter().skip(1)).args(command);
-        run_and_capture(&mut docker_create, Code::InvalidInput, &format!("create a container of `{image}`"))
-            .map(|_| container)
+
+        run_and_capture(&mut docker_create, Code::InvalidInput, &format!("create a container of `{image}`"))?;
+        Ok(container)
     }
 
     /// Starts the container. The returned process exits when the container does, with the same exit code.
@@ -121,6 +126,7 @@ impl Container {
         Process::start(docker().args(["start", "--attach", &self.0]).stdout(stdout))
     }
 
+    /// Whether the container is running, or has already run.
     pub fn has_started(&self) -> bool {
         let status = docker().args(["inspect", "--format={{.State.Status}}", &self.0]).output();
         status.is_ok_and(|output| {

@@ -7,6 +7,7 @@ use std::fs;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
+use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use cdkd_archive::Archive;
@@ -37,14 +38,15 @@ pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
         fs::File::open(file).and_then(|mut opened| opened.read_to_end(&mut event))
     };
     read.map_err(|error| unusable(file, &error))?;
+
     let event = to_utf8(event);
-    let not_json = |error| {
-        Error::with_code(
+    if let Err(error) = serde_json::from_slice::<Value>(&event) {
+        return Err(Error::with_code(
             Code::InvalidInput,
             format!("the event in `{}` is not JSON: {error}", file.display()),
-        )
-    };
-    serde_json::from_slice::<Value>(&event).map(|_| event).map_err(not_json)
+        ));
+    }
+    Ok(event)
 }
 
 /// Starts the Runtime API and the function, waits for the response or the timeout, and prints the response.
@@ -52,6 +54,7 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     let Function { package, seconds: timeout_seconds } = Function::new(&target.values())?;
     let variables = Function::environment(&target.values().properties, &target.function_name());
     let mut environment = target.environment(variables).await?;
+
     let function_timeout = Duration::from_secs(timeout_seconds);
     let served = serve(event, target.function_arn(), function_timeout);
     let (address, progress) = served.map_err(|error| {
@@ -61,6 +64,7 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
         )
     })?;
     environment.plain.push(("AWS_LAMBDA_RUNTIME_API".to_owned(), address.to_string()));
+
     // The image is built before signals are caught, so that Ctrl-C ends a build at once.
     let image = match &package {
         Package::Image { image, .. } => prepare(target, image)?,
@@ -68,18 +72,13 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     };
     let signals = Signals::catch()?;
     let folder = crate::private::temporary_folder("cdkd-local-")?;
+
     // `_container` is held until the end, because dropping it removes the container.
     let (_container, mut process) = match &package {
         Package::Image { entry_point, command, directory, .. } => {
             let options = directory.iter().map(|folder| format!("--workdir={folder}")).collect();
-            let Some(container) = signals.unless_caught(Container::create(Launch {
-                image: &image,
-                entry_point,
-                command,
-                environment,
-                options,
-            }))?
-            else {
+            let launch = Launch { image: &image, entry_point, command, environment, options };
+            let Some(container) = signals.unless_caught(Container::create(launch))? else {
                 return Ok(INTERRUPTED.into());
             };
             let process = container.start(io::stderr())?;
@@ -91,15 +90,8 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
                     "the layer {layer} is left out, because its code is not an asset of the app; the function runs without it"
                 ));
             }
-            // An ES module finds packages only in the folders above it. So the code lies below the layers, and those lie below a link to
-            // the app's `node_modules`, which stands in for the AWS SDK that Lambda provides.
-            let layers_folder = folder.path().join("opt");
-            let folders = Folders { task: layers_folder.join("nodejs/task"), opt: layers_folder };
-            #[cfg(unix)]
-            let _link_is_optional = std::path::absolute(target.app.settings.folder.join("node_modules"))
-                .and_then(|modules| std::os::unix::fs::symlink(modules, folder.path().join("node_modules")));
-            unpack(target, code, runtime, &folders.task)?;
-            layers.iter().try_for_each(|layer| unpack(target, layer, runtime, &folders.opt))?;
+            let folders = unpack_code_and_layers(target, runtime, code, layers, folder.path())?;
+
             let mut command = runtime_command(target, runtime, &folders)?;
             command.env("LANG", "en_US.UTF-8").env("LAMBDA_RUNTIME_DIR", folder.path());
             command.env("_HANDLER", handler).env("LAMBDA_TASK_ROOT", &folders.task);
@@ -108,37 +100,83 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
             (None, Process::start(command.current_dir(&folders.task).stdout(io::stderr()))?)
         }
     };
-    // The function's own timeout begins only when it takes the event.
-    let mut deadline = Instant::now() + STARTUP_TIMEOUT;
-    let mut timeout_message = "The runtime did not request the event in time".to_owned();
-    let failure_response = |error_type: &str, message: &str| {
-        Some((
-            json!({ "errorType": error_type, "errorMessage": message }).to_string().into_bytes(),
-            ExitCode::FAILURE,
-        ))
+
+    let Some(Response { body, exit_code }) =
+        wait_for_response(&signals, &mut process, &progress, function_timeout)?
+    else {
+        return Ok(INTERRUPTED.into());
     };
-    let ended = signals.wait_for(|| {
-        // The exit status is read before the channel, so that a response sent just before the exit is not missed.
-        let status = process.status();
-        Ok(match (progress.try_recv(), status) {
-            (Ok(Progress::Began), _) => {
-                deadline = Instant::now() + function_timeout;
-                timeout_message = format!("Task timed out after {timeout_seconds}.00 seconds");
-                None
-            }
-            (Ok(Progress::Responded(body)), _) => Some((body, ExitCode::SUCCESS)),
-            (Ok(Progress::Failed(body)), _) => Some((body, ExitCode::FAILURE)),
-            (_, Some(status)) => {
-                failure_response("Runtime.ExitError", &format!("The runtime exited with {status}"))
-            }
-            _ if Instant::now() > deadline => failure_response("Sandbox.Timedout", &timeout_message),
-            _ => None,
-        })
-    })?;
-    let Some((body, exit_code)) = ended else { return Ok(INTERRUPTED.into()) };
     // The terminal would escape the carriage returns that JSON allows.
     target.terminal.print(String::from_utf8_lossy(&body).replace("\r\n", "\n").replace('\r', " ").trim_end());
     Ok(exit_code)
+}
+
+/// The response of the invocation, and the exit code that the command has for it.
+struct Response {
+    body: Vec<u8>,
+    exit_code: ExitCode,
+}
+
+impl Response {
+    /// Returns an error in the format of Lambda, for a function that could not report one itself.
+    fn failure(error_type: &str, message: &str) -> Self {
+        let body = json!({ "errorType": error_type, "errorMessage": message });
+        Self { body: body.to_string().into_bytes(), exit_code: ExitCode::FAILURE }
+    }
+}
+
+/// Waits until the function responds, exits or times out. Returns `None` if a signal such as Ctrl-C arrives first.
+fn wait_for_response(
+    signals: &Signals,
+    process: &mut Process,
+    progress: &Receiver<Progress>,
+    function_timeout: Duration,
+) -> Result<Option<Response>> {
+    // The function's own timeout begins only when it takes the event.
+    let mut deadline = Instant::now() + STARTUP_TIMEOUT;
+    let mut timeout_message = "The runtime did not request the event in time".to_owned();
+
+    signals.wait_for(|| {
+        // The exit status is read before the channel, so that a response sent just before the exit is not missed.
+        let exit_status = process.status();
+        Ok(match (progress.try_recv(), exit_status) {
+            (Ok(Progress::Began), _) => {
+                deadline = Instant::now() + function_timeout;
+                timeout_message = format!("Task timed out after {}.00 seconds", function_timeout.as_secs());
+                None
+            }
+            (Ok(Progress::Responded(body)), _) => Some(Response { body, exit_code: ExitCode::SUCCESS }),
+            (Ok(Progress::Failed(body)), _) => Some(Response { body, exit_code: ExitCode::FAILURE }),
+            (_, Some(status)) => {
+                Some(Response::failure("Runtime.ExitError", &format!("The runtime exited with {status}")))
+            }
+            _ if Instant::now() > deadline => Some(Response::failure("Sandbox.Timedout", &timeout_message)),
+            _ => None,
+        })
+    })
+}
+
+/// Copies the function's code and its layers into folders below `root`, and returns those folders.
+fn unpack_code_and_layers(
+    target: &Target<'_>,
+    runtime: &Runtime,
+    code: &SourceOfCode,
+    layers: &[SourceOfCode],
+    root: &Path,
+) -> Result<Folders> {
+    // An ES module finds packages only in the folders above it. So the code lies below the layers, and those lie below a link to the app's
+    // `node_modules`, which stands in for the AWS SDK that Lambda provides.
+    let layers_folder = root.join("opt");
+    let folders = Folders { task: layers_folder.join("nodejs/task"), opt: layers_folder };
+    #[cfg(unix)]
+    let _link_is_optional = std::path::absolute(target.app.settings.folder.join("node_modules"))
+        .and_then(|modules| std::os::unix::fs::symlink(modules, root.join("node_modules")));
+
+    unpack(target, code, runtime, &folders.task)?;
+    for layer in layers {
+        unpack(target, layer, runtime, &folders.opt)?;
+    }
+    Ok(folders)
 }
 
 /// Copies code into a folder, so that the function cannot change the assembly.

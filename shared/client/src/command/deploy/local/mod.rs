@@ -20,7 +20,7 @@ use cdkd_core::Code;
 use cdkd_core::local::{FUNCTION, Function, TASK, Task, Variable};
 use clap::{Args, Subcommand};
 
-use self::target::Target;
+use self::target::{Environment, Target};
 use crate::config::Config;
 use crate::screen::terminal::Terminal;
 
@@ -76,16 +76,8 @@ impl Local {
         match &self.action {
             Action::Exec { target, container, command } => {
                 let target = find_target(target, &[FUNCTION, TASK][..]).await?;
-                let mut environment = target.environment(variables(&target, container.as_deref())?).await?;
-                let mut program = Command::new(&command[0]);
-                // The `PATH` of the function or container comes last, so that it does not hide the programs of this machine.
-                let path_variable_of_target = environment.take("PATH").unwrap_or_default();
-                let folders = search_paths::from_shell("PATH")
-                    .into_iter()
-                    .chain(search_paths::split(&path_variable_of_target));
-                search_paths::set(&mut program, "PATH", folders);
-                environment.apply(program.args(&command[1..]));
-                process::replace_this_process(program)
+                let environment = target.environment(variables(&target, container.as_deref())?).await?;
+                exec(command, environment)
             }
             Action::Invoke { target, event } => {
                 let event = invoke::read_event(event.as_deref())?;
@@ -94,6 +86,20 @@ impl Local {
             Action::RunTask { target } => task::run(&find_target(target, &[TASK]).await?).await,
         }
     }
+}
+
+/// Replaces this process with a command, which gets the environment of the function or container. `clap` refuses an empty command.
+fn exec(command: &[OsString], mut environment: Environment) -> Result<ExitCode> {
+    let mut program = Command::new(&command[0]);
+
+    // The `PATH` of the function or container comes last, so that it does not hide the programs of this machine.
+    let path_variable_of_target = environment.take("PATH").unwrap_or_default();
+    let folders =
+        search_paths::from_shell("PATH").into_iter().chain(search_paths::split(&path_variable_of_target));
+    search_paths::set(&mut program, "PATH", folders);
+
+    environment.apply(program.args(&command[1..]));
+    process::replace_this_process(program)
 }
 
 /// Returns the variables of a function, or of a container of a task.

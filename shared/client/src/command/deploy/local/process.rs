@@ -16,7 +16,9 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 pub const INTERRUPTED: u8 = 130;
 
 /// Catches the signals that would end the command before it has cleaned up.
-pub struct Signals(Arc<AtomicBool>);
+pub struct Signals {
+    has_signal_arrived: Arc<AtomicBool>,
+}
 
 impl Signals {
     pub fn catch() -> Result<Self> {
@@ -34,17 +36,17 @@ impl Signals {
                 )
             })?;
         }
-        Ok(Self(has_signal_arrived))
+        Ok(Self { has_signal_arrived })
     }
 
     /// Returns the result of a step, or `None` if a signal has arrived, because the signal may have caused the step to fail.
     pub fn unless_caught<T>(&self, step_result: Result<T>) -> Result<Option<T>> {
-        if self.0.load(Ordering::SeqCst) { Ok(None) } else { step_result.map(Some) }
+        if self.has_signal_arrived.load(Ordering::SeqCst) { Ok(None) } else { step_result.map(Some) }
     }
 
     /// Polls until there is a result. Returns `None` if a signal arrives first.
     pub fn wait_for<T>(&self, mut poll: impl FnMut() -> Result<Option<T>>) -> Result<Option<T>> {
-        while !self.0.load(Ordering::SeqCst) {
+        while !self.has_signal_arrived.load(Ordering::SeqCst) {
             if let Some(result) = poll()? {
                 return Ok(Some(result));
             }
@@ -90,10 +92,12 @@ pub fn replace_this_process(mut command: Command) -> Result<ExitCode> {
     ended.map(exit_code).map_err(|error| not_started(&command, &error))
 }
 
+/// Returns the exit code of a child as that of this command. A child that a signal has ended counts as failed.
 pub fn exit_code(status: ExitStatus) -> ExitCode {
     status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
+/// Returns the error for a program that could not be started.
 pub fn not_started(command: &Command, error: &std::io::Error) -> Error {
     Error::with_code(
         Code::FileUnusable,

@@ -25,6 +25,27 @@ struct Invocation {
     function_timeout: Duration,
 }
 
+/// An HTTP response to the function, and the progress that its request has shown.
+struct Reply {
+    status: &'static str,
+    /// The headers of the Runtime API, each of which ends with CR LF.
+    headers: String,
+    body: Vec<u8>,
+    progress: Option<Progress>,
+}
+
+impl Reply {
+    /// Acknowledges the response or the error that the function has posted.
+    fn accepted(progress: Progress) -> Self {
+        Self {
+            status: "202 Accepted",
+            headers: String::new(),
+            body: b"{}".to_vec(),
+            progress: Some(progress),
+        }
+    }
+}
+
 /// Starts the server, which runs until the command ends. Returns its address, and a channel that reports the function's progress.
 pub fn serve(
     event: Vec<u8>,
@@ -51,37 +72,41 @@ impl Invocation {
         let mut stream = BufReader::new(stream);
         loop {
             let (path, request_body) = read_request(&mut stream)?;
-            let (status, headers, response_body, new_progress) = match path
-                .rsplit_once('/')
-                .unwrap_or_default()
-            {
-                ("/2018-06-01/runtime/invocation", "next") => {
-                    // There is no second event, so the function waits until it is ended.
-                    let Some(event) = self.event.lock().ok().and_then(|mut event| event.take()) else {
-                        continue;
-                    };
-                    ("200 OK", self.headers(), event, Some(Progress::Began))
-                }
-                (_, "response") => {
-                    ("202 Accepted", String::new(), b"{}".to_vec(), Some(Progress::Responded(request_body)))
-                }
-                (_, "error") => {
-                    ("202 Accepted", String::new(), b"{}".to_vec(), Some(Progress::Failed(request_body)))
-                }
-                _ => ("404 Not Found", String::new(), Vec::new(), None),
+            let Some(Reply { status, headers, body, progress }) = self.reply_to(&path, request_body) else {
+                continue;
             };
-            new_progress
-                .map(|new_progress| progress_sender.send(new_progress))
-                .transpose()
-                .map_err(io::Error::other)?;
+            if let Some(progress) = progress {
+                progress_sender.send(progress).map_err(io::Error::other)?;
+            }
+
             let head = format!(
                 "HTTP/1.1 {status}\r\n{headers}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-                response_body.len()
+                body.len()
             );
-            stream.get_mut().write_all(&[head.as_bytes(), &response_body].concat())?;
+            stream.get_mut().write_all(&[head.as_bytes(), &body].concat())?;
         }
     }
 
+    /// Returns the reply to a request. A request for a second event gets none, so the function waits until it is ended.
+    fn reply_to(&self, path: &str, request_body: Vec<u8>) -> Option<Reply> {
+        let reply = match path.rsplit_once('/').unwrap_or_default() {
+            ("/2018-06-01/runtime/invocation", "next") => {
+                let event = self.event.lock().ok()?.take()?;
+                Reply {
+                    status: "200 OK",
+                    headers: self.headers(),
+                    body: event,
+                    progress: Some(Progress::Began),
+                }
+            }
+            (_, "response") => Reply::accepted(Progress::Responded(request_body)),
+            (_, "error") => Reply::accepted(Progress::Failed(request_body)),
+            _ => Reply { status: "404 Not Found", headers: String::new(), body: Vec::new(), progress: None },
+        };
+        Some(reply)
+    }
+
+    /// Returns the headers that Lambda sends with an event.
     fn headers(&self) -> String {
         let deadline = (SystemTime::now() + self.function_timeout)
             .duration_since(UNIX_EPOCH)
@@ -97,15 +122,8 @@ impl Invocation {
 
 /// Returns the path and the body of the next request.
 fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(String, Vec<u8>)> {
-    let read_line =
-        |stream: &mut BufReader<TcpStream>, buffer: &mut Vec<u8>| match stream.read_until(b'\n', buffer)? {
-            0 => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
-            length => Ok(length),
-        };
     let mut head = Vec::new();
-    let mut body = Vec::new();
-    // The head ends with an empty line, which is only the two bytes CR LF.
-    while read_line(stream, &mut head)? > 2 {}
+    read_through_empty_line(stream, &mut head)?;
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut request = httparse::Request::new(&mut headers);
     request.parse(&head).map_err(io::Error::other)?;
@@ -113,24 +131,47 @@ fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(String, Vec<u8
         let found = request.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
         str::from_utf8(found.value).ok()
     };
+
+    let mut body = Vec::new();
     if header_value("transfer-encoding").is_some() {
-        loop {
-            let mut line = Vec::new();
-            read_line(stream, &mut line)?;
-            let Ok(httparse::Status::Complete((_, chunk_size))) = httparse::parse_chunk_size(&line) else {
-                return Err(io::ErrorKind::InvalidData.into());
-            };
-            stream.take(chunk_size).read_to_end(&mut body)?;
-            // Skip the CR LF that ends the chunk. After the last chunk, trailers may come before it.
-            while read_line(stream, &mut line)? > 2 {}
-            if chunk_size == 0 {
-                break;
-            }
-        }
+        read_chunks(stream, &mut body)?;
     } else {
-        stream
-            .take(header_value("content-length").and_then(|length| length.parse().ok()).unwrap_or(0))
-            .read_to_end(&mut body)?;
+        let content_length =
+            header_value("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
+        stream.take(content_length).read_to_end(&mut body)?;
     }
     Ok((request.path.unwrap_or_default().to_owned(), body))
+}
+
+/// Reads a body in the chunked transfer encoding, and appends its content to `body`.
+fn read_chunks(stream: &mut BufReader<TcpStream>, body: &mut Vec<u8>) -> io::Result<()> {
+    loop {
+        let mut line = Vec::new();
+        read_line(stream, &mut line)?;
+        let Ok(httparse::Status::Complete((_, chunk_size))) = httparse::parse_chunk_size(&line) else {
+            return Err(io::ErrorKind::InvalidData.into());
+        };
+        stream.take(chunk_size).read_to_end(body)?;
+
+        // This skips the CR LF that ends the chunk. After the last chunk, trailers may come before it.
+        read_through_empty_line(stream, &mut line)?;
+        if chunk_size == 0 {
+            return Ok(());
+        }
+    }
+}
+
+/// Appends lines to `buffer`, up to and including the first empty one.
+fn read_through_empty_line(stream: &mut BufReader<TcpStream>, buffer: &mut Vec<u8>) -> io::Result<()> {
+    // An empty line has only the two bytes CR LF.
+    while read_line(stream, buffer)? > 2 {}
+    Ok(())
+}
+
+/// Appends a line to `buffer`, and returns its length. Fails at the end of the stream.
+fn read_line(stream: &mut BufReader<TcpStream>, buffer: &mut Vec<u8>) -> io::Result<usize> {
+    match stream.read_until(b'\n', buffer)? {
+        0 => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
+        length => Ok(length),
+    }
 }

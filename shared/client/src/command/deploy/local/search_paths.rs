@@ -42,10 +42,12 @@ impl Folders {
 
     /// Maps a path below `/var/task` or `/opt` to the local folder. Other paths stay as they are.
     fn on_this_machine(&self, folder: PathBuf) -> PathBuf {
-        let mut places = [("/var/task", &self.task), ("/opt", &self.opt)].into_iter();
-        let moved =
-            places.find_map(|(in_lambda, here)| Some(here.join(folder.strip_prefix(in_lambda).ok()?)));
-        moved.unwrap_or(folder)
+        for (in_lambda, local) in [("/var/task", &self.task), ("/opt", &self.opt)] {
+            if let Ok(rest) = folder.strip_prefix(in_lambda) {
+                return local.join(rest);
+            }
+        }
+        folder
     }
 }
 
@@ -61,5 +63,7 @@ pub fn from_shell(name: &str) -> Vec<PathBuf> {
 
 /// Sets a search path for a command. Sets nothing if a folder contains the separator.
 pub fn set(command: &mut Command, name: &str, folders: impl Iterator<Item = PathBuf>) {
-    command.envs(env::join_paths(folders).ok().map(|joined| (name, joined)));
+    if let Ok(joined) = env::join_paths(folders) {
+        command.env(name, joined);
+    }
 }

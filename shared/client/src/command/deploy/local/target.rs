@@ -13,7 +13,7 @@ use cdkd_core::assembly::manifests::resource::DeclaredResource;
 use cdkd_core::local::{Function, Known, Values, Variable};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::state::ResourceState;
-use cdkd_core::value::Piece;
+use cdkd_core::value::{Piece, Text};
 use serde_json::{Map, Value};
 
 use super::Local;
@@ -79,7 +79,9 @@ impl Environment {
         for name in self.removed_shell_variables {
             command.env_remove(name);
         }
-        command.envs(self.profile.map(|name| ("AWS_PROFILE", name)));
+        if let Some(profile) = self.profile {
+            command.env("AWS_PROFILE", profile);
+        }
         command.envs(self.plain).envs(self.secret);
     }
 }
@@ -103,9 +105,11 @@ impl<'t> Target<'t> {
         }
         if let Some(source) = &app.source {
             terminal.note(&format!("synthesizing {}", source.display()));
-            let arguments = Vec::from_iter((!local.from_state).then(|| "--no-lookups".to_owned()));
+            // A context lookup would call AWS, which the command does only with `--from-state`.
+            let arguments = if local.from_state { Vec::new() } else { vec!["--no-lookups".to_owned()] };
             Runner { app: &app, config, client: &|| None }.run(&CliCommand::Synth(arguments))?;
         }
+
         let resource = resource::find(&app.all_stacks()?, &|path| app.file(path), types, name)?;
         let region = resource.template().region.clone().or_else(|| config.region.clone());
         let known = Known { region, ..Known::default() };
@@ -115,6 +119,7 @@ impl<'t> Target<'t> {
             let client = connect_in(target.known.region.as_deref(), config, terminal).await?;
             target.read_state(client).await?;
         }
+
         if target.values().is_switched_off() {
             let name = &target.resource.name;
             terminal.announce(&format!(
@@ -144,6 +149,7 @@ impl<'t> Target<'t> {
             deployed_templates
                 .insert(template.path.clone(), serde_json::from_slice(&document).unwrap_or_default());
         }
+
         self.known = Known {
             account: Some(client.account.clone()),
             region: Some(root_key.region.to_string()),
@@ -151,6 +157,7 @@ impl<'t> Target<'t> {
             records,
             storage: client.asset_storage(&root_key.region).await?,
         };
+
         if self.state().is_none() {
             let name = &self.resource.name;
             self.terminal.announce(&format!(
@@ -179,18 +186,21 @@ impl<'t> Target<'t> {
     ) -> Result<BTreeMap<String, Map<String, Value>>> {
         let mut parameters_by_stack = BTreeMap::new();
         for template in self.resource.templates.iter().filter(|template| template.path.is_empty()) {
-            // Skip the stacks that have no parameter besides the one that CDK adds.
-            let mut parameter_names =
-                template.document["Parameters"].as_object().into_iter().flat_map(Map::keys);
             let is_in_region =
                 template.region.as_deref().is_none_or(|stack_region| stack_region == region.as_str());
-            if !is_in_region || parameter_names.all(|name| name == "BootstrapVersion") {
+            // CDK adds the parameter `BootstrapVersion` by itself.
+            let mut parameter_names =
+                template.document["Parameters"].as_object().into_iter().flat_map(Map::keys);
+            let has_own_parameters = parameter_names.any(|name| name != "BootstrapVersion");
+            if !is_in_region || !has_own_parameters {
                 continue;
             }
+
             match client.record(&RecordKey::parse(&template.stack, region.as_str())?).await {
                 Ok(record) => {
-                    parameters_by_stack
-                        .extend(record.deploy().map(|deploy| (template.stack.clone(), deploy.parameters)));
+                    if let Some(deploy) = record.deploy() {
+                        parameters_by_stack.insert(template.stack.clone(), deploy.parameters);
+                    }
                 }
                 Err(error) if error.is(Code::StackNotFound) => {}
                 Err(error) => return Err(error),
@@ -217,6 +227,7 @@ impl<'t> Target<'t> {
         name.unwrap_or_else(|| self.resource.id.logical_id().to_string())
     }
 
+    /// Returns the ARN that the function sees in its context. Placeholders stand for a region or an account that is not known.
     pub fn function_arn(&self) -> String {
         let region = self.known.region.as_deref().unwrap_or("local");
         let partition = region.parse::<Region>().map_or("aws", |region| region.partition().name);
@@ -228,67 +239,27 @@ impl<'t> Target<'t> {
     /// variables that get no value.
     pub async fn environment(&self, variables: Vec<Variable>) -> Result<Environment> {
         let mut environment = Environment::default();
+        if let Some(region) = &self.known.region {
+            for name in ["AWS_REGION", "AWS_DEFAULT_REGION"] {
+                environment.plain.push((name.to_owned(), region.clone()));
+            }
+        }
+        self.add_credentials(&mut environment).await?;
+
         let mut unresolved_names = Vec::new();
-        for name in ["AWS_REGION", "AWS_DEFAULT_REGION"] {
-            environment.plain.extend(self.known.region.clone().map(|region| (name.to_owned(), region)));
-        }
-        // The code gets the client's credentials with `--from-state`, or else the profile of `--profile`, or else those of the shell.
-        if self.deployed.is_some() || self.profile.is_some() {
-            environment.removed_shell_variables = [PROFILE_VARIABLES, ACCESS_KEY_VARIABLES].concat();
-        }
-        if self.deployed.is_none() {
-            environment.profile.clone_from(&self.profile);
-        }
-        if let Some(Deployed { client, .. }) = &self.deployed {
-            let credentials = client.credentials().await?;
-            let credential_variables = [
-                ("AWS_ACCESS_KEY_ID", Some(credentials.access_key_id())),
-                ("AWS_SECRET_ACCESS_KEY", Some(credentials.secret_access_key())),
-                ("AWS_SESSION_TOKEN", credentials.session_token()),
-            ];
-            environment.secret.extend(
-                credential_variables
-                    .iter()
-                    .filter_map(|(name, key)| Some(((*name).to_owned(), (*key)?.to_owned()))),
-            );
-        }
         for (name, text) in variables {
             match (text, &self.deployed) {
                 (Some(text), _) if text.as_plain().is_some() => {
                     environment.plain.extend(text.stored().map(|value| (name, value)));
                 }
-                // The value has parts that are not plain text. Its secrets are read from AWS.
-                (Some(text), Some(Deployed { client, region, .. })) => {
-                    let mut value = String::new();
-                    for piece in text.pieces() {
-                        match piece {
-                            Piece::Plain(plain) => value.push_str(plain),
-                            Piece::Secret(secret) => {
-                                let secret_value = client.read_secret(secret, region).await;
-                                let with_variable_name = |error: Error| {
-                                    Error::new(
-                                        &error.code,
-                                        format!(
-                                            "could not read the secret for the environment variable `{name}`: {}",
-                                            error.message
-                                        ),
-                                    )
-                                };
-                                value.push_str(&secret_value.map_err(with_variable_name)?);
-                            }
-                            Piece::Unknown(_) => {
-                                return Err(Error::with_code(
-                                    Code::InvalidState,
-                                    format!("the deployed stack has no value for the environment variable `{name}`"),
-                                ).hint("deploy the stack, and run this command again"));
-                            }
-                        }
-                    }
+                (Some(text), Some(deployed)) => {
+                    let value = deployed.value_with_secrets(&name, &text).await?;
                     environment.secret.push((name, value));
                 }
                 _ => unresolved_names.push(name),
             }
         }
+
         if !unresolved_names.is_empty() {
             let why = if self.deployed.is_some() {
                 "they refer to something that is not deployed yet"
@@ -302,5 +273,59 @@ impl<'t> Target<'t> {
             ));
         }
         Ok(environment)
+    }
+
+    /// Gives the code the client's credentials with `--from-state`, or else the profile of `--profile`. With neither, the code keeps the
+    /// credentials of the shell.
+    async fn add_credentials(&self, environment: &mut Environment) -> Result<()> {
+        if self.deployed.is_some() || self.profile.is_some() {
+            environment.removed_shell_variables = [PROFILE_VARIABLES, ACCESS_KEY_VARIABLES].concat();
+        }
+        let Some(deployed) = &self.deployed else {
+            environment.profile.clone_from(&self.profile);
+            return Ok(());
+        };
+
+        let credentials = deployed.client.credentials().await?;
+        let credential_variables = [
+            ("AWS_ACCESS_KEY_ID", Some(credentials.access_key_id())),
+            ("AWS_SECRET_ACCESS_KEY", Some(credentials.secret_access_key())),
+            ("AWS_SESSION_TOKEN", credentials.session_token()),
+        ];
+        for (name, value) in credential_variables {
+            if let Some(value) = value {
+                environment.secret.push((name.to_owned(), value.to_owned()));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Deployed {
+    /// Returns the value of the environment variable `name`, with the secrets in `text` read from AWS.
+    async fn value_with_secrets(&self, name: &str, text: &Text) -> Result<String> {
+        let mut value = String::new();
+        for piece in text.pieces() {
+            match piece {
+                Piece::Plain(plain) => value.push_str(plain),
+                Piece::Secret(secret) => match self.client.read_secret(secret, &self.region).await {
+                    Ok(secret_value) => value.push_str(&secret_value),
+                    Err(error) => {
+                        let message = format!(
+                            "could not read the secret for the environment variable `{name}`: {}",
+                            error.message
+                        );
+                        return Err(Error::new(&error.code, message));
+                    }
+                },
+                Piece::Unknown(_) => {
+                    let message =
+                        format!("the deployed stack has no value for the environment variable `{name}`");
+                    return Err(Error::with_code(Code::InvalidState, message)
+                        .hint("deploy the stack, and run this command again"));
+                }
+            }
+        }
+        Ok(value)
     }
 }

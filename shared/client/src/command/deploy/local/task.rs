@@ -27,28 +27,22 @@ struct TaskContainer<'t> {
     container: Container,
     /// The attached `docker start` and its start time, once the container was started.
     process: Option<(Process, Instant)>,
+    /// The latest run of the container's health check command.
     health_check: Option<Process>,
 }
 
 /// Checks the ports, builds the images, creates all containers, and then runs them until an essential one exits.
 pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
     let task = Task::new(&target.values())?;
-    for port in task.containers.iter().flat_map(|container| &container.ports).collect::<BTreeSet<_>>() {
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, *port))
-            .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
-        {
-            return Err(Error::with_code(
-                Code::InvalidInput,
-                format!("the task needs port {port}, which is in use on this machine"),
-            )
-            .hint("stop the program that listens on that port"));
-        }
-    }
+    refuse_ports_in_use(&task)?;
+
+    // The images are built before signals are caught, so that Ctrl-C ends a build at once.
     let mut prepared = Vec::new();
     for definition in &task.containers {
         let environment = target.environment(definition.environment.clone()).await?;
         prepared.push((definition, prepare(target, &definition.image)?, environment));
     }
+
     let signals = Signals::catch()?;
     let volumes_folder = crate::private::temporary_folder("cdkd-volumes-")?;
     let mut containers = Vec::new();
@@ -56,20 +50,32 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
         let entry_point = &definition.entry_point;
         let command = &definition.command;
         let options = docker_create_options(definition, volumes_folder.path())?;
-        let Some(container) = signals.unless_caught(Container::create(Launch {
-            image: &image,
-            entry_point,
-            command,
-            environment,
-            options,
-        }))?
-        else {
+        let launch = Launch { image: &image, entry_point, command, environment, options };
+        let Some(container) = signals.unless_caught(Container::create(launch))? else {
             return Ok(INTERRUPTED.into());
         };
         containers.push(TaskContainer { definition, container, process: None, health_check: None });
     }
+
     let ended = signals.wait_for(|| start_ready_containers(target, &mut containers))?;
     Ok(ended.map_or(INTERRUPTED.into(), exit_code))
+}
+
+/// Fails if another program listens on a port of the task, because the containers use the network of this machine.
+fn refuse_ports_in_use(task: &Task) -> Result<()> {
+    let ports: BTreeSet<&u16> = task.containers.iter().flat_map(|container| &container.ports).collect();
+    for port in ports {
+        let is_in_use = TcpListener::bind((Ipv4Addr::LOCALHOST, *port))
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse);
+        if is_in_use {
+            return Err(Error::with_code(
+                Code::InvalidInput,
+                format!("the task needs port {port}, which is in use on this machine"),
+            )
+            .hint("stop the program that listens on that port"));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the options of `docker create` for a container, and creates a folder below `volumes_folder` for each volume that it mounts.
@@ -110,15 +116,8 @@ fn start_ready_containers(
             }
             continue;
         }
-        let mut is_ready = true;
-        for (dependency_name, condition) in depends_on {
-            for dependency in
-                earlier_containers.iter_mut().filter(|earlier| earlier.definition.name == *dependency_name)
-            {
-                is_ready &= dependency.meets(*condition)?;
-            }
-        }
-        if is_ready {
+
+        if are_conditions_met(depends_on, earlier_containers)? {
             let port_notes: Vec<String> = ports.iter().map(|port| format!(", at localhost:{port}")).collect();
             target.terminal.note(&format!("starting `{name}`{}", port_notes.concat()));
             current.process = Some((current.container.start(Stdio::inherit())?, Instant::now()));
@@ -127,6 +126,21 @@ fn start_ready_containers(
         }
     }
     Ok(None)
+}
+
+/// Whether the `containers` meet all conditions in the `DependsOn` of another container.
+fn are_conditions_met(
+    depends_on: &[(String, Condition)],
+    containers: &mut [TaskContainer<'_>],
+) -> Result<bool> {
+    // The loop does not stop at an unmet condition, because `meets` also starts health checks and reports failed containers.
+    let mut are_all_met = true;
+    for (name, condition) in depends_on {
+        for dependency in containers.iter_mut().filter(|container| container.definition.name == *name) {
+            are_all_met &= dependency.meets(*condition)?;
+        }
+    }
+    Ok(are_all_met)
 }
 
 impl TaskContainer<'_> {
@@ -147,18 +161,20 @@ impl TaskContainer<'_> {
             }
             (Condition::Complete | Condition::Success, exit_status, _) => Ok(exit_status.is_some()),
             (Condition::Healthy, None, Some(check)) => {
-                // `None`: no check was started yet. `Some(None)`: a check is running. A check that has failed is started again.
-                match self.health_check.as_mut().map(Process::status) {
-                    Some(Some(status)) if status.success() => Ok(true),
-                    _ if started_at.elapsed().as_secs() > check.seconds => {
-                        never_met("did not become healthy")
-                    }
-                    Some(None) => Ok(false),
-                    _ => {
-                        self.health_check = Some(self.container.exec(&check.command)?);
-                        Ok(false)
-                    }
+                let check_status = self.health_check.as_mut().and_then(Process::status);
+                if check_status.is_some_and(|status| status.success()) {
+                    return Ok(true);
                 }
+                if started_at.elapsed().as_secs() > check.seconds {
+                    return never_met("did not become healthy");
+                }
+
+                // This starts the first check, or repeats one that has failed.
+                let is_check_running = self.health_check.is_some() && check_status.is_none();
+                if !is_check_running {
+                    self.health_check = Some(self.container.exec(&check.command)?);
+                }
+                Ok(false)
             }
             (Condition::Healthy, ..) => never_met("exited before it was healthy"),
         }
