@@ -108,6 +108,7 @@ fn constructs_are_named_from_the_plan_to_the_destroy() {
         run(&format!("{command} Dev/GrantData")).shows("Dev/GrantData/Inner/Orders");
     }
     run("resources no-such-thing").refuses("neither a deployed stack");
+    run("resources no/such-thing").refuses("no/such-thing");
 
     let (_, screen) = on_terminal(&world, &["destroy", "Dev-GrantData", "Dev-GrantApi"], "n\n");
     has(&screen, &["more without data", "- Dev/GrantData/Inner/Orders AWS::DynamoDB::Table ! holds data"]);

@@ -90,8 +90,13 @@ async fn find(deployed: Deployed<'_>, name: &str) -> Result<Found> {
         Err(error) if error.is(Code::AppNotFound) => NamedStacks::from_keys([]),
         found => found?,
     };
+    if let [stack] = stacks.as_slice() {
+        let key = client.find_stack(stack, region.as_deref()).await?;
+        return Ok(Found { resources: client.resources(&key).await?, spans_stacks: false });
+    }
+
     let resources = resources_of(client, &stacks, region.as_deref()).await;
-    Ok(Found { resources, spans_stacks: stacks.len() > 1 })
+    Ok(Found { resources, spans_stacks: true })
 }
 
 /// Reads the resources of the stacks that a name or a pattern selects. Fails with `StackNotFound` if it selects none.
