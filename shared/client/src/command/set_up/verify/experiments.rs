@@ -216,8 +216,13 @@ async fn delete_and_restore_record(bench: &Workbench<'_>, template: &Value) -> R
     let deploy_without_record = bench.deploy(template).await;
     let request = json!({ "action": "restore", "stack": bench.name(), "region": bench.key.region });
     bench.client.invoke("cdkd-save-state", &request).await?;
+    let is_refused = match deploy_without_record {
+        Ok(_) => false,
+        Err(error) if error.is(Code::StateRecordLost) => true,
+        Err(error) => return Err(error),
+    };
     expect(
-        deploy_without_record.is_err(),
+        is_refused,
         "a stack whose state file was deleted was deployed as a new stack, which cdkd should have refused",
     )?;
     expect(
