@@ -101,7 +101,7 @@ impl ReleasedStack<'_> {
 
     pub(super) async fn delete_change_set(&self, change_set: &str) -> Result<()> {
         let deleted = self.driver().delete_change_set(change_set).await;
-        deleted.map_err(|failure| Error::from_failure(failure, &format!("describe {self}")))
+        deleted.map_err(|failure| Error::from_failure(failure, &format!("delete the change set of {self}")))
     }
 }
 
