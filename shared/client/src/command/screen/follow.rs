@@ -51,6 +51,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 const USUAL_START_DELAY: Duration = Duration::from_secs(2);
 /// The time between two checks for stacks that have finished while others are still running.
 const ENDED_STACKS_INTERVAL: Duration = Duration::from_secs(5);
+/// No step counts as overdue before it has run this long.
+const SHORTEST_OVERDUE_STEP: Duration = Duration::from_secs(5);
 /// How many earlier runs are used to estimate durations.
 const RUNS_FOR_ESTIMATES: i32 = 5;
 /// How many resources in progress are shown. The others are counted.
@@ -759,7 +761,7 @@ impl RunDisplay {
         let name = self.constructs.name(stack, &step.address);
         let mut resource = format!("{name}  {}", type_name.unwrap_or_default());
         // The reason is shown at once for a wait on a service, and otherwise only when the step is overdue.
-        let is_overdue = took > expected.max(ENDED_STACKS_INTERVAL);
+        let is_overdue = took > expected.max(SHORTEST_OVERDUE_STEP);
         if (step.awaits_service || is_overdue)
             && let Some(reason) = reason_for_waiting(step, &self.run)
         {
