@@ -108,7 +108,7 @@ impl Round<'_> {
     /// Reads the producers until the round is over.
     async fn poll_until_over(&self) {
         // `start` says what the stack may create early, and whose progress that depends on.
-        let watched_stacks = self.plan.start.watched();
+        let watched_stacks = self.plan.start.stacks_to_poll();
         let polling_since = settings::now();
         loop {
             let waited = system::since(polling_since);

@@ -142,7 +142,7 @@ impl<'a> Images<'a> {
         }
 
         if let Some(published) = index.published_to(&storage)
-            && published.knows(tag)
+            && published.contains(tag)
         {
             return published.has(tag, &stored_manifest.digest, &asset);
         }

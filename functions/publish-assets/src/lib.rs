@@ -36,7 +36,7 @@ use cdkd_core::assets::collect::{Destination, denied, missing_storage};
 use cdkd_core::error::Kind;
 use cdkd_core::garbage::marks::PublishAgain;
 use cdkd_core::name::Region;
-use cdkd_core::run::documents::assets::{Assets, StackAssets, UnpublishedAssets, together};
+use cdkd_core::run::documents::assets::{Assets, StackAssets, UnpublishedAssets, merge_stack_assets};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};
 use images::Images;
@@ -77,7 +77,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let lists = try_concurrently(MAX_CONCURRENT_LIST_READS, reads).await?;
     let needed_by_stack: Vec<BTreeSet<Address>> =
         lists.iter().map(|list| addresses(&invocation, &list.assets)).collect();
-    let Some((upload, assets)) = together(lists)? else {
+    let Some((upload, assets)) = merge_stack_assets(lists)? else {
         return respond(&Response { done: true, ..Response::default() });
     };
 

@@ -90,7 +90,7 @@ pub(crate) fn plan_job<'a>(
                 wanted.source =
                     Some(archive::fingerprint(&items, |source_file| source_file.object.etag.as_str()));
             }
-            let max_size = archive::most(&items)?;
+            let max_size = archive::max_size(&items)?;
             (Body::Archive(items), max_size)
         }
     };

@@ -71,7 +71,7 @@ impl Publishing<'_> {
         let bucket = &job.file.bucket;
         let key = &job.file.key;
         let Some(bucket_index) = self.index.published_to(bucket) else { return false };
-        if !bucket_index.knows(key) || self.being_deleted.assets.contains(key) {
+        if !bucket_index.contains(key) || self.being_deleted.assets.contains(key) {
             return false;
         }
 

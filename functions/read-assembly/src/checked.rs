@@ -141,7 +141,7 @@ async fn deploy_task(
         Error::all(refusals)?;
     }
 
-    let triggers = RollbackTriggers::together(
+    let triggers = RollbackTriggers::combine(
         records.iter().filter_map(|(_, record)| rollback_triggers(input, record.as_ref())),
     );
 

@@ -231,7 +231,7 @@ async fn select_stacks(
     }
 
     for key in scope.without_history() {
-        if !invocation.state.records().knows(&key).await? {
+        if !invocation.state.records().has_record_or_journal(&key).await? {
             warnings.push(scope.left_behind(&key, "cdkd no longer manages it"));
         }
     }
@@ -303,7 +303,7 @@ async fn decide_for_stack(
     }
 
     let is_absent_then_and_now =
-        revision.is_none() && !is_on_record && !invocation.state.records().knows(key).await?;
+        revision.is_none() && !is_on_record && !invocation.state.records().has_record_or_journal(key).await?;
     if is_absent_then_and_now {
         return Ok(StackDecision::Unchanged);
     }

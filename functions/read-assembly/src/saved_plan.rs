@@ -17,7 +17,7 @@ pub(crate) async fn complete_input(
     if let Some(id) = requested_id(&input)? {
         let found = invocation.aws.store.get(&invocation.settings.runs_bucket, &SavedPlan::key(&id)).await?;
         let saved = SavedPlan::read(&id, found.as_ref().map(|object| object.body.as_slice()))?;
-        input = saved.input_of(&input);
+        input = saved.complete_input(&input);
         plan = Some(saved);
     }
 

@@ -12,7 +12,7 @@ use cdkd_core::address::StackPath;
 use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::references::edges::Extract;
 use cdkd_core::references::readers::Reader;
-use cdkd_core::references::scan::{Intent, Scan, refuse, together};
+use cdkd_core::references::scan::{Intent, Scan, combine_errors, refuse};
 use cdkd_core::references::{proxy, readers};
 use cdkd_core::run::plan::warning_of_proxy_readers;
 use cdkd_core::run::stack::references::intent::destroy_intent;
@@ -76,7 +76,7 @@ async fn check_importers(
     let mut errors = Vec::new();
     errors.extend(refuse(producer, cdkd_importers, intent).err());
     errors.extend(proxy::refuse(producer, &cloudformation_importers).err());
-    together(errors)
+    combine_errors(errors)
 }
 
 /// Fails if another stack still uses a resource that a destroy would delete, also through a chain of imports.

@@ -72,7 +72,7 @@ fn the_table_of_contents_lists_every_page() {
 fn way(type_name: &str) -> (&'static str, &'static str) {
     match schema_of(&type_name.into()).map(|_| choose(Subject::Type(&type_name.into()))) {
         Ok(ProviderKind::CloudControl)
-            if direct_calls::knows(type_name) || direct_calls::has_everyday_updates(type_name) =>
+            if direct_calls::supports_type(type_name) || direct_calls::has_everyday_updates(type_name) =>
         {
             (
                 "Calls to the service, or Cloud Control",

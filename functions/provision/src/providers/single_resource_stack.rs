@@ -339,7 +339,7 @@ impl<'s> StackProvider<'s> {
             single_resource_stack::rollback_patch(&intent.body, live)
         } else {
             let desired = direct_calls::patched(state.properties(), &intent.body);
-            single_resource_stack::made_again(&schema, desired, identifier)
+            single_resource_stack::properties_to_recreate(&schema, desired, identifier)
         };
 
         if body.as_array().is_some_and(Vec::is_empty) {

@@ -71,7 +71,7 @@ pub(crate) async fn plan_round(
 
         // The history entry needs the whole plan, so it is made before the plan is narrowed to the early creates.
         let history_entry = StoredEntry::for_turn(&config, &deployment.stack, deployment.planned.plan())?;
-        early_start.narrow(&mut deployment);
+        early_start.keep_only_early_creates(&mut deployment);
         let planned = deployment.planned.before_turn(prepared_stack);
 
         // In the handshake, the stack writes into its state record which values it is about to import. It removes no

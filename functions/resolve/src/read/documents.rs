@@ -71,7 +71,7 @@ impl Reader {
     /// Returns the progress of the stacks that a stack depends on, while it creates resources ahead of them.
     pub async fn producers(&self, run: &Run, start: &EarlyStart) -> Result<Producers> {
         let mut producers = Producers::default();
-        self.documents(run).update_producers(&mut producers, &start.watched(), start).await?;
+        self.documents(run).update_producers(&mut producers, &start.stacks_to_poll(), start).await?;
         Ok(producers)
     }
 

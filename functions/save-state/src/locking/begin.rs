@@ -150,7 +150,7 @@ async fn begin_deploy(
     // The clean-up of a stack comes after that of the stacks which use it. Besides the imports, two kinds of dependencies
     // count: those of removed stacks that may move resources to another stack, and indirect ones.
     let imports = imports_among_stacks(invocation, &locked).await;
-    let move_dependencies = task.emptied_stacks(config.order());
+    let move_dependencies = task.edges_of_emptied_stacks(config.order());
     let indirect_dependencies = shortcuts(&View::new(invocation), &task.leaving_stacks()).await;
     let clean_up_order = imports.and(move_dependencies).and(indirect_dependencies);
 

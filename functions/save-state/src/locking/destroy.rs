@@ -246,7 +246,11 @@ async fn regions_of_stack(
     // in its journal.
     let likely_region = asked_region.unwrap_or(&invocation.settings.region);
     if !regions.contains(likely_region)
-        && invocation.state.records().knows(&RecordKey::new(name.clone(), likely_region.clone())).await?
+        && invocation
+            .state
+            .records()
+            .has_record_or_journal(&RecordKey::new(name.clone(), likely_region.clone()))
+            .await?
     {
         regions.push(likely_region.clone());
     }
@@ -389,7 +393,7 @@ async fn refuse_if_proxies_are_imported(
             refusals.push(refusal);
         }
     }
-    scan::together(refusals)
+    scan::combine_errors(refusals)
 }
 
 /// Checks that the resources to retain exist. Otherwise a mistyped name would let the intended resource be deleted.

@@ -70,7 +70,7 @@ async fn stack_may_exist(invocation: &Invocation, key: &RecordKey) -> Result<boo
         return Ok(true);
     }
 
-    let has_record_or_journal = invocation.state.records().knows(key).await?;
+    let has_record_or_journal = invocation.state.records().has_record_or_journal(key).await?;
     if has_record_or_journal {
         return Ok(true);
     }

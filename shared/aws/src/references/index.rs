@@ -92,7 +92,7 @@ impl IndexStore {
 
                 change(&mut index).await?;
                 let is_unchanged = match &stored_index {
-                    Some(stored_index) => stored_index.says_the_same(&index),
+                    Some(stored_index) => stored_index.has_same_content(&index),
                     // An index without entries is not created. But it does replace one that cannot be parsed.
                     None => body.is_none() && index.names().next().is_none(),
                 };

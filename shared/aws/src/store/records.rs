@@ -265,7 +265,7 @@ impl Records<'_> {
     }
 
     /// Whether a stack has a record, or the journal of a run that died before it saved one.
-    pub async fn knows(self, key: &RecordKey) -> Result<bool> {
+    pub async fn has_record_or_journal(self, key: &RecordKey) -> Result<bool> {
         let settings = &self.state.settings;
         let journal_folder = key.journal(&settings.prefix);
         Ok(self.read(key).await?.is_some()

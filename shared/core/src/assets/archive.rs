@@ -246,11 +246,11 @@ impl Writer {
 /// written, since then nobody knows the size beforehand.
 pub fn size<S>(items: &[Item<S>]) -> Result<Option<u64>> {
     let is_known = items.iter().all(|item| matches!(item.content, Content::Raw { .. }));
-    if is_known { Ok(Some(most(items)?)) } else { Ok(None) }
+    if is_known { Ok(Some(max_size(items)?)) } else { Ok(None) }
 }
 
 /// Returns the largest size that the archive can have, in bytes.
-pub fn most<S>(items: &[Item<S>]) -> Result<u64> {
+pub fn max_size<S>(items: &[Item<S>]) -> Result<u64> {
     // The records are written and thrown away, so that the writer counts their bytes.
     let mut writer = Writer::default();
     for item in items {
@@ -485,7 +485,7 @@ mod tests {
         }
         let streamed = [item("a", 0o644, &vec![7; 100_000], Compression::Streamed)];
         assert_eq!(size(&streamed).unwrap(), None);
-        assert!(most(&streamed).unwrap() > 100_000);
+        assert!(max_size(&streamed).unwrap() > 100_000);
     }
 
     #[test]

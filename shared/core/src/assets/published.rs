@@ -82,7 +82,7 @@ impl PublishedAssets {
     }
 
     /// Whether cdkd has published an asset with this name.
-    pub fn knows(&self, name: &str) -> bool {
+    pub fn contains(&self, name: &str) -> bool {
         self.assets.contains_key(&hash(&[name]))
     }
 
@@ -235,7 +235,7 @@ mod tests {
         assert_eq!(published, known(&["a", "b", "c"]));
         published.remove(["a", "b", "d"]);
         assert_eq!(published, known(&["c"]));
-        assert!(published.knows("c") && !published.knows("a"));
+        assert!(published.contains("c") && !published.contains("a"));
         for body in ["", "{}", r#"{"version": 2, "assets": "AAAA"}"#, r#"{"version": 1, "assets": "AAAA"}"#] {
             assert!(PublishedAssets::parse(body.as_bytes()).is_empty(), "{body}");
         }

@@ -413,7 +413,7 @@ pub fn types() -> impl Iterator<Item = (&'static str, &'static [&'static str])> 
 }
 
 /// Whether this module knows the requests for resources of a type.
-pub fn knows(type_name: &str) -> bool {
+pub fn supports_type(type_name: &str) -> bool {
     TYPES.iter().any(|known| known.name == type_name)
 }
 

@@ -42,7 +42,7 @@ impl RollbackTriggers {
     }
 
     /// Combines the triggers of several stacks into those of their run: all alarms, for the longest time.
-    pub fn together(all: impl IntoIterator<Item = Self>) -> Option<Self> {
+    pub fn combine(all: impl IntoIterator<Item = Self>) -> Option<Self> {
         let mut together = Self::default();
         for triggers in all {
             together.alarm_arns.extend(triggers.alarm_arns);
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn a_run_watches_the_alarms_of_all_stacks_for_the_longest_time() {
         let all = [triggers(&["b"], 5), triggers(&["a", "b"], 2)];
-        assert_eq!(RollbackTriggers::together(all), Some(triggers(&["a", "b"], 5)));
-        assert_eq!(RollbackTriggers::together([triggers(&[], 5)]), None);
+        assert_eq!(RollbackTriggers::combine(all), Some(triggers(&["a", "b"], 5)));
+        assert_eq!(RollbackTriggers::combine([triggers(&[], 5)]), None);
     }
 }

@@ -203,7 +203,7 @@ impl Engine<'_> {
 
         for step in &plan.applies {
             let (Some(before), Some(state)) = (&step.before, self.resource(&step.id)) else { continue };
-            let Some(restored) = state.with_forms_of(before, nonce) else { continue };
+            let Some(restored) = state.with_respelling_undone(before, nonce) else { continue };
 
             // After a rollback, no resource on record is about to be deleted.
             let every_resource_stays = |_: &ResourceAddress| true;

@@ -382,7 +382,7 @@ impl Handshake {
         refuse_destroy(&scans_of_destroyed)?;
         let refusals =
             dependents_by_stack.iter().filter_map(|(key, dependents)| dependents.refuse(key).err());
-        scan::together(refusals.collect())?;
+        scan::combine_errors(refusals.collect())?;
         Ok(results)
     }
 

@@ -331,7 +331,7 @@ pub fn deleted_by_hand(schema: &TypeSchema, mut properties: Value) -> Option<Val
 }
 
 /// Returns the properties with which a resource that somebody has deleted is made again under the same identifier.
-pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &PhysicalId) -> Value {
+pub fn properties_to_recreate(schema: &TypeSchema, properties: Value, identifier: &PhysicalId) -> Value {
     let mut properties = without_attributes(&schema.type_name, properties);
     for path in schema.primary_identifier.iter().filter(|path| !schema.read_only.contains(path)) {
         properties[path.top()] = json!(identifier);
@@ -616,7 +616,7 @@ mod tests {
         ] {
             let schema = lookup(type_name).unwrap();
             assert_eq!(deleted_by_hand(&schema, properties.clone()), left);
-            assert_eq!(made_again(&schema, properties, &"id".into()), again);
+            assert_eq!(properties_to_recreate(&schema, properties, &"id".into()), again);
         }
     }
 

@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(withdraw_all(&mut record), ["Y"]);
         assert_eq!(record.withdrawing().len(), 2);
         assert_eq!(republish(&mut record), ["X", "Y"]);
-        assert!(record.says_the_same(&before));
+        assert!(record.has_same_content(&before));
         assert!(republish(&mut record).is_empty());
     }
 
@@ -292,7 +292,7 @@ mod tests {
         assert_eq!(withdraw_all(&mut record), ["A", "B"]);
         assert!(record.importable().is_empty());
         republish(&mut record);
-        assert!(record.says_the_same(&before));
+        assert!(record.has_same_content(&before));
     }
 
     #[test]
@@ -349,11 +349,11 @@ mod tests {
         // A second try changes nothing, and neither does the commit if the clean-up is postponed.
         let same = record.clone();
         publish(&mut record, &now, &["Old", "Taken", "Kept", "Nope"].map(ExportName::from));
-        assert!(record.says_the_same(&same));
+        assert!(record.has_same_content(&same));
         // The clean-up withdraws the exports before its scan, and republishes them if the scan refuses.
         assert_eq!(withdraw(&mut record, &["Old", "Taken"].map(ExportName::from)), ["Old"]);
         assert_eq!(republish(&mut record), ["Old"]);
-        assert!(record.says_the_same(&same));
+        assert!(record.has_same_content(&same));
         withdraw(&mut record, [&"Old".into()]);
         publish(&mut record, &now, []);
         forget_superseded(&mut record, &[]);
@@ -395,7 +395,7 @@ mod tests {
         let mut record = producer("P", &["X", "Y"]);
         let before = record.clone();
         publish(&mut record, &published(json!({"Y": "value-of-Y", "X": "value-of-X"}), &["Y", "X"]), []);
-        assert!(record.says_the_same(&before));
+        assert!(record.has_same_content(&before));
     }
 
     #[test]

@@ -201,7 +201,7 @@ impl Index {
 
     /// Whether both indexes say the same, whatever the order of keys and the time of the last write. Then
     /// nothing is written (requirement E6).
-    pub fn says_the_same(&self, other: &Self) -> bool {
+    pub fn has_same_content(&self, other: &Self) -> bool {
         strictly_equal(&self.header_without_time(), &other.header_without_time())
             && self.exports.len() == other.exports.len()
             && self.exports.iter().all(|(name, entry)| other.has_entry(name, entry))
@@ -412,9 +412,9 @@ mod tests {
         let mut other = Index::new(&region());
         other.update(&[(&key("P"), Some(&RecordReferences::from_record(&producer("P", &["Y", "X"]))))]);
         other.touch(Timestamp::from_millis(2));
-        assert!(index.says_the_same(&other) && !index.says_the_same(&empty));
+        assert!(index.has_same_content(&other) && !index.has_same_content(&empty));
         index.update(&[(&key("P"), Some(&RecordReferences::from_record(&producer("P", &[]))))]);
-        assert!(index.says_the_same(&empty));
+        assert!(index.has_same_content(&empty));
     }
 
     #[test]
@@ -432,7 +432,7 @@ mod tests {
                 }
                 assert_eq!(index.lookup(&"VpcId".into()).unwrap().value, "exported");
                 let rebuilt = Index::rebuild(&region(), order.map(|at| (&stacks[at].0, &extracts[at], None)));
-                assert!(rebuilt.says_the_same(&index));
+                assert!(rebuilt.has_same_content(&index));
             }
         }
         let mut alone = Index::new(&region());
@@ -491,8 +491,8 @@ mod tests {
             let entry = json!({"value": value, "producerStack": "P", "producerRegion": "us-east-1"});
             index(&json!({"indexVersion": 1, "exports": {"X": entry}}))
         };
-        assert!(with(json!(1)).says_the_same(&with(json!(1.0))));
-        assert!(!with(json!(1)).says_the_same(&with(json!(2))));
+        assert!(with(json!(1)).has_same_content(&with(json!(1.0))));
+        assert!(!with(json!(1)).has_same_content(&with(json!(2))));
     }
 
     #[test]

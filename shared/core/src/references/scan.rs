@@ -304,7 +304,7 @@ pub(super) fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Err
 /// # Errors
 /// Returns the first error, with the messages of all. A retryable one is returned alone, because then
 /// everything is tried again.
-pub fn together(mut errors: Vec<Error>) -> Result<()> {
+pub fn combine_errors(mut errors: Vec<Error>) -> Result<()> {
     if let Some(retryable) = errors.iter().find(|error| error.kind() == Kind::Retryable) {
         return Err(retryable.clone());
     }
@@ -676,19 +676,19 @@ mod tests {
         };
         let p = refusal("P", "X");
         let q = refusal("Q", "Y");
-        assert_eq!(together(vec![]), Ok(()));
-        assert_eq!(together(vec![p.clone()]), Err(p.clone()));
-        let both = together(vec![p.clone(), q.clone()]).unwrap_err();
+        assert_eq!(combine_errors(vec![]), Ok(()));
+        assert_eq!(combine_errors(vec![p.clone()]), Err(p.clone()));
+        let both = combine_errors(vec![p.clone(), q.clone()]).unwrap_err();
         assert_eq!(both.code(), Code::StackHasActiveImportsError);
         assert_eq!(both.message(), format!("{}; {}", p.message(), q.message()));
         assert_eq!(both.details()["consumers"].as_array().unwrap().len(), 2);
         let other =
             Scan { consumers: vec![Consumer { key: key("Other"), export: "Z".into() }], ..Scan::default() };
         let three =
-            together(vec![both, refuse(&key("R"), &other, Intent::Destroy).unwrap_err()]).unwrap_err();
+            combine_errors(vec![both, refuse(&key("R"), &other, Intent::Destroy).unwrap_err()]).unwrap_err();
         assert!(three.hint_text().unwrap().contains(" Other --region"), "{three:?}");
         let retryable = Error::new(Code::Throttled, "slow down");
-        assert_eq!(together(vec![p, retryable.clone()]), Err(retryable));
+        assert_eq!(combine_errors(vec![p, retryable.clone()]), Err(retryable));
     }
 
     #[test]

@@ -469,7 +469,7 @@ fn is_older(
         let exceeds_clock_skew = last_written_at > written_at + CLOCK_SKEW;
         let is_behind =
             versions.is_earlier_version_back(written_at) || (exceeds_clock_skew && record.is_intact());
-        return is_behind && !last_written.says_the_same(record);
+        return is_behind && !last_written.has_same_content(record);
     }
 
     // The later versions may have been deleted, or a copy of the bucket may lack them.

@@ -686,7 +686,7 @@ impl Planner<'_> {
         }
 
         // Cloud Control limits the length of a document. Types that cdkd creates through their services have no such limit.
-        if provider.patches_live_model() && !direct_calls::knows(&resource.type_name) {
+        if provider.patches_live_model() && !direct_calls::supports_type(&resource.type_name) {
             check_request_length(&resource.type_name, operation, state.as_ref(), &desired)?;
         }
 

@@ -533,7 +533,7 @@ impl Record {
     }
 
     /// Whether both records have the same content, apart from the order of keys and the last write (requirement E6).
-    pub fn says_the_same(&self, other: &Record) -> bool {
+    pub fn has_same_content(&self, other: &Record) -> bool {
         // Most records are equal or differ in a resource. Both cases are detected without serializing the whole record.
         if self == other {
             return true;
@@ -886,9 +886,9 @@ mod tests {
         sorted.sort_all_objects();
         let mut other = Record::parse(sorted.to_string().replace("1.10", "1.1").as_bytes(), &key()).unwrap();
         other.touch(Timestamp::from_millis(5));
-        assert!(record.says_the_same(&other));
+        assert!(record.has_same_content(&other));
         other.set_outputs(Map::new(), &[]);
-        assert!(!record.says_the_same(&other));
+        assert!(!record.has_same_content(&other));
     }
 
     #[test]

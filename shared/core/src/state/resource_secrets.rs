@@ -78,7 +78,7 @@ impl ResourceState {
 
     /// Updates the properties that use secret attributes of another resource, whose state has changed from `earlier` to `present`.
     /// Such an attribute is stored as a reference to the attribute store, and the old reference is replaced by the new one.
-    pub(crate) fn follow_hidden_attributes(&mut self, earlier: &Self, present: &Self) {
+    pub(crate) fn update_secret_attribute_references(&mut self, earlier: &Self, present: &Self) {
         let present = present.attributes();
         let mut properties = self.properties().clone();
 
@@ -142,7 +142,7 @@ impl ResourceState {
     /// Rolls back all that the run with this nonce has [respelled](Self::respell). `earlier` is the state from before that run.
     ///
     /// Returns `None` if the run has respelled nothing, or if the resource differs from `earlier` in some other way.
-    pub(crate) fn with_forms_of(&self, earlier: &Self, nonce: &str) -> Option<Self> {
+    pub(crate) fn with_respelling_undone(&self, earlier: &Self, nonce: &str) -> Option<Self> {
         let pointers = self.respelled_by(nonce);
         if pointers.is_empty() || !self.is_same_resource(earlier) {
             return None;
@@ -157,7 +157,7 @@ impl ResourceState {
         (state.properties() == earlier.properties()).then_some(state)
     }
 
-    /// Like `with_forms_of`, but rolls back only the properties that are plain text in `earlier`, without `***` or a dynamic reference.
+    /// Like `with_respelling_undone`, but rolls back only the properties that are plain text in `earlier`, without `***` or a dynamic reference.
     /// The others stay respelled, and the resource may differ from `earlier` in further properties.
     ///
     /// Returns `None` if none of the respelled properties was plain text.

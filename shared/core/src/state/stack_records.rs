@@ -76,7 +76,8 @@ impl StackRecords {
         }
 
         let mut pairs = earlier.values().zip(self.stored.values());
-        pairs.any(|(before, after)| !without_bookkeeping(before).says_the_same(&without_bookkeeping(after)))
+        pairs
+            .any(|(before, after)| !without_bookkeeping(before).has_same_content(&without_bookkeeping(after)))
     }
 
     /// Returns the record of the stack at a path as it is stored in S3.
@@ -165,9 +166,9 @@ impl StackRecords {
         rewrite_all: bool,
     ) -> bool {
         match self.stored(path) {
-            Some(stored) => rewrite_all || !stored.says_the_same(record),
+            Some(stored) => rewrite_all || !stored.has_same_content(record),
             // The first record of the root is written only if it has any content.
-            None if path.is_root() => !record.says_the_same(&Record::new(&self.root)),
+            None if path.is_root() => !record.has_same_content(&Record::new(&self.root)),
             None => reachable.contains(path),
         }
     }

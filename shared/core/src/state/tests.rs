@@ -87,7 +87,7 @@ fn any_json() -> impl Strategy<Value = Value> {
 /// Checks that a record is written back, and that its states pass through a journal, with the content that was read.
 fn check(record: &Record, document: &Value) {
     assert_eq!(&written(record), document);
-    assert!(record.says_the_same(&parse(&written(record)).unwrap()));
+    assert!(record.has_same_content(&parse(&written(record)).unwrap()));
     // The digest of a saved plan is made from this.
     let mut content = document.clone();
     content.as_object_mut().unwrap().shift_remove("lastModified");

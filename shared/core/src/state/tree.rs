@@ -296,9 +296,9 @@ mod tests {
         // Merging twice gives the same as once.
         assert_eq!(merge(merged.clone(), &nested), merged);
 
-        assert!(extract(&merged, &StackPath::ROOT, merged.clone()).says_the_same(&root));
+        assert!(extract(&merged, &StackPath::ROOT, merged.clone()).has_same_content(&root));
         for (path, own) in &nested {
-            assert!(extract(&merged, &path.as_str().into(), own.clone()).says_the_same(own), "{path}");
+            assert!(extract(&merged, &path.as_str().into(), own.clone()).has_same_content(own), "{path}");
         }
     }
 
@@ -333,7 +333,7 @@ mod tests {
         let mut left = merge(root, &nested);
         left.remove_resource(&"Child".into());
         prune(&mut left);
-        assert!(left.says_the_same(&merged));
+        assert!(left.has_same_content(&merged));
         let (root, nested) = tree();
         let all = merge(root, &nested);
         let mut same = all.clone();

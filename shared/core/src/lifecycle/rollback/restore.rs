@@ -197,7 +197,7 @@ impl Rollback<'_> {
             // If a custom resource has stayed in its CloudFormation stack, CloudFormation passes it the current
             // attributes of the others.
             if is_unadopted_custom_resource && let Some(source_now) = self.engine.resource(&step.id) {
-                state.follow_hidden_attributes(source_before, &source_now);
+                state.update_secret_attribute_references(source_before, &source_now);
             }
         }
         state

@@ -214,7 +214,7 @@ pub fn upload_changed(address: &str) -> Error {
 ///
 /// # Errors
 /// Returns the errors of [`merge`].
-pub fn together(lists: Vec<StackAssets>) -> Result<Option<(Upload, Assets)>> {
+pub fn merge_stack_assets(lists: Vec<StackAssets>) -> Result<Option<(Upload, Assets)>> {
     let mut lists = lists.into_iter();
     let Some(StackAssets { mut upload, mut assets, .. }) = lists.next() else { return Ok(None) };
 

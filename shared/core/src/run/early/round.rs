@@ -78,7 +78,7 @@ pub enum NextStep {
 
 impl EarlyStart {
     /// Returns the stacks whose status has to be polled, because their progress lets this stack do more.
-    pub fn watched(&self) -> BTreeSet<RecordKey> {
+    pub fn stacks_to_poll(&self) -> BTreeSet<RecordKey> {
         let mut stacks: BTreeSet<RecordKey> = self.sources.iter().map(root_stack_of).collect();
         stacks.extend(self.needs.iter().cloned());
         stacks.extend(self.barriers.iter().cloned());
@@ -127,7 +127,7 @@ impl EarlyStart {
     }
 
     /// Reduces the plan of a stack to its early creates. Exports and nested stacks wait for the turn.
-    pub fn narrow(&self, deployment: &mut Deployment) {
+    pub fn keep_only_early_creates(&self, deployment: &mut Deployment) {
         let Deployment { stack, planned } = deployment;
         let plan = &mut planned.plan;
         plan.applies.retain(|step| self.creates.contains_key(&step.id));

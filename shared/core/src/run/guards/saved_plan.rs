@@ -172,7 +172,7 @@ impl SavedPlan {
     }
 
     /// Completes the input of a deploy that names this plan. Whoever names a plan has approved it.
-    pub fn input_of(&self, given: &Value) -> Value {
+    pub fn complete_input(&self, given: &Value) -> Value {
         let mut input = given.clone();
         input["planId"] = Value::Null;
         input["options"]["requireApproval"] = json!(Approval::Never);

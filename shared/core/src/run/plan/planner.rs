@@ -204,7 +204,7 @@ fn guards_of_run(config: &RunConfig, stacks: &[StackPlan]) -> Result<Guards> {
     if task.watches_followers() {
         let followers = stacks.iter().filter(|stack| stack.reason() == StackReason::Follower);
         let follower_triggers = followers.filter_map(|stack| stack.record().deploy()?.rollback_triggers);
-        guards.triggers = RollbackTriggers::together(follower_triggers.chain(guards.triggers));
+        guards.triggers = RollbackTriggers::combine(follower_triggers.chain(guards.triggers));
     }
     Ok(guards)
 }

@@ -66,7 +66,8 @@ pub(crate) fn may_be_imported(type_name: &ResourceType) -> bool {
 fn has_reliable_patches(type_name: &ResourceType) -> bool {
     // cdkd calls the service APIs of common types directly, and has tested their patches along with that. The child resources of
     // APIs are an exception, because their direct calls make hardly any updates.
-    let has_direct_calls = direct_calls::knows(type_name) || direct_calls::has_everyday_updates(type_name);
+    let has_direct_calls =
+        direct_calls::supports_type(type_name) || direct_calls::has_everyday_updates(type_name);
     let has_tested_patches = has_direct_calls && !direct_calls::children::is_child(type_name);
     has_tested_patches || has_working_updates(type_name)
 }

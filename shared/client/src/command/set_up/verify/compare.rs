@@ -32,7 +32,7 @@ pub async fn models(client: &Client, stack: &str) -> Result<Models> {
     for (logical_id, state) in record.resource_states() {
         // Only types with direct service calls are compared. All others are created through Cloud Control in both deploys.
         let identifiers =
-            provider::identifiers(state).into_iter().filter(|(name, _)| direct_calls::knows(name));
+            provider::identifiers(state).into_iter().filter(|(name, _)| direct_calls::supports_type(name));
         for (type_name, identifier) in identifiers {
             let Some(mut model) = read(client, &type_name, &identifier).await? else { continue };
             normalize(&mut model, &replacements);

@@ -368,7 +368,7 @@ impl DeployTask {
     ///
     /// These are the edges whose consumer leaves the app in a run with moves. The consumer may move resources to the
     /// producer, and has to give them up before the producer may delete any.
-    pub fn emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
+    pub fn edges_of_emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
         if !self.has_moves() {
             return Vec::new();
         }

@@ -176,7 +176,7 @@ pub fn check_destroy(
         }
     }
     scan::refuse_destroy(&scans)?;
-    scan::together(errors)
+    scan::combine_errors(errors)
 }
 
 /// Refuses to remove exports that CloudFormation stacks import, unless the same run destroys those stacks.

@@ -80,7 +80,7 @@ impl Verdict {
         let leading_of_same_kind =
             self.refusals.iter().take_while(|refusal| refusal.stack.is_some() == is_about_stack);
         let errors = leading_of_same_kind.map(|refusal| refusal.error.clone()).collect();
-        if is_about_stack { scan::together(errors) } else { Error::all(errors) }
+        if is_about_stack { scan::combine_errors(errors) } else { Error::all(errors) }
     }
 
     /// Adds refusals of the whole run. Callers also pass an `Option`, where `None` means that the check has passed.
@@ -278,7 +278,7 @@ impl Judge<'_> {
             check_importers(stack.key(), external, |importer| plan.has(&importer.key)).err()
         });
 
-        self.verdict.refuse(scan::together(importer_errors.collect()).err());
+        self.verdict.refuse(scan::combine_errors(importer_errors.collect()).err());
         self.verdict.refuse(task.refusals.iter().map(Cause::to_error));
         for stack in deleted_stacks {
             self.check_unfinished_moves(stack);

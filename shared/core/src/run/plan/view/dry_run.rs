@@ -64,7 +64,7 @@ fn hint_for_all_consumers(refusals: &[Refusal]) -> Option<String> {
     }
 
     let errors = refusals.iter().map(|refusal| refusal.error.clone()).filter(is_about_consumers);
-    let combined = scan::together(errors.collect()).err()?;
+    let combined = scan::combine_errors(errors.collect()).err()?;
     combined.hint_text().map(str::to_owned)
 }
 
