@@ -779,8 +779,8 @@ impl RunDisplay {
             return format!("running for {}", span(elapsed));
         }
 
-        let times_left = self.progress.values().map(|progress| self.estimates.left(progress, now));
-        let time_left = times_left.max().unwrap_or_default();
+        let estimates_by_stack = self.progress.values().map(|progress| self.estimates.left(progress, now));
+        let time_left = estimates_by_stack.max().unwrap_or_default();
         let outlook = if time_left >= MIN_SHOWN_ESTIMATE {
             format!(", about {} left", span(time_left))
         } else {

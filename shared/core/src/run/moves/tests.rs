@@ -398,7 +398,7 @@ fn u8_a_plan_holds_only_for_what_it_was_made_from() {
     let given = json!({"planId": id, "options": {"rollback": false}});
     assert_eq!(requested_id(&given), Ok(Some(id.clone())));
     let options = json!({"rollback": false, "requireApproval": "never", "exclusively": true});
-    assert_eq!(SavedPlan::read(&id, Some(&body)).unwrap().input_of(&given)["options"], options);
+    assert_eq!(SavedPlan::read(&id, Some(&body)).unwrap().complete_input(&given)["options"], options);
     let changed = String::from_utf8(body).unwrap().replace("a.zip", "b.zip");
     assert_eq!(SavedPlan::read(&id, Some(changed.as_bytes())).unwrap_err().code(), Code::PlanNotFound);
     assert_eq!(
