@@ -15,7 +15,7 @@ use crate::timestamp::Timestamp;
 /// poll.
 pub const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The error detail that says when the apply noticed the cancellation. Calls that were sent earlier are abandoned.
+/// The error detail that says when the apply noticed the cancellation.
 const NOTICED_AT: &str = "cancelledAt";
 
 /// The folder of the markers in the uploads bucket.
@@ -31,7 +31,8 @@ pub fn error() -> Error {
     Error::new(Code::Cancelled, "somebody has cancelled the deploy")
 }
 
-/// Adds to the error of an apply when the cancellation was noticed. The rollback does not wait for earlier calls.
+/// Adds the time at which an apply noticed the cancellation to the error of that apply. The rollback reads the time
+/// from the error, and stops waiting for the AWS calls that were sent until then.
 pub(crate) fn with_time(error: Error, noticed_at: Timestamp) -> Error {
     error.detail(NOTICED_AT, noticed_at.as_millis())
 }
@@ -41,7 +42,10 @@ pub(crate) fn time_of(error: &Error) -> Option<Timestamp> {
     error.details().get(NOTICED_AT)?.as_i64().map(Timestamp::from_millis)
 }
 
-/// Whether a stack has ended because of a cancellation. A resource may have failed before that.
+/// Whether a stack has ended because of a cancellation.
+///
+/// The code alone does not tell. If a resource has failed in a cancelled apply, the apply ends with the error of that
+/// resource, and only the time from `with_time` shows the cancellation.
 pub fn is_cause_of(error: &Error) -> bool {
     error.code() == Code::Cancelled || time_of(error).is_some()
 }

@@ -5,6 +5,10 @@
 //! to [`StackSurvey::note`], until nothing is left. Several rounds are needed, because the identifier of one resource
 //! may contain an attribute of another. [`StackSurvey::conclude`] then lists the attributes to ask CloudFormation
 //! for.
+//!
+//! For example, a stack has a resource `A`, a resource `B` whose identifier contains `A.Id`, and a custom resource `C`
+//! whose attribute `C.Url` is an output. The first round reads `A`, and the second reads `B`. `C` cannot be read, so
+//! `conclude` lists `C.Url`.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -172,16 +176,17 @@ impl<'d> StackSurvey<'d> {
         self.readings.found.contains(address) || self.readings.missing.contains(address)
     }
 
-    /// Returns the read for the resource of a step, or `None` while its identifier depends on an unknown value. To
-    /// detect that, the identifier is computed twice, with different placeholders for the unknown values.
+    /// Returns the read for the resource of a step. Returns `None` if its identifier cannot be computed, or still
+    /// depends on an unknown value.
     fn identify_resource(&self, step: &Step) -> Option<ResourceRead> {
         let properties = self.properties(&step.id);
         let mut state = self.record.resource(&step.id)?;
 
-        let with_other_placeholders =
-            self.typed_identifiers(step, &properties.with_underscores_for_unknowns())?;
+        // The identifier is computed twice: with `_` for each unknown value, and with a text that describes the value.
+        // If the results differ, an unknown value is a part of the identifier.
+        let with_underscores = self.typed_identifiers(step, &properties.with_underscores_for_unknowns())?;
         let identifiers = self.typed_identifiers(step, &properties.preview())?;
-        if identifiers != with_other_placeholders {
+        if identifiers != with_underscores {
             return None;
         }
 
@@ -207,8 +212,10 @@ impl<'d> StackSurvey<'d> {
         Some(vec![(step.type_name.clone(), identifier)])
     }
 
-    /// Stores the live properties of a resource, or of each of its parts. `None` stands for a part that does not
-    /// exist.
+    /// Stores the result of a read. `models` has the live properties of the resource, or of each of its parts, with
+    /// `None` for one that does not exist.
+    ///
+    /// The resource counts as missing if any part is. Otherwise the last model provides its attributes.
     pub fn note(&mut self, address: &ResourceAddress, models: Vec<Option<Value>>) {
         let Some(mut models) = models.into_iter().collect::<Option<Vec<_>>>() else {
             self.readings.missing.insert(address.to_owned());
@@ -224,7 +231,8 @@ impl<'d> StackSurvey<'d> {
         }
     }
 
-    /// Adds the results to the survey of the run.
+    /// Adds to the survey of the run a warning for each deleted resource, and the attributes to ask CloudFormation for.
+    /// Call it after `next_reads` has returned an empty list, because it relies on what the reads have found.
     ///
     /// # Errors
     /// Returns `CannotAdopt` for a resource that cannot be identified, and for a stack that has no room for the
@@ -288,10 +296,11 @@ impl<'d> StackSurvey<'d> {
     fn must_ask_cloudformation(&self, step: &Step, properties: &Node, attribute_name: &str) -> bool {
         let cannot_be_read = step.provisioner.is_opaque() || self.readings.missing.contains(&step.id);
         if !cannot_be_read {
+            // cdkd can read this resource from AWS itself.
             return false;
         }
 
-        // The attribute of CDK's `CfnJson` is its parsed property.
+        // The attribute of CDK's `CfnJson` is only its property, parsed as JSON, so the template provides it.
         if step.type_name == CFN_JSON {
             return false;
         }
@@ -378,12 +387,17 @@ impl<'d> StackSurvey<'d> {
             .iter()
             .any(|(id, properties)| self.needs_plain_text(id, properties, placeholder_text, is_split));
 
+        // A dynamic reference cannot contain another, so the name of the secret or parameter in it must be plain text.
+        let is_in_dynamic_reference = uses.names_secret;
+        // The values of the attributes are not known yet, so `is_credential` has to judge without them.
+        let attribute_values = Value::Null;
+
         // `minted_secrets` are the secrets that AWS generates, such as an access key.
         let visibility = if schema::minted_secrets(&step.type_name).contains(&name) {
             Visibility::Secret
-        } else if has_no_unknown_secrets(step) || is_needed_as_text || uses.names_secret {
+        } else if has_no_unknown_secrets(step) || is_needed_as_text || is_in_dynamic_reference {
             Visibility::Plain
-        } else if is_credential(&step.desired, name, &Value::Null) {
+        } else if is_credential(&step.desired, name, &attribute_values) {
             Visibility::Secret
         } else {
             // Only the parts that are visible elsewhere anyway are recorded as plain text.

@@ -29,7 +29,8 @@ pub struct Survey {
     pub readings: BTreeMap<String, Readings>,
     /// The attributes to get from CloudFormation, by stack ARN.
     pub attributes: BTreeMap<String, Vec<UsedAttribute>>,
-    /// The [texts](crate::template::for_cloudformation::texts) of the templates with letters outside ASCII.
+    /// The [texts](crate::template::for_cloudformation::texts) of the app that have characters outside ASCII.
+    /// CloudFormation returns these characters as question marks, so `adopt` restores them before it updates a stack.
     pub texts: Vec<String>,
     pub warnings: Vec<String>,
     /// The reasons to refuse the adoption. The next step adds those that only CloudFormation reveals, and reports
@@ -65,19 +66,25 @@ document!(ProbedAttributes, "attributes.json", execution);
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Probing {
-    /// The name of the secret that has the attributes.
+    /// The name of the temporary secret that has the attributes. It is empty while the stack has no such secret.
     pub secret: String,
     /// The attributes to get from this stack.
     wanted: Vec<UsedAttribute>,
     /// The probes that failed both as a string and as a list, and were given up.
-    untold: Vec<Probe>,
-    /// The probes of the last update.
+    #[serde(rename = "untold")]
+    given_up: Vec<Probe>,
+    /// The probes of the last update, until `advance` has looked at its outcome. An empty list stands for an update
+    /// that only creates the secret.
     sent: Option<Vec<Probe>>,
 }
 
 impl Probing {
     /// Returns the probes to add in the next stack update, or `None` once every attribute is read or given up.
-    /// `template` is the current template of the stack, which shows the probes that have succeeded.
+    /// An empty list asks for an update that only creates the secret.
+    ///
+    /// The caller starts that update, calls `note_sent`, and calls this function again when the update has ended.
+    /// `template` is the current template of the stack. CloudFormation rolls a failed update back, so the template has
+    /// only the probes that have succeeded.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if CloudFormation cannot create even a secret without probes.
@@ -90,10 +97,12 @@ impl Probing {
         if let Some(batch) = &last_batch
             && self.secret.is_empty()
         {
-            // Not even the secret exists. An update without probes shows whether the probes caused the failure.
+            // The last update has failed, and the stack does not even have the secret.
             if batch.is_empty() {
+                // That update had no probes, so the secret itself is the cause.
                 return Err(cannot_create_secret());
             }
+            // An update without probes shows whether the secret or the probes are the cause.
             return Ok(Some(Vec::new()));
         }
 
@@ -118,7 +127,7 @@ impl Probing {
 
         let probe = failed.pop()?;
         if probe.is_list {
-            self.untold.push(probe);
+            self.given_up.push(probe);
             return None;
         }
         Some(vec![Probe { is_list: true, ..probe }])
@@ -128,7 +137,7 @@ impl Probing {
     fn remaining_probes(&self, succeeded: &[Probe]) -> Vec<Probe> {
         let mut remaining = Vec::new();
         for UsedAttribute { logical_id, name, .. } in &self.wanted {
-            let mut finished = succeeded.iter().chain(&self.untold);
+            let mut finished = succeeded.iter().chain(&self.given_up);
             let is_finished =
                 finished.any(|probe| probe.logical_id == *logical_id && probe.attribute == *name);
             if !is_finished {
@@ -142,7 +151,7 @@ impl Probing {
         remaining
     }
 
-    /// Notes that CloudFormation was asked for these probes.
+    /// Remembers the probes of the update that has just been started, so that `advance` can tell which ones failed.
     pub fn note_sent(&mut self, probes: Vec<Probe>) {
         self.sent = Some(probes);
     }
@@ -177,7 +186,8 @@ pub struct ProbedResource<'p> {
 
 impl ProbedResource<'_> {
     /// Returns the attributes for the state record. Values that may be secret go into `store`, and the record gets
-    /// references to them. `content` is the value of the temporary secret.
+    /// references to them. `content` is the value of the temporary secret. An attribute that it lacks, because its
+    /// probe was given up, is recorded as a mask.
     pub fn conceal(&self, content: &str, store: &mut AttributeStore) -> Map<String, Value> {
         let mut attributes = Map::new();
         for used_attribute in &self.attributes {

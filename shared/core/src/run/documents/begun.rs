@@ -107,8 +107,9 @@ impl Begun {
         self.withdrawing.keys().filter(|path| !path.is_root())
     }
 
-    /// Whether the run may call the handler of a custom resource in this stack. This is derived from the plan,
-    /// because the reports of the steps can be lost.
+    /// Whether the run may call the handler of a custom resource in this stack, which can leave a response or a secret
+    /// behind. This is derived from the plan, because the reports of the steps can be lost. The work that the run
+    /// finishes for an earlier run (`recovers`) may involve any resource.
     pub fn may_call_handlers(&self, plan: &Plan) -> bool {
         self.recovers || plan.steps().any(concerns_custom_resource)
     }

@@ -108,6 +108,8 @@ impl DeploySummary {
 
     /// Whether a later run shares a stack with this run, and includes all stacks that this run was to change. Stacks
     /// that were to be created or pruned are exempt, because the app may no longer have them.
+    ///
+    /// A run that has failed halfway no longer counts as a partial deploy once a later run covers it.
     pub(crate) fn is_covered_by(&self, later: &Self) -> bool {
         let later_stacks = later.keys();
         if later_stacks.is_disjoint(&self.keys()) {
@@ -175,13 +177,14 @@ impl DeploySummary {
         stacks_of_run.filter(|candidate| stack.place.needs.contains(&id_in_run(candidate))).collect()
     }
 
-    /// Maps each stack to the stacks on which it depended before the run.
+    /// Maps each stack to the stacks on which it depended before the run without using their values. Unlike `order`,
+    /// this does not describe the order in which the run has deployed them.
     pub fn earlier_order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         self.stacks.iter().map(|stack| (stack.key(), stack.depended_on.clone())).collect()
     }
 
-    /// Maps each stack to its direct and indirect dependencies. A stack that leaves the app gets its earlier
-    /// dependencies.
+    /// Maps each stack to its direct and indirect dependencies in this run. A stack that leaves the app gets its
+    /// `depended_on` instead, because the run makes it wait for all other stacks regardless of its dependencies.
     pub fn order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let keys: BTreeMap<String, RecordKey> =
             self.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.key())).collect();

@@ -31,6 +31,7 @@ impl Done {
     }
 
     /// Returns how many of these documents earlier invocations have written. This is the number of the next document.
+    /// The payload `stack` lists the documents that were written for the stack, by name, so S3 need not be asked.
     pub fn count(stack: &StackRef) -> usize {
         let numbers = 0..stack.documents.len();
         numbers.take_while(|number| stack.documents.contains_key(&Self::name(*number))).count()

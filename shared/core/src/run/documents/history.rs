@@ -117,13 +117,14 @@ impl Entry {
 impl StoredEntry {
     /// Returns the resources that were to leave the stack and stay in AWS. `kind` is the kind of the entry's run.
     ///
-    /// The resources that a redeploy has given up on request are left out, because they no longer belong to any stack.
+    /// A resource that the user has told a redeploy to give up is left out, because it no longer belongs to any stack.
     pub fn retained(&self, kind: RunKind) -> impl Iterator<Item = Retained<'_>> {
         self.removed.iter().filter_map(move |(identity, removal)| {
             let Removal::Retained(state) = removal else { return None };
             let address_before_run = self.address_before_run(identity);
 
-            // A redeploy repeats the last deploy, so it removes a resource of that deploy only if the user has asked for it.
+            // A redeploy repeats the last deploy, so it removes a resource of that deploy only if the user has asked
+            // for it. `found` lists the resources of that deploy. Without the list, any resource may be one of them.
             let may_be_of_last_deploy = address_before_run.is_some() || self.found.is_none();
             if kind == RunKind::Redeploy && may_be_of_last_deploy {
                 return None;

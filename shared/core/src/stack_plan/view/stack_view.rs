@@ -51,7 +51,8 @@ pub struct StackView {
     /// The settings of the stack that change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<Difference>,
-    /// The setting `Expires` with dates as its values, if it changes.
+    /// The dates of the expiry, if it changes. The entry `Expires` in `settings` has no dates: it is only a flag for
+    /// programs, with the values `yes` and `later`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiry: Option<Difference>,
     /// The ids and ARNs in the values of this view that belong to resources of the run, or of the stacks that it reads from.
@@ -105,7 +106,7 @@ pub struct ResourceView {
     pub operation: Field<Operation>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identifier: Option<String>,
-    /// The properties that force a replacement.
+    /// The properties that force a replacement. It is `None` if the step is not a replacement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub because: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Not::not")]
@@ -116,9 +117,11 @@ pub struct ResourceView {
     /// Whether the deploy fails and keeps the resource if AWS wants to replace it.
     #[serde(skip_serializing_if = "Not::not")]
     pub refuses_replacement: bool,
-    /// What happens to the old resource of a replacement.
+    /// What happens to the old resource of a replacement. Only a step that replaces or may replace has a policy here.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "Option::is_none")]
     pub policy: Option<DeletionPolicy>,
+    /// Whether the app may lose data: the data is deleted, or it stays in AWS while the app gets an empty resource.
+    /// `leaves_data_in_aws` tells the two cases apart.
     #[serde(skip_serializing_if = "Not::not")]
     pub loses_data: bool,
     /// Whether the resource has no data of its own, but switches from a stateful resource of another stack to an empty one.
@@ -375,7 +378,10 @@ impl ResourceView {
         self.is(Operation::Retain) || self.policy.is_some_and(DeletionPolicy::retains)
     }
 
-    /// Whether the data that the app loses stays in AWS. A create loses only the data of a resource that was retained earlier.
+    /// Whether the data that the app loses stays in AWS. The answer means something only if `loses_data` is set.
+    ///
+    /// A create deletes nothing. It has `loses_data` if an earlier deploy has retained a resource with data under its
+    /// logical id, and the app now gets an empty one instead.
     pub(crate) fn leaves_data_in_aws(&self) -> bool {
         self.is_retained() || self.is(Operation::Create)
     }

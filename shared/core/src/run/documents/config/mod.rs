@@ -241,7 +241,7 @@ impl RunConfig {
         self.levels.iter().flatten().map(StackOfLevel::key).collect()
     }
 
-    /// Whether a stack depends on others of the run.
+    /// Whether a stack waits for any other stack of the run, even if it reads no value from that stack.
     pub fn reads_from_run(&self, key: &RecordKey) -> bool {
         let mut dependent_stacks = self.levels.iter().flatten().filter(|stack| !stack.needs.is_empty());
         dependent_stacks.any(|stack| stack.stack == key.stack && stack.region == key.region)
@@ -292,8 +292,10 @@ impl RunConfig {
         edges
     }
 
-    /// Returns the lookups for planning a stack before the run has deployed anything. An earlier stack of the run may
-    /// create the SSM parameters that this stack uses.
+    /// Returns the lookups for planning a stack before the run has deployed anything.
+    ///
+    /// If the stack waits for others of the run, one of them may yet create an SSM parameter that it uses. So these
+    /// lookups treat a missing parameter as an unknown value.
     pub fn early_lookups(&self, key: &RecordKey) -> Lookups {
         if self.reads_from_run(key) { Lookups::before_others() } else { Lookups::default() }
     }
@@ -357,7 +359,8 @@ impl DeployTask {
         has_guards || has_requests || self.retires() || expects_revisions
     }
 
-    /// Whether a dry run has found that the stack is managed by CloudFormation.
+    /// Whether a dry run has found that the stack is managed by CloudFormation. It is always false in a real deploy,
+    /// because only a dry run collects `refusals`.
     pub fn is_of_cloudformation(&self, key: &RecordKey) -> bool {
         let mut refusals =
             self.refusals.iter().filter(|refusal| refusal.code == Code::DeployedByCloudFormation.name());
@@ -382,6 +385,7 @@ impl DeployTask {
         self.requests.moves != MoveResources::default() || rollbacks.any(|rollback| rollback.has_moves)
     }
 
+    /// Returns the stacks that are gone after the run. Their reason is `Leaving` or `MoveSource`.
     pub fn leaving_stacks(&self) -> Vec<RecordKey> {
         self.stacks.iter().filter(|stack| stack.reason.leaves()).map(StackConfig::key).collect()
     }
@@ -434,7 +438,8 @@ impl StackConfig {
         RecordKey::new(self.stack.clone(), self.region.clone())
     }
 
-    /// Returns the settings that decide the plan of the stack. Saved plans have a digest of exactly this form.
+    /// Returns the settings that must stay the same between saving a plan and deploying it. Saved plans have a digest
+    /// of exactly this JSON, so a change of its form invalidates them.
     pub fn planned_part(&self) -> Value {
         // A stack gets the same plan whether it is selected or included as a dependency.
         let reason = if self.reason == StackReason::Dependency { StackReason::Chosen } else { self.reason };
@@ -448,8 +453,11 @@ impl StackConfig {
         })
     }
 
-    /// Returns which parameter values must match those with which the macros were expanded. A rollback or an adoption deploys
-    /// the earlier result as it is, and a redeploy checks only the values that were unknown then, such as imports.
+    /// Returns which parameter values must match those with which the macros were expanded. Macros run when the
+    /// assembly is read, so a value may have changed by the time that the stack is deployed.
+    ///
+    /// A rollback or an adoption deploys the earlier result as it is. A redeploy checks only the values that were
+    /// unknown to the macros, such as imports.
     pub const fn macro_check(&self) -> MacroCheck {
         if self.rollback_resources.is_some() || self.adopted.is_some() {
             MacroCheck::Nothing
@@ -475,7 +483,10 @@ impl StackConfig {
         recorded.if_any()
     }
 
-    /// Returns when the stack expires after the deploy. Only a new stack can get its first expiry.
+    /// Returns when the stack expires after the deploy, or `None` if it never does.
+    ///
+    /// Only a new stack that takes over no existing resources can get its first expiry. The input can postpone or end
+    /// a recorded expiry, but cannot bring it forward.
     pub fn expires_at(&self, record: &Record) -> Option<Timestamp> {
         let recorded_expiry = self.recorded_expiry(record);
         let Some(ExpiryRequest { lifetime, requested_at }) = self.expiry else { return recorded_expiry };
@@ -499,7 +510,10 @@ impl StackConfig {
         self.adopted.is_some() || has_imported_resources || has_moved_resources
     }
 
-    /// Returns the expiry from the input, if the stack already has an expiry and the requested one takes its place.
+    /// Returns the later expiry that the step `begin` records at once, before the stack is deployed.
+    ///
+    /// Unlike `expires_at`, this returns `None` unless the stack already has an expiry, and the one from the input
+    /// takes its place.
     pub fn extended_expiry(&self, record: &Record) -> Option<Timestamp> {
         let ExpiryRequest { lifetime, requested_at } = self.expiry?;
 

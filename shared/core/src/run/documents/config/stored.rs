@@ -60,6 +60,7 @@ struct StoredGuardsAndRequests {
     allow_data_loss: Vec<String>,
     recreate: Vec<String>,
     moves: MoveResources,
+    /// If the run deploys a reviewed plan: what the plan of each stack was made from, by the id of the stack.
     approved: Option<BTreeMap<String, Basis>>,
     to_save: Option<SavedPlan>,
     refusals: Vec<Cause>,
@@ -215,6 +216,7 @@ pub(super) struct StoredStack {
     rollback_resources: Option<RollbackResources>,
     #[serde(default, skip_serializing_if = "is_default")]
     follows: bool,
+    /// Whether the stack is gone after the run. Its reason is `Leaving` with `is_pruned`, and otherwise `MoveSource`.
     #[serde(default, skip_serializing_if = "is_default")]
     is_former: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -281,6 +283,7 @@ impl From<StoredStack> for StackConfig {
             expected_revision: stored.ownership.expected_revision,
             app: stored.ownership.app,
             stage: stored.stage,
+            // The JSON has this in `review.unnamedStages` of the task, so the conversion of `StoredTask` sets it.
             unnamed_stage: None,
             do_not_refactor: stored.do_not_refactor,
             new_triggers: stored.ownership.rollback_triggers,

@@ -46,7 +46,8 @@ impl<'t> Pieces<'t> {
         self.secrets.iter().all(|secret| count(&self.secrets, secret) <= count(&other.secrets, secret))
     }
 
-    /// Returns what another text has in the places of the secrets, if it has the same literal text around them.
+    /// Returns what another text has in the places of the secrets. For `user:{{resolve:…}}@host` and the other text
+    /// `user:abc@host`, that is `abc`. Returns `None` if the literals do not match, or if this text has no secret.
     pub(crate) fn gaps_in<'o>(&self, other: &'o str) -> Option<Vec<&'o str>> {
         let [first, middle @ .., last] = self.literals.as_slice() else { return None };
         let mut rest = other.strip_prefix(first)?.strip_suffix(last)?;
