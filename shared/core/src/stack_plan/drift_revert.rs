@@ -1,8 +1,13 @@
 //! Checks that a revert of drift changes nothing but the drift.
 //!
-//! A revert deploys the last template again, and so gets today's values of imports and SSM parameters. These could change
-//! properties that the user has not seen in the drift report. A revert may change only the drifted properties, and references to
-//! deleted resources that it creates again.
+//! A revert deploys the last template again, and so gets today's values of imports and SSM parameters. These could
+//! change properties that the user has not seen in the drift report. A revert may change only the drifted properties,
+//! and references to deleted resources that it creates again. `run/stack/redeploy.rs` checks each step of the apply
+//! phase with this module.
+//!
+//! The record keeps the deployed value of a drifted property, and only marks its name as `changed_by_hand`. So a pure
+//! revert has the same recorded and desired properties, apart from those references and from list items that were added
+//! by hand. Any other difference between the two does not come from drift.
 
 use std::borrow::Cow;
 
@@ -14,11 +19,12 @@ use crate::preview::Preview;
 use crate::resource_types::holds_data;
 use crate::schema;
 
-/// Returns the properties that a step would change for another reason than drift, if there are any.
+/// Returns the properties that a step would change for another reason than drift, as a text for an error message.
+/// `None` means that the step is allowed in a revert.
 pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
     let state = step.before.as_ref()?;
-    // A resource in a CloudFormation stack of its own is exempt. Its record is altered on purpose, so that CloudFormation
-    // recreates it if it was deleted.
+    // Only updates and replacements are checked. A resource in a CloudFormation stack of its own is exempt too: its
+    // record is altered on purpose, so that CloudFormation recreates it if it was deleted.
     if !matches!(step.operation, Operation::Update | Operation::Replace) || state.stack().is_some() {
         return None;
     }
@@ -33,7 +39,8 @@ pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
     let deployed = without_apparent_differences(state.properties(), step);
     let mut changed = schema::changed(&step.type_name, &deployed, &step.desired);
 
-    // Only the properties that the step names as its reason count.
+    // A difference counts only if the planner has seen it too. `why` has the paths that cause the update or
+    // replacement.
     changed.retain(|name| step.why.iter().any(|path| path.starts_with(name)));
 
     // List items that were added by hand are put on record, so that the update removes them. That is a part of the revert.

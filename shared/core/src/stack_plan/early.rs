@@ -90,13 +90,15 @@ pub(crate) fn early_needs(
 /// done first, or the requests would fail.
 fn serves_live_requests(step: &Step) -> bool {
     let facts = facts(&step.type_name);
+    // A type with a `served_stage` is the deployment of an API. With a `StageName`, it also serves that stage.
     let deploys_to_stage = facts.update.served_stage.is_some() && step.desired.get("StageName").is_some();
     let may_have_callers = step.operation != Operation::Create && facts.timing.passes_on_requests;
     deploys_to_stage || may_have_callers
 }
 
-/// Whether a step connects a function with a queue that the same plan creates. It need not wait for the dependencies of the
-/// function, because a new queue is empty, and keeps a message whose processing fails.
+/// Whether a step connects a function with a queue that the same plan creates, as an event source mapping does. It need
+/// not wait for its indirect dependencies, such as those of the function, because a new queue is empty, and keeps a
+/// message whose processing fails.
 fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s Step>) -> bool {
     step.operation == Operation::Create
         && referred_to.any(|needed| {
@@ -105,8 +107,11 @@ fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s St
         })
 }
 
-/// Returns the resources that the run need not wait for, so that AWS may still work on them when it ends. `needs` says what each
-/// step waits for. The `exported` resources have to be finished, because the stacks that import them cannot wait for them.
+/// Returns the resources that the run need not wait for, so that AWS may still work on them when it ends. `needs` says
+/// what each step waits for.
+///
+/// The `exported` resources have to be finished. The caller passes them only if the stack has a proxy stack, because a
+/// CloudFormation stack that imports from there cannot wait for them, as an importing cdkd stack does.
 pub(crate) fn stabilize_later(
     applies: &[Step],
     needs: &[Needs],

@@ -17,7 +17,7 @@ pub(crate) fn gives_permissions(type_name: &ResourceType) -> bool {
     is_of_iam(type_name) || type_name.ends_with("Policy")
 }
 
-/// Returns the ids of all resources that depend on a role or policy which the plan creates or changes.
+/// Returns the roles and policies that the plan may create or change, and all resources that depend on them.
 ///
 /// `needs` has the dependencies of each resource. `reads_from_run` says whether the stack reads from other stacks of the run.
 /// Any of its resources may then use a new role of theirs.
@@ -29,13 +29,13 @@ pub(crate) fn with_new_permissions(
     dependents(applies, needs, reads_from_run, changes_permissions)
 }
 
-/// Whether a step may create or change a role or policy.
+/// Whether a step may create or change a role or policy. A `Note` cannot, because it changes only the state record.
 pub(crate) fn changes_permissions(step: &Step) -> bool {
     step.operation != Operation::Note && gives_permissions(&step.type_name)
 }
 
-/// Returns the ids of all resources that depend on one which the plan creates. The arguments are those of
-/// [`with_new_permissions`].
+/// Returns the resources that the plan creates or replaces, and all resources that depend on them. The arguments are
+/// those of [`with_new_permissions`].
 pub(crate) fn with_new_dependencies(
     applies: &[Step],
     needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
@@ -46,7 +46,9 @@ pub(crate) fn with_new_dependencies(
     })
 }
 
-/// Returns the ids of the steps that `is_selected` accepts, and of all resources that depend on them.
+/// Returns the addresses of the steps that `is_selected` accepts, and of all resources that depend on them, also
+/// indirectly. A nested stack counts as a whole: a selected step in it affects all its resources, and all that depend
+/// on the stack. With `reads_from_run`, every resource is returned.
 fn dependents(
     applies: &[Step],
     needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,

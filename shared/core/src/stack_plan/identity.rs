@@ -19,7 +19,9 @@ use crate::{json, provider, schema};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 #[display("the {kind} `{name}`")]
 pub struct ResourceIdentity {
+    /// The resource type, or the one name for several types that `kind_of` returns.
     pub kind: String,
+    /// The physical id, or the values of the identifying properties with `|` between them.
     pub name: String,
 }
 
@@ -177,8 +179,8 @@ pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Describ
     attachments
 }
 
-/// Returns all physical resources that a resource state stands for, also those that a failed update may have
-/// added.
+/// Returns the identities of all that a resource state stands for: its `physical_resources`, and the attachments that
+/// are `embedded` in its properties. That includes the attachments that a failed update may have added.
 pub fn identities(address: &ResourceAddress, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
     let embedded_items =

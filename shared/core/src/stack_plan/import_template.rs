@@ -1,9 +1,13 @@
 //! Chooses the properties with which a resource is imported into a [temporary stack](crate::provider::temporary_stack). cdkd uses
 //! such a CloudFormation stack for the updates and deletes that Cloud Control cannot make.
 //!
-//! An import may write its template to the resource, so the template must have the values that are live in AWS. That also lets
-//! the update correct a drift, because CloudFormation changes only what differs between two templates. If no template can express
-//! the live values, these functions return the reason as their error, and no temporary stack is used.
+//! An update takes two templates: one imports the resource, and the next has the desired properties. CloudFormation
+//! changes only what differs between the two. For example, if the app sets a timeout of 30 and somebody has changed it
+//! to 60, the import must say 60, or the update would not revert it. An import may also write its template to the
+//! resource, which is another reason why it must have the values that are live in AWS.
+//!
+//! If no template can express the live values, `before_update` and `before_delete` return the reason as their error,
+//! and no temporary stack is used. `lifecycle/temporary_stack.rs` calls both.
 //!
 //! A *placeholder* here is a recorded text that CloudFormation would not resolve to the real value, such as a mask. A property is
 //! *withheld* if its live value must stay out of the template, for example because it may be a secret.
@@ -74,7 +78,7 @@ pub(crate) fn before_update(
     let model = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings);
     let mut import = model.properties();
 
-    // Null stands for an app without asterisks, so that every mask counts as a placeholder.
+    // `Null` is passed as the template's properties. It has no asterisks, so every mask counts as a placeholder.
     check_matches_aws(state, &import, &properties_with_placeholders(state, &Value::Null))?;
 
     let has_desired_value = |name: &str, properties_to_compare: &Value| {
@@ -90,7 +94,7 @@ pub(crate) fn before_update(
     for (name, deviation) in drifted.chain(attempted) {
         let was_attempted = deviation == Deviation::FailedUpdate;
 
-        // The template changes this property anyway.
+        // The desired value differs from the recorded one, so the update sets this property anyway.
         if !has_desired_value(name, state.properties()) {
             continue;
         }
@@ -109,6 +113,7 @@ pub(crate) fn before_update(
         if !may_differ || are_both_empty || loosely_equal(&live[name], &desired[name]) {
             continue;
         }
+        // From here on, the live value may differ from the desired one, and the update has to set the property.
         if !was_attempted && replacing_paths(schema).any(|path| path.top() == name) {
             return Err(format!(
                 "CloudFormation might replace the resource to revert a manual change of its {name}; undo \
@@ -162,13 +167,15 @@ pub(crate) fn before_delete(
             path.remove(&mut import.properties);
         }
     }
+    // A placeholder does no harm if the loop above has removed it.
     unresolvable_properties.retain(|name| has_hidden_text(&import.properties[name]));
 
     check_matches_aws(state, &import, &unresolvable_properties)?;
     Ok(import.properties)
 }
 
-/// Refuses an import whose template would misstate a live value, and so might overwrite it.
+/// Refuses an import whose template would misstate a live value, and so might overwrite it. A placeholder is always
+/// refused. A withheld property has its recorded value, which is harmless if the import of the type writes nothing.
 fn check_matches_aws(
     state: &ResourceState,
     import: &LiveProperties,

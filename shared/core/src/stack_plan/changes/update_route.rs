@@ -5,7 +5,8 @@
 //! write-only property. cdkd then imports the resource into a [temporary stack](crate::provider::temporary_stack), and updates
 //! that stack.
 //!
-//! [`Route::choose`] is asked first. If Cloud Control then refuses a patch, `falls_back` decides on a second try.
+//! `lifecycle/temporary_stack.rs` makes the update. It asks [`Route::choose`] first. If Cloud Control then refuses a
+//! patch, `falls_back` decides on a second try.
 
 use serde_json::Value;
 
@@ -57,8 +58,8 @@ impl Route {
     }
 }
 
-/// Whether resources of a type may be imported into a temporary stack. A secret may not, because CloudFormation would store its
-/// value with the template.
+/// Whether resources of a type may be imported into a temporary stack. A secret, which is a type with a `generator`
+/// property, may not, because CloudFormation would store its value with the template.
 pub(crate) fn may_be_imported(type_name: &ResourceType) -> bool {
     facts(type_name).update.generator.is_none()
 }
@@ -117,8 +118,9 @@ const CAUSES_OUTSIDE_OF_MODEL: &[&str] = &[
     "timed out",
 ];
 
-/// Whether an update is tried again in a temporary stack after Cloud Control has returned this error. `intent` describes the
-/// refused call, and its body is the patch.
+/// Whether an update is tried again in a temporary stack after Cloud Control has returned this error. `intent`
+/// describes the refused call, and its body is the patch. Its `has_fallback` is set only if the route began with the
+/// patch, and the type may be imported.
 pub(crate) fn falls_back(intent: &Intent, code: &str, message: &str) -> bool {
     if !intent.has_fallback || !is_refusal_of_model(code, message) {
         return false;
@@ -179,7 +181,7 @@ pub(crate) fn fits_template(properties: &Node) -> bool {
         return false;
     }
 
-    // It resolves a dynamic reference only in its own account and region.
+    // It resolves a dynamic reference only in its own account and region. `Secret::own` is such a reference.
     secrets.iter().all(|secret| **secret == Secret::own(&secret.token))
 }
 

@@ -16,6 +16,8 @@ pub(crate) fn warnings(applies: &[Step], record: &Record, is_rollback: bool) -> 
 
     for step in applies.iter().filter(|step| loses_last_rule(step)) {
         let id = &step.id;
+        // Before a template sets outbound rules for the first time, cdkd records the group's default rules among the
+        // `found_values`, if it has any. A rollback restores them from there.
         let had_default_rule =
             step.before.as_ref().is_some_and(|state| state.found_values().contains_key(EGRESS));
 
@@ -45,6 +47,7 @@ fn loses_last_rule(step: &Step) -> bool {
         && outbound_rules(&step.desired).is_empty()
 }
 
+/// Whether a group has an outbound rule other than the placeholder that CDK writes to block all outbound traffic.
 fn lets_traffic_out(group: &Value) -> bool {
     outbound_rules(group).iter().any(|rule| !matches_no_traffic(rule))
 }

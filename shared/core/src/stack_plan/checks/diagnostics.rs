@@ -40,7 +40,8 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
         for mistake in new_mistakes(step) {
             let Finding { message, hint, is_certain } = Finding::new(&step.type_name, mistake);
 
-            // CloudFormation tolerates more in the types that it has not moved to the registry.
+            // Only Cloud Control always refuses a property that is not in the schema. CloudFormation tolerates more in
+            // the types that it has not moved to the registry. So with another provider, a mistake is only a warning.
             if is_certain && step.provisioner.validates_strictly() {
                 let error = Error::new(Code::InvalidTemplate, message).hint(hint);
                 findings.errors.push(error.location(&location(&plan.key, &step.address)));
@@ -124,7 +125,8 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
     names
 }
 
-/// Whether a step creates a resource, and fails if one of the same name exists.
+/// Whether a step creates a resource, and fails if one of the same name exists. A step that `restores` an earlier
+/// resource in a rollback creates none.
 fn needs_free_name(step: &Step) -> bool {
     let creates = matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none();
 
@@ -174,7 +176,7 @@ fn new_name<'p>(step: &'p Step, account: &Account, region: &Region) -> Option<Fi
 }
 
 impl FixedName<'_> {
-    /// Whether the plan deletes the resource that has the name now, before it creates the replacement of that resource.
+    /// Whether a step of the plan replaces the resource that has the name now, and may delete it before the clean-up.
     fn is_freed_by(&self, plan: &Plan) -> bool {
         let mut of_same_type = plan.applies.iter().filter(|step| step.type_name == self.step.type_name);
         of_same_type.any(|step| step.identifier.as_ref() == Some(&self.identifier) && step.deletes_early())

@@ -26,8 +26,8 @@ use crate::value::{Node, Secret};
 
 /// Refuses resources whose type cannot be provisioned. A resource with a false condition may have any type.
 ///
-/// Returns the types that the caller still has to look up in the CloudFormation registry of the account, each with the location
-/// of a resource that uses it.
+/// Returns the types that the caller still has to look up in the CloudFormation registry of the account, each with the
+/// location of the first resource that uses it.
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType` with all of these types and resources at once.
@@ -214,10 +214,12 @@ pub(crate) fn location(key: &RecordKey, logical_id: &str) -> TemplateLocation {
     TemplateLocation::stack(key.stack.as_str()).at(logical_id)
 }
 
-/// Refuses an operation on a resource that should be in a CloudFormation stack of its own (a single-resource stack), but is not.
+/// Refuses an operation that would need the resource to be in a CloudFormation stack of its own (a single-resource
+/// stack), if it has no such stack, or one with the wrong name.
 ///
-/// That happens if the separate npm tool `cdkd` has created the resource, or if the template has only now added an attribute such
-/// as `CreationPolicy`.
+/// There are two cases. If only CloudFormation can provision the type, the separate npm tool `cdkd` may have created
+/// the resource without a stack. For other types, the template may now add signals or `cfn-init`, which need a stack
+/// name that the existing stack does not have.
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType`.
@@ -242,11 +244,13 @@ pub(crate) fn check_missing_stack(
     }
 
     if !is_made_by_cloudformation(type_name) {
-        // Here only the attributes call for a stack. A resource that has none yet is fine, because CloudFormation can import it.
-        // What is refused is the update of one whose stack has the wrong name.
+        // Here only the attributes call for a stack. Operations other than an update pass. So does a resource without a
+        // stack, because CloudFormation can import it.
         if operation != Operation::Update || single_resource_stack.is_none() {
             return Ok(());
         }
+
+        // This is the update of a resource whose stack has the wrong name.
         let message = format!(
             "cdkd cannot add signals or `cfn-init` configuration to this existing {type_name}. cdkd \
              keeps this resource in a CloudFormation stack of its own. `cfn-signal` and `cfn-init` on \

@@ -4,8 +4,13 @@
 //! An exact comparison would report much that nobody has changed: AWS adds defaults, reorders lists, respells values and leaves
 //! some out. The comparison tolerates that, and skips secrets. [`compare`] is the entry point.
 //!
-//! It makes up to two comparisons. The *lenient* one compares the deployed properties with the live ones. The *exact* one compares
-//! the live properties of an earlier drift check with those of now, and so also finds changes of values that no template sets.
+//! It makes up to two comparisons. The *lenient* one compares the deployed properties with the live ones. The *exact*
+//! one compares the live properties of an earlier drift check with those of now, and so also finds changes of values
+//! that no template sets.
+//!
+//! For example, a template sets `{A: 1}`, an earlier check saw `{A: 1, B: 5}`, and AWS now has `{A: 2, B: 6}`. The
+//! lenient comparison finds `A`, which is drift. It takes `B` for a default of AWS. The exact one finds `B`, which goes
+//! into `Differences::others`.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -80,7 +85,8 @@ fn masked(node: &Node) -> Value {
 
 /// Compares the `live` properties with the deployed ones, and with the live properties of an earlier drift check.
 ///
-/// `deployed` is the result of [`deployed`](fn@deployed), and `earlier` that of [`observed`].
+/// `deployed` is the result of [`deployed`](fn@deployed), and `earlier` that of [`observed`]. Without `earlier`, only
+/// the lenient comparison is made.
 pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, live: &Value) -> Differences {
     let deployed = &with_substitutions(deployed);
     // For some types, cdkd marks a create at the end of the resource's description. That mark is no drift.
@@ -102,14 +108,17 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, l
 
     let facts = facts(&schema.type_name);
     for (location, change) in changes {
+        // The lenient comparison has reported nothing here. If the earlier check had found drift here, this change has
+        // only undone it.
         if earlier_drift.iter().any(|(_, drift)| change.reverts(drift)) {
             continue;
         }
 
-        // Where AWS fills in values, those of the template were compared above.
-        let is_by_aws = facts.drift.changed_by_aws.contains(&location.top())
+        // A change is drift if the template has a value at its path, unless AWS itself changes that property
+        // (`changed_by_aws`) or adds items to it (`filled_by_aws`).
+        let may_be_changed_by_aws = facts.drift.changed_by_aws.contains(&location.top())
             || facts.drift.filled_by_aws.contains(&location.top());
-        if !is_by_aws && has_value_at(&comparable, &location.path) {
+        if !may_be_changed_by_aws && has_value_at(&comparable, &location.path) {
             differences.deployed.push(change);
         } else {
             differences.others.push(change);
@@ -128,7 +137,8 @@ impl Difference {
 }
 
 impl Differences {
-    /// Counts a difference as drift, unless AWS or another resource may have caused it.
+    /// Counts a difference as drift, unless AWS or another resource may have caused it. It then goes into `others`. An
+    /// addition to a property that AWS always returns with more items (`filled_by_aws`) is not reported at all.
     fn add_difference_from_template(
         &mut self,
         schema: &TypeSchema,
@@ -166,6 +176,8 @@ pub(super) fn is_at_or_below(path: &str, ancestor: &str) -> bool {
 }
 
 /// Whether a list may get items that are no drift: from AWS, or from other resources whose items cdkd cannot recognize.
+/// In a list of resources, cdkd does recognize them, and drift detection removes them with `without_other_resources`
+/// before it compares.
 fn may_get_unknown_items(schema: &TypeSchema, list: &str) -> bool {
     let type_name = &schema.type_name;
     if facts(type_name).drift.extended_by_aws.contains(&list) {
@@ -227,7 +239,8 @@ fn comparable(schema: &TypeSchema, deployed: &Value) -> Value {
     comparable
 }
 
-/// Puts the substitutions of a definition into its text, as AWS has it. A text that gets a secret is not compared.
+/// Puts the `DefinitionSubstitutions` of a state machine into its `DefinitionString`, because AWS returns the text with
+/// them. A text that would get a secret becomes the mask as a whole, and so is not compared.
 fn with_substitutions(deployed: &Value) -> Value {
     let mut properties = deployed.clone();
     if let Some(Value::String(text)) = properties.get_mut("DefinitionString") {
@@ -309,8 +322,8 @@ struct Comparison<'c> {
     schema: &'c TypeSchema,
     /// The properties as they were deployed, with [`MASK`] in the place of secrets.
     deployed: &'c Value,
-    /// Whether both values come from AWS. Otherwise AWS may have added values to those that it was given, and may not return
-    /// all of them.
+    /// Whether this is the exact comparison, in which both sides come from AWS. In the lenient one, `before` comes from
+    /// the template, and AWS may have added values to it, or may not return all of them.
     is_exact: bool,
 }
 
@@ -332,7 +345,8 @@ fn is_policy_statement(value: &Value) -> bool {
     value.get("Effect").is_some()
 }
 
-/// Whether a value stands for a secret, and so cannot be compared.
+/// Whether a value stands for a secret, and so cannot be compared. `MASK` replaces a known secret, and `HIDDEN` a live
+/// text that may be one.
 fn is_hidden(value: &Value) -> bool {
     value == MASK || value == HIDDEN
 }
@@ -383,7 +397,9 @@ impl Comparison<'_> {
 
     /// Whether two values are equal, or are two spellings of the same scalar.
     fn is_equivalent(&self, location: &PropertyLocation, before: &Value, now: &Value) -> bool {
-        // In an event pattern, `7` differs from `"7"`. So a value that may contain a pattern is compared piece by piece.
+        // In an event pattern, `7` differs from `"7"`, but `is_same_scalar` takes them for the same, even inside
+        // objects and lists. So a value that may contain a pattern is not equivalent as a whole, and the caller
+        // compares its parts.
         let may_be_pattern = location.path.is_empty() || EVENT_PATTERN_PROPERTIES.contains(&location.top());
         let is_nested = before.is_object() || before.is_array();
         let changes_type = before.is_string() != now.is_string();

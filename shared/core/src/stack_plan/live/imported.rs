@@ -1,7 +1,8 @@
 //! Finds the properties that a deploy has to set after it has imported an existing resource.
 //!
-//! An imported resource was not created from the template, so any property may differ from it. Here `wanted` are the properties
-//! of the template, and `found` are those that AWS has returned.
+//! An imported resource was not created from the template, so any property may differ from it. Here `wanted` are the
+//! properties of the template, and `found` are those that AWS has returned. `lifecycle/adoption/record.rs` marks the
+//! differing properties as changed by hand, which makes the next update set them.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +27,8 @@ pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found:
             continue;
         }
 
-        // These are properties such as the code of a function, which AWS does not return.
+        // `not_sent_again` lists write-only properties, such as the code of a function, that an update sends only if
+        // they have changed. AWS does not return them, so they are never confirmed.
         let is_never_compared = facts(&schema.type_name).request.not_sent_again.contains(&name.as_str());
         let is_unseen =
             !has_write_only_part(schema, name, wanted) && escapes_comparison(value, found.get(name));
@@ -65,8 +67,8 @@ pub(crate) fn can_be_recorded(value: &Value) -> bool {
     value.is_number() || value.is_boolean()
 }
 
-/// Returns the `wanted` properties, with the live value for each of `names` that [can be recorded](can_be_recorded). If the
-/// deploy fails, it rolls back to these properties.
+/// Returns the `wanted` properties, with the live value for each of `names` that [can be recorded](can_be_recorded).
+/// One of `names` that AWS has not returned is removed. If the deploy fails, it rolls back to these properties.
 pub(crate) fn with_found_values(wanted: &Value, found: &Value, names: &[&String]) -> Value {
     let mut properties = wanted.as_object().cloned().unwrap_or_default();
     for name in names {

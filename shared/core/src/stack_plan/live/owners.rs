@@ -4,8 +4,10 @@
 //! item that belongs to no resource of cdkd was added by hand. When the user reverts drift, such an item is *accepted*: it is
 //! written to the state record, so that the next update sees it as removed from the template and deletes it.
 //!
-//! Drift detection writes these items with `accept_items`. Before the update, `leave_to_others` takes those out of the step that
-//! another resource has declared in the meantime, and `as_planned` does the same to the state from which the update starts.
+//! Drift detection writes these items with `accept_items`. Until the update, another stack may declare such an item as
+//! a resource, and the update must then keep it. So `run/steps/turn.rs` calls `leave_to_others`, which takes those
+//! items out of `step.before`. The update itself starts from the recorded state, which still has them, and so
+//! `lifecycle/apply.rs` passes that state through `as_planned`.
 //!
 //! A `ListedResources` describes one such list of a type: its name, the type of its items, and the property in which an item
 //! names its owner.
@@ -64,19 +66,20 @@ pub fn without_other_resources(resource: &Resource, live: &mut Value, candidate_
     }
 }
 
-/// Adds an empty list to the deployed properties for each list that only other resources fill. No default items are expected in
-/// such a list: the first outbound rule of a security group replaces the rule that allows everything.
+/// Adds an empty list to the deployed properties for each list that only other resources fill. The comparison ignores a
+/// property that is not deployed, so an item that was added by hand would otherwise be missed. No default items are
+/// expected in such a list: the first outbound rule of a security group replaces the rule that allows everything.
 pub fn with_lists_of_others(resource: &Resource, candidate_resources: &[Resource]) -> Resource {
-    let mut completed = resource.clone();
+    let mut with_lists = resource.clone();
 
     for resource_list in facts(&resource.type_name).drift.listed_resources {
         let is_filled_by_others =
             item_resources(resource, resource_list, candidate_resources).next().is_some();
-        if is_filled_by_others && let Some(properties) = completed.deployed.as_object_mut() {
+        if is_filled_by_others && let Some(properties) = with_lists.deployed.as_object_mut() {
             properties.entry(resource_list.list).or_insert(Value::Array(Vec::new()));
         }
     }
-    completed
+    with_lists
 }
 
 /// Returns the resources among `candidate_resources` that appear as items in the list `resource_list` of `resource`.
@@ -133,12 +136,14 @@ pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[
     }
 }
 
-/// Whether a step removes accepted items. The caller has to check whether another resource has declared such an item since.
+/// Whether a step may remove accepted items, because one of its lists is marked as changed by hand. The caller then has
+/// to check whether another resource has declared such an item since.
 pub(crate) fn removes_accepted_items(step: &Step) -> bool {
     step.before.as_ref().is_some_and(|state| accepted_lists(state).next().is_some())
 }
 
-/// Keeps a step from removing the accepted items that one of the `candidate_resources` now declares.
+/// Keeps a step from removing the accepted items that one of the `candidate_resources` now declares. An update removes
+/// the items that `step.before` has and the template lacks, so this takes them out of `step.before`.
 pub(crate) fn leave_to_others(step: &mut Step, candidate_resources: &[Resource]) {
     let Some(state) = &mut step.before else { return };
     let Ok(parts) = readable_resources(&step.address, state) else { return };

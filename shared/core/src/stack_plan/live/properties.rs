@@ -1,8 +1,11 @@
 //! Builds the properties for a template that imports a resource into CloudFormation. They have to match what is live in AWS.
 //!
-//! The model that Cloud Control returns cannot serve as the template: it has defaults that services refuse, and secrets in plain
-//! text. So [`LiveModel`] starts from the recorded properties, and takes live values only where AWS has something else. A live
-//! value that may be a secret is *withheld*.
+//! The model that Cloud Control returns cannot serve as the template: it has defaults that services refuse, and secrets
+//! in plain text. So [`LiveModel`] starts from the recorded properties, and takes live values only where AWS has
+//! something else. A live value that may be a secret is *withheld*: the property keeps its recorded value.
+//!
+//! `import_template.rs` uses this for temporary stacks, and `release/resources.rs` to hand a stack over to
+//! CloudFormation.
 
 use std::collections::BTreeSet;
 
@@ -140,7 +143,7 @@ impl<'a> LiveModel<'a> {
                 all_differences.iter().filter(|difference| is_within(difference, name)).cloned().collect();
             let mut live = self.model.get(name).cloned();
 
-            // Items that were added to a shared list stay out of the template.
+            // Items that were added to a shared list stay out of the template. Their differences have no `before`.
             if self.has_items_of_others(name) {
                 property_differences.retain(|difference| difference.before.is_some());
                 if let Some(Value::Array(items)) = &mut live {
@@ -371,8 +374,8 @@ impl<'a> LiveModel<'a> {
 
     /// Whether the schema says what a text is for. In a document without a schema, such as the arguments of a job, it may be anything.
     fn has_known_meaning(&self, path: &[String]) -> bool {
-        // `last_name_position` is the position of the last name in the path. `has_free_names` returns `None` if the schema does not
-        // describe the object that has this member.
+        // A text has a known meaning if it belongs directly to a top-level property, is in a tag, or is a member of an
+        // object that the schema describes. `has_free_names` returns `None` for any other object.
         let last_name_position = path.iter().rposition(|segment| segment != "*").unwrap_or_default();
         last_name_position == 0
             || self.is_tags(&path[0])

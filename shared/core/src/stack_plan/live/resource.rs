@@ -22,13 +22,15 @@ use crate::state::tree::NESTED;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resource {
     pub address: ResourceAddress,
-    /// Which part of the resource it is, if cdkd deploys it as several ones (`AWS::IAM::Policy`).
+    /// Which part of the resource it is, if cdkd deploys it as several ones (`AWS::IAM::Policy`). It is empty
+    /// otherwise.
     pub part: String,
     pub type_name: ResourceType,
     pub identifier: PhysicalId,
     /// The properties as they were deployed, without secrets.
     pub deployed: Value,
-    /// The properties whose manual changes are already noted in the record. They keep the changed values until the next deploy.
+    /// The names of the properties that the record marks as changed by hand. AWS keeps the changed values until the
+    /// next deploy sets them again, so `expected` does not take them for new drift.
     pub accepted: Vec<String>,
 }
 
@@ -54,8 +56,8 @@ impl Resource {
         self
     }
 
-    /// Returns the properties that AWS should have. These are the deployed ones, except that an accepted property has its value
-    /// from the `earlier` drift check.
+    /// Returns the properties that AWS should have. These are the deployed ones, except that an accepted property has
+    /// its value from the `earlier` drift check, and is left out if that check has none.
     pub fn expected(&self, earlier: Option<&Value>) -> Cow<'_, Value> {
         if self.accepted.is_empty() {
             return Cow::Borrowed(&self.deployed);
@@ -122,8 +124,9 @@ pub fn readable_resources(
     let identifier =
         identifier_for_read(state).ok_or("cdkd does not know the identifier with which to read it")?;
 
-    // CDK gives most permissions and traffic rules through other resources, so the lists of an identity or a
-    // group are often not set.
+    // CDK gives most permissions and traffic rules through other resources, so the template often does not set the
+    // lists of a role or a security group. The comparison ignores a property that is not deployed. With an empty list,
+    // it finds the items that were added by hand.
     if let Some(properties) = properties.as_object_mut() {
         for list in facts(type_name).drift.empty_by_default {
             properties.entry(*list).or_insert(Value::Array(Vec::new()));
