@@ -76,7 +76,7 @@ pub(crate) fn build_with_options(
     rollback_resources: Option<&RollbackResources>,
     is_adoption: bool,
 ) -> Result<Plan> {
-    // `dependencies` has what the templates say. `needs` also has the edges into and out of nested stacks.
+    // `dependencies` has the edges within each stack. `needs` also has the edges into and out of nested stacks.
     let dependencies = tree.dependencies()?;
     let needs = nested::graph(tree, &dependencies);
     let order = dependencies_first(&needs)?;
@@ -118,7 +118,7 @@ pub(crate) fn build_with_options(
         warnings.extend(rollback_resources.warnings_of_successors(&applies, record));
     }
 
-    warnings.extend(deletes.iter().filter_map(|delete| warning_about_revival(delete, &applies)));
+    warnings.extend(deletes.iter().filter_map(|delete| warning_about_reused_leftover(delete, &applies)));
     warnings.extend(super::removal::parts::warnings(applies.iter().chain(&deletes)));
 
     let mut plan = Plan {
@@ -139,7 +139,8 @@ pub(crate) fn build_with_options(
     Ok(plan)
 }
 
-/// Lets each step wait only for other steps. A resource without a step exists already.
+/// Reduces the `needs` of each step to the resources that have a step too. A resource without a step exists already and
+/// does not change, so nothing has to wait for it.
 fn wait_only_for_steps(steps: &mut [Step], graph: &IndexMap<ResourceAddress, Vec<ResourceAddress>>) {
     let ids_of_steps: HashSet<ResourceAddress> = steps.iter().map(|step| step.id.clone()).collect();
 
@@ -183,8 +184,9 @@ struct PlannedApplies {
 struct ComparableProperties<'r> {
     /// The recorded properties, or null for a new resource.
     before: Cow<'r, Value>,
-    /// The record has a mask (`***`) in place of some secrets. If such a value may differ, this is `before` with the desired value
-    /// in its place: the plan assumes that the value is the same, and the update compares it.
+    /// The record has a mask (`***`) in place of some secrets, so a plan cannot tell whether `user:***` differs from
+    /// `user:abc`. This is `before` with the desired values in such places, or `None` if there are no such places. The
+    /// plan assumes that these values are the same, and has an update that compares them during the deploy.
     assumed_before: Option<Value>,
     desired: Value,
 }
@@ -225,16 +227,19 @@ fn warning_of_type(step: &Step) -> Option<String> {
 }
 
 /// Warns that a step may reuse a resource that an earlier deploy failed to delete. `delete` is the delete step of that resource.
-fn warning_about_revival(delete: &Step, applies: &[Step]) -> Option<String> {
+fn warning_about_reused_leftover(delete: &Step, applies: &[Step]) -> Option<String> {
     let state = delete.before.as_ref()?;
     if !delete.is_pending_delete() || Taint::from_state(state).is_some() {
         return None;
     }
 
     let step = applies.iter().find(|step| step.id == delete.address && step.type_name == delete.type_name)?;
-    let needs_resource = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
+    let may_need_new_resource =
+        step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
+    // `--recreate` asks for a new resource, and a step with `restores` has already chosen an earlier one. Only a
+    // provider that can manage an existing resource (`can_import`) can reuse one.
     let may_reuse_leftover = !step.is_forced() && step.restores.is_none() && step.provisioner.can_import();
-    if !needs_resource || !may_reuse_leftover {
+    if !may_need_new_resource || !may_reuse_leftover {
         return None;
     }
 
@@ -302,7 +307,8 @@ impl Planner<'_> {
 
     /// Adds the step that was just planned, with its warnings. Later resources are evaluated with its result.
     fn add_step(&self, step: Step, planned: &mut PlannedApplies) {
-        // This says how likely the inputs of the step are to change.
+        // The evaluation of this resource has just set the cell. It says how likely the least stable value that the
+        // resource uses is to change, and is `None` if none of them can change.
         let likelihood = self.planned_values.likelihood_of_used_values.get();
         self.planned_values.add_step(&step, likelihood);
         if let Some(likelihood) = likelihood {
@@ -334,13 +340,14 @@ impl Planner<'_> {
         self.planned_values.likelihood_of_used_values.set(None);
         let desired = self.desired_properties(address, schema)?;
 
-        // An adoption leaves some resources in their CloudFormation stack, and `Address::from_state` finds their place there. They
-        // may have properties that cdkd could not set on a new resource, so the second check fails the plan only if the resource is
-        // replaced.
+        // `check_service_only` refuses properties that cdkd could not set on a type which Cloud Control does not
+        // provision. Other rules apply to a resource that an adoption leaves in its CloudFormation stack, which is one
+        // with an `Address`. Its replacement would not be in that stack, so the check runs a second time for a new
+        // resource. That result counts only if the step turns out to be a replacement.
         let stays_in_cloudformation =
             self.is_adoption || state_of_same_type.is_some_and(|state| Address::from_state(state).is_some());
         check_service_only(type_name, &desired, stays_in_cloudformation)?;
-        let check_for_new_resource = check_service_only(type_name, &desired, self.is_adoption);
+        let result_for_new_resource = check_service_only(type_name, &desired, self.is_adoption);
         let uses_changing_value = self.planned_values.likelihood_of_used_values.get().is_some();
 
         let tags = self.tree.tags(&address.stack(), self.value_sources())?;
@@ -363,7 +370,8 @@ impl Planner<'_> {
         // The plan points out a resource that changes only because its assets have moved to another bucket or repository.
         let repoints = state.is_some() && self.is_same_apart_from_asset_storage(&before, change);
 
-        // `--recreate` replaces an unchanged resource. So does a change of a resource that it is a snapshot of (see `freshness`).
+        // A resource is replaced although its properties are the same if `--recreate` names it, or if it is an outdated
+        // snapshot, such as a Lambda version whose function changes.
         let is_forced = self.recreate.iter().any(|forced| forced == address);
         let is_replaced = || is_forced || matches!(change.required(), RequiredChange::Replace { .. });
         let freshness = state_of_same_type
@@ -376,6 +384,7 @@ impl Planner<'_> {
             None => (Operation::Create, Vec::new()),
             Some(state) => match change.decide(state, is_forced, outdated_by.map(String::from))? {
                 RequiredChange::Replace { because } => (Operation::Replace, because),
+                // Only the deploy can compare masked values, so they need an update even if nothing else differs.
                 _ if assumed_before.is_some() => {
                     (Operation::Update, schema::changed(type_name, &before, &desired))
                 }
@@ -391,14 +400,14 @@ impl Planner<'_> {
         };
 
         if operation == Operation::Replace {
-            check_for_new_resource?;
+            result_for_new_resource?;
         }
         if matches!(operation, Operation::Create | Operation::Update | Operation::Replace) {
             check_parts(type_name, &desired)?;
         }
 
-        // An update may turn out to need a replacement once all values are known. The deploy is allowed to replace the resource
-        // only if the plan has said so.
+        // An update may turn out to need a replacement once all values are known. The deploy is allowed to replace the
+        // resource only if the plan has said so in `may_replace`.
         let is_in_place = matches!(operation, Operation::Update | Operation::Check);
         let may_replace = match state {
             Some(state) if is_in_place => {
@@ -442,7 +451,7 @@ impl Planner<'_> {
         evaluated: Node,
         tags: &Map<String, Value>,
     ) -> ComparableProperties<'r> {
-        let with_unread_attributes = self.properties_with_unread_attributes(&evaluated);
+        let with_unrecorded_attributes = self.properties_with_unrecorded_attributes(&evaluated);
         let before = match state {
             Some(state) => comparable(state, &evaluated),
             None => Cow::Owned(Value::Null),
@@ -453,8 +462,9 @@ impl Planner<'_> {
         let with_unknowns = if has_unknowns { Some(evaluated.clone()) } else { None };
         let mut desired = in_recorded_form(schema, evaluated, tags);
 
-        // A property that uses an attribute which cdkd has yet to read is treated as unchanged.
-        for name in with_unread_attributes {
+        // The record may lack an attribute of an existing resource that cdkd can still read from AWS. Its value is
+        // unknown for now, but that is no sign of a change. So a property that uses it keeps its recorded value.
+        for name in with_unrecorded_attributes {
             if let Some(value) = before.get(&name) {
                 desired[name.as_str()] = value.clone();
             }
@@ -533,7 +543,8 @@ impl Planner<'_> {
     ) -> Result<Option<&ResourceState>> {
         let Some(rollback_resources) = self.rollback_resources else { return Ok(None) };
 
-        // A resource without data can be created anew instead.
+        // This handles an earlier resource that cannot be used. If it holds data, the plan fails. Otherwise `None` lets
+        // the caller plan an ordinary step, which may create a new resource.
         let refuse_if_it_holds_data = |error: Error| {
             if holds_data(&change.schema.type_name) { Err(error) } else { Ok(None) }
         };
@@ -582,7 +593,8 @@ impl Planner<'_> {
             };
         }
 
-        // It may fit once all values are known.
+        // The difference may come from a value that is still unknown, so the resource may fit after all. The plan
+        // reuses it, and the deploy compares again.
         if holds_data(earlier_state.type_name()) {
             let otherwise = if earlier.is_dispensable() {
                 "the app gets a new resource, and the old one stays in AWS"
@@ -621,8 +633,9 @@ impl Planner<'_> {
     /// Says whether a snapshot has to be recreated after `planned_steps`. A snapshot is a resource that captures others, its
     /// sources, as a version captures its Lambda function.
     ///
-    /// Returns `None` for other resources, and for a pinned snapshot, whose earlier state the app keeps on purpose. A pinned
-    /// snapshot that is outdated gets a warning, unless it `is_replaced` for another reason.
+    /// Returns `None` if the resource is no snapshot with sources on record. It also returns `None` instead of
+    /// `Outdated` or `Doubtful` for a pinned snapshot, whose earlier state the app keeps on purpose. A pinned snapshot
+    /// that is outdated gets a warning, unless it `is_replaced` for another reason.
     fn freshness(
         &self,
         address: &ResourceAddress,
@@ -649,17 +662,17 @@ impl Planner<'_> {
 
     /// Returns the names of the properties that use an attribute which is not recorded, but can be read from an existing
     /// resource.
-    fn properties_with_unread_attributes(&self, desired: &Node) -> Vec<String> {
+    fn properties_with_unrecorded_attributes(&self, desired: &Node) -> Vec<String> {
         let Node::Map(properties) = desired else { return Vec::new() };
-        let is_unread = |reason: &Reason| match reason {
+        let is_unrecorded = |reason: &Reason| match reason {
             Reason::Pending { address, attribute: Some(name) } => {
                 self.planned_values.planned_change(address) != PlannedChange::New
                     && self.record.view(address).is_some_and(|state| can_be_read(state, name))
             }
             _ => false,
         };
-        let unread = properties.iter().filter(|(_, node)| node.unknown().is_some_and(is_unread));
-        unread.map(|(name, _)| name.clone()).collect()
+        let affected = properties.iter().filter(|(_, node)| node.unknown().is_some_and(is_unrecorded));
+        affected.map(|(name, _)| name.clone()).collect()
     }
 
     /// Creates a step. The caller sets `needs` and `weight`, which come from the dependency graph.
@@ -690,6 +703,7 @@ impl Planner<'_> {
             check_request_length(&resource.type_name, operation, state.as_ref(), &desired)?;
         }
 
+        // In a replacement, the policy says what happens to the old resource. Otherwise it is the `DeletionPolicy`.
         let policy = match &state {
             Some(old) if operation == Operation::Replace => {
                 replacement_policy(resource.update_replace_policy, old, &resource.type_name)

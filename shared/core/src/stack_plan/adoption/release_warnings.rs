@@ -43,7 +43,8 @@ fn for_new_resource(step: &Step, record: &Record) -> Option<String> {
 
 /// Whether CloudFormation can import the resource that a step creates, or create a second one beside it.
 fn can_be_released(step: &Step) -> bool {
-    // A new resource has no physical id yet.
+    // `is_unadoptable` says that CloudFormation cannot import a resource. It gets an empty physical id, because a new
+    // resource has none yet.
     if !is_unadoptable(&step.type_name, &"".into(), &step.desired) {
         return true;
     }
@@ -78,11 +79,11 @@ fn for_existing_resource(step: &Step, state: &ResourceState) -> Option<String> {
 
 /// Warns of resources that have just got another logical id or stack in the app, while CloudFormation still has the old one.
 pub(crate) fn for_moves(tree: &StackTree<'_>, record: &Record) -> Vec<String> {
-    record.arrived_resources().filter_map(|id| for_move(tree, record, id)).collect()
+    record.arrived_resources().filter_map(|id| for_moved_resource(tree, record, id)).collect()
 }
 
 /// Returns the warning for one moved resource, if its place in the app differs from its place in CloudFormation.
-fn for_move(tree: &StackTree<'_>, record: &Record, id: &ResourceAddress) -> Option<String> {
+fn for_moved_resource(tree: &StackTree<'_>, record: &Record, id: &ResourceAddress) -> Option<String> {
     let in_cloudformation = Address::from_state(record.view(id)?)?;
 
     let (path, logical_id) = id.parts();

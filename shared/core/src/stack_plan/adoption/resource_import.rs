@@ -71,7 +71,8 @@ impl FixedName<'_> {
     }
 }
 
-/// Lets a deploy import the resources with these physical ids instead of creating them.
+/// Lets a deploy import the resources in `existing` instead of creating them. `run/stack/planning.rs` calls this on the
+/// finished plan of a stack.
 ///
 /// # Errors
 /// Returns `CannotAdopt` for each logical id that the template lacks or that has another resource already, and for each resource
@@ -102,7 +103,8 @@ fn plan_import(
     if let Some(state) = record.view(address)
         && !changes_only_type(plan, address, state, physical_id)
     {
-        // An earlier run may have imported the resource.
+        // The logical id already has a resource. If it is the same one, as after an earlier import, nothing is left to
+        // do.
         if state.id() == physical_id {
             return Ok(());
         }
@@ -122,7 +124,7 @@ fn plan_import(
     check_importable(step, account, &plan.key.region, physical_id)
         .map_err(|error| error.location(&location))?;
 
-    // A resource with parts is a policy; see `check_importable`.
+    // A resource with parts is a policy, which cdkd deploys as one part for each role, queue or topic.
     if step.provisioner.has_parts() {
         plan.warnings.push(format!(
             "after the import, the next deploy overwrites the policy of `{address}`, and a rollback does \
@@ -175,6 +177,7 @@ fn check_importable(step: &Step, account: &Account, region: &Region, physical_id
 /// Whether Cloud Control needs an identifier that the physical id and the properties do not give. A value that is known only
 /// during the deploy counts as given.
 fn lacks_identifier(step: &Step, account: &Account, region: &Region, physical_id: &PhysicalId) -> bool {
+    // `can_import` says that the provider addresses a resource by its identifier. The other providers need none here.
     if !step.provisioner.can_import() {
         return false;
     }

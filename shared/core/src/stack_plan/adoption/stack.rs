@@ -1,8 +1,9 @@
 //! Plans an adoption, in which cdkd takes over a CloudFormation stack. The resources are written to cdkd's state record as they
 //! are, and nothing is created or changed in AWS.
 //!
-//! The caller first makes an ordinary plan, and [`adopt`] then turns its steps into `Adopt` steps. [`super::resource_import`]
-//! does the same for single resources in an ordinary deploy.
+//! `run/stack/planning.rs` first makes an ordinary plan, and [`adopt`] then turns its steps into `Adopt` steps. It then
+//! calls `warn_of_unadopted_resources` and `check_adoption`, which both need the converted plan.
+//! [`super::resource_import`] converts single steps in an ordinary deploy.
 
 use indexmap::IndexMap;
 
@@ -26,6 +27,7 @@ use crate::template::{Imports, StackTree, ValueSources};
 pub fn adopt(plan: &mut Plan, physical_ids: &IndexMap<ResourceAddress, PhysicalId>) -> Result<()> {
     let mut errors = Vec::new();
 
+    // The plan has deletes only if the record has resources already, as it does after an interrupted adoption.
     for step in &plan.deletes {
         let address = &step.address;
         let message = format!(
@@ -60,7 +62,8 @@ pub(super) fn turn_into_adoption(step: &mut Step, physical_id: &PhysicalId) {
     step.why.clear();
 }
 
-/// Names the resources that stay in the CloudFormation stack, because `cdkdctl release` could not import them again.
+/// Adds a warning that names the resources that stay in the CloudFormation stack, because `cdkdctl release` could not
+/// import them again. `adopt` must have run first, because it gives the steps their physical ids.
 pub fn warn_of_unadopted_resources(plan: &mut Plan, adopted: &AdoptedStack) {
     let mut left_in_cloudformation = Vec::new();
     for step in &plan.applies {

@@ -47,9 +47,10 @@ const DEFAULTS_OF_VPC: &[&str] = &["DefaultNetworkAcl", "DefaultSecurityGroup"];
 pub(crate) struct Update {
     /// The desired properties. Unknown parts are replaced by their reason in parentheses.
     desired: Value,
-    /// The properties that get another value.
+    /// The properties that get another value. The list is empty for a check.
     changed: Vec<String>,
-    /// How likely the desired properties are to change before the step, unless they are certain.
+    /// How likely the least stable value that the properties use is to change in this run. `None` means that none of
+    /// them can change.
     likelihood: Option<ChangeLikelihood>,
     /// Whether the update gives the resource another ARN.
     pub changes_arn: bool,
@@ -60,7 +61,7 @@ pub(crate) struct Update {
 pub(crate) enum Outlook {
     /// The attribute is part of the identity of the resource, or repeats a property that is certain to stay.
     Stays,
-    /// The attribute is this likely to change. Otherwise it has the value on record.
+    /// The attribute is assumed to keep its recorded value, but is this likely to change.
     MayChange(ChangeLikelihood),
     /// The attribute repeats a property, which gets this value. The likelihood says whether that value may still change in the
     /// deploy.
@@ -82,7 +83,8 @@ impl Update {
         })
     }
 
-    /// Returns the likelihood of a change for a value that every update renews, such as a version.
+    /// Returns the likelihood of a change for a value that every update renews, such as a version. If the plan has
+    /// found no changed property, an update happens only if an input changes, so the likelihood of that counts.
     pub(crate) fn renewal_likelihood(&self) -> ChangeLikelihood {
         if self.changed.is_empty() { self.input_likelihood() } else { ChangeLikelihood::OnUpdate }
     }
@@ -113,7 +115,7 @@ impl Update {
             return Outlook::MayChange(self.renewal_likelihood());
         }
 
-        // A safeguard is always on, except in tests that show what it prevents.
+        // `DoubtAttributes` is always on, except in tests that show what happens if all attributes are assumed to stay.
         if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
             return Outlook::Stays;
         }
@@ -162,7 +164,8 @@ impl Update {
         false
     }
 
-    /// Returns how likely a change is in the values that the resource gets from other resources.
+    /// Returns how likely a change is in the values that the resource gets from other resources. If none of them can
+    /// change, it returns the lowest likelihood, `Unexpected`.
     fn input_likelihood(&self) -> ChangeLikelihood {
         self.likelihood.unwrap_or(ChangeLikelihood::Unexpected)
     }
@@ -174,7 +177,8 @@ pub(crate) struct Creation {
     type_name: ResourceType,
     /// The desired properties. Unknown parts are replaced by their reason in parentheses.
     desired: Value,
-    /// How likely the desired properties are to change before the step, unless they are certain.
+    /// How likely the least stable value that the properties use is to change in this run. `None` means that none of
+    /// them can change.
     pub likelihood: Option<ChangeLikelihood>,
 }
 

@@ -29,7 +29,8 @@ pub fn drop_refused_echoes(type_name: &ResourceType, live: &Value, desired: &Val
 
     for name in changed(type_name, &sent, &accepted) {
         let operation = match accepted.get(&name) {
-            // The model has a mask in the place of a secret, which only the template can send again.
+            // The model has a mask in the place of a secret, and the mask must not be sent. So the template's value is
+            // sent instead. If the template has none, the patch stays as it is.
             Some(value) if value.to_string().contains(MASK) => {
                 let Some(value) = desired.get(&name) else { continue };
                 json!({ "op": "add", "path": pointer(&name), "value": value })

@@ -44,7 +44,8 @@ fn collect_undecided(before: &Value, desired: &Value, pointer: &str, pointers: &
 
 /// Whether two different texts may be equal once their masks and dynamic references are filled in.
 fn may_be_same(old: &str, new: &str) -> bool {
-    // A pattern is a text with a gap for each mask and each dynamic reference.
+    // A pattern is a text with a gap for each mask and each dynamic reference. Two patterns overlap if some text fits
+    // both.
     let old_pattern = Pattern::new(old);
     let new_pattern = Pattern::new(new);
 

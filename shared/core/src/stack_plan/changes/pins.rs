@@ -55,7 +55,8 @@ pub(crate) struct Pins<'p> {
 impl Pins<'_> {
     /// Returns why a snapshot is pinned, if it is. `steps` are the planned steps, whose changes `record` does not have yet.
     pub fn pin_for(self, address: &ResourceAddress, state: &ResourceState, steps: &[Step]) -> Option<Pin> {
-        // CDK and SAM append a hash to the logical id of a snapshot that is meant to follow its subject.
+        // CDK and SAM append a hash to the logical id of a snapshot that is meant to follow its subject. Such a
+        // snapshot is never pinned.
         if has_hashed_id(address, state.type_name()) {
             return None;
         }
@@ -97,7 +98,7 @@ impl Pins<'_> {
                 }
                 // A parameter may pass the subject on to a nested stack, and then no dependency names it. So the snapshot is
                 // taken to be of `subject`, unless it depends on another resource of that type.
-                None => !self.includes_type_of(needs, subject),
+                None => !self.has_resource_of_same_type(needs, subject),
             };
             if has_same_subject {
                 return true;
@@ -107,7 +108,7 @@ impl Pins<'_> {
     }
 
     /// Whether one of these resources has the type of `subject`.
-    fn includes_type_of(self, needs: &[ResourceAddress], subject: &ResourceState) -> bool {
+    fn has_resource_of_same_type(self, needs: &[ResourceAddress], subject: &ResourceState) -> bool {
         let mut resources = needs.iter().filter_map(|need| self.tree.resource(need));
         resources.any(|(_, resource)| resource.type_name == subject.type_name())
     }

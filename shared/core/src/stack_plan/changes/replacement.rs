@@ -1,8 +1,12 @@
 //! Decides whether a change of properties replaces a resource, whether a replacement is possible, and what happens to the old
 //! resource.
 //!
-//! The planner asks [`PropertyChange`] for each resource. The rules are those of CloudFormation: a changed create-only property
-//! needs a new resource, and that is refused if both resources would have the same name.
+//! The planner asks [`PropertyChange`] for each resource. The rules are those of CloudFormation: a changed create-only
+//! property needs a new resource, and that is refused if both resources would have the same name.
+//!
+//! Three methods build on each other. `required` looks only at the properties, `required_for` also at the recorded
+//! state, and `decide` also at a changed type, `--recreate` and outdated snapshots. The planner takes the operation of
+//! a step from `decide`.
 
 use serde_json::Value;
 
@@ -53,6 +57,7 @@ impl PropertyChange<'_> {
             return RequiredChange::Same;
         }
 
+        // Without a schema, as for a custom resource, no property is known to be create-only.
         if self.must_keep_own_stack() || !provider.has_schema() {
             return RequiredChange::Update { changed };
         }
@@ -102,9 +107,9 @@ impl PropertyChange<'_> {
     pub(crate) fn required_for(self, state: &ResourceState) -> RequiredChange {
         let type_name = state.type_name();
         let properties = state.properties();
-        // If another tool has created a resource that needs a CloudFormation stack of its own, only a replacement can give it one.
-        // That is done only if the old resource is a mere note in the record, with nothing to delete in AWS, such as a wait
-        // condition handle.
+        // cdkd deploys some types through a CloudFormation stack of their own. A resource that another tool has created
+        // has no such stack, and only a replacement can give it one. That is done only if the old resource leaves
+        // nothing to delete in AWS (`is_only_a_note`), such as a wait condition handle.
         let lacks_stack = || state.stack().is_none() && is_only_a_note(type_name, state.id(), properties);
 
         match self.required() {
@@ -193,9 +198,9 @@ pub fn check_identity(
     .detail("fixed", fixed_properties))
 }
 
-/// Returns the properties with a fixed name or identifier that a replacement would share with the old
-/// resource, so that the two cannot exist at the same time (requirement P11). There are none if the new resource
-/// gets another name, or if the type deletes the old one first.
+/// Returns the properties with a fixed name or identifier that a replacement would share with the old resource, so that
+/// the two cannot exist at the same time (requirement P11). There are none if the new resource gets another name or
+/// another parent, or if the type deletes the old one first.
 pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     if schema.delete_then_create || changes_parent(schema, before, desired) {
         return Vec::new();

@@ -21,7 +21,8 @@ pub(crate) fn refresh_secrets(schema: &TypeSchema, desired: &Node, patch: &mut V
     let Node::Map(properties) = desired else { return };
     let patched: Vec<String> = patch.iter().filter_map(schema::patched).collect();
 
-    // If only the code of a function changes, its configuration is not sent, and so no secret is refreshed.
+    // Secrets are refreshed only if the patch changes the configuration anyway. An empty patch does not, and neither
+    // does one that has only properties such as the code of a function.
     if patched.iter().all(|name| is_sent_only_when_changed(schema, name)) {
         return;
     }
@@ -50,7 +51,8 @@ fn is_sent_only_when_changed(schema: &TypeSchema, name: &str) -> bool {
     facts(&schema.type_name).request.not_sent_again.contains(&name)
 }
 
-/// Returns the property whose change makes AWS generate another value for a secret.
+/// Returns the generator of a secret, such as `GenerateSecretString`, if it is set and has changed. AWS then generates
+/// another value. Returns `None` for all other types.
 pub(crate) fn changed_generator(
     type_name: &ResourceType,
     before: &Value,
@@ -61,8 +63,9 @@ pub(crate) fn changed_generator(
     if schema::loosely_equal(&before[name], desired_generator) { None } else { Some(name) }
 }
 
-/// If a step overwrites the whole value of a secret, including fields that people have filled in, returns the property that
-/// causes it.
+/// If a step overwrites the whole value of a secret, including fields that people have filled in, returns the property
+/// that causes it. That is a changed `SecretString`, or a changed generator. The result counts as a loss of data,
+/// whereas `warning_about_new_value` covers only the generator.
 pub(crate) fn overwrites_secret(step: &Step) -> Option<&'static str> {
     const SECRET_STRING: &str = "SecretString";
 
@@ -75,24 +78,25 @@ pub(crate) fn overwrites_secret(step: &Step) -> Option<&'static str> {
     let before = step.before.as_ref()?;
     let recorded = without_masked_differences(before.properties(), &step.desired);
 
-    // A value that is computed from other resources has no fields that people fill in.
+    // A changed `SecretString` counts only if it is known. An unknown one is computed from other resources, and so has
+    // no fields that people fill in.
     if let Some(value) = step.desired.get(SECRET_STRING)
         && !has_unknown(value)
         && !schema::loosely_equal(&recorded[SECRET_STRING], value)
     {
         return Some(SECRET_STRING);
     }
-    cause_of_new_value(step)
+    cause_of_generated_value(step)
 }
 
 /// If a step makes AWS generate a new value for a secret, returns the property that causes it.
-fn cause_of_new_value(step: &Step) -> Option<&'static str> {
+fn cause_of_generated_value(step: &Step) -> Option<&'static str> {
     if step.operation != Operation::Update {
         return None;
     }
     let before = step.before.as_ref()?;
 
-    // Most steps end here, before their properties are copied.
+    // This first comparison only saves work: most steps end here, before their properties are copied.
     changed_generator(&step.type_name, before.properties(), &step.desired)?;
 
     // A difference that may only come from a masked value does not make the deploy generate anything.
@@ -106,7 +110,7 @@ fn without_masked_differences(before: &Value, desired: &Value) -> Value {
 }
 
 pub(crate) fn warning_about_new_value(step: &Step) -> Option<String> {
-    let name = cause_of_new_value(step)?;
+    let name = cause_of_generated_value(step)?;
     Some(format!(
         "AWS generates a new value for `{}`, because {name} changes; resources that use the current \
          value are not updated, and a rollback does not restore it. To keep the value, undo that change",

@@ -4,12 +4,19 @@
 //! resources, its *sources*. This has nothing to do with database snapshots. The *subject* is the source that the snapshot names,
 //! such as the API, and *parts* are further sources, such as the methods of that API.
 //!
-//! The state of a snapshot records a digest of its sources at the time of its creation. It is outdated once they have another
-//! digest.
+//! The state of a snapshot records a *source digest*, which is the digest of its sources at the time of its creation.
+//! For example, a version is published while its function has 128 MB. Once the function has 256 MB, the digests differ,
+//! so the version is outdated and is replaced. A Lambda version also records a *code digest* of the function's code
+//! alone, which tells whether a new version would publish other code.
 //!
-//! `Capture::note` writes that digest and, for a Lambda version, a second one of the code alone. `Capture::freshness` compares the
-//! first while a plan is made. `Capture::code_change` compares the second, to tell whether a new version would publish other code.
-//! A fixed word such as `WITH_LEFTOVERS` in the place of the source digest never matches, and so makes the snapshot outdated.
+//! The deploy writes both digests with `Capture::note`. Three methods compare them:
+//!
+//! - `Capture::freshness` is for the planner. It compares the source digest, and also considers the planned steps.
+//! - `Capture::differs` is for the deploy, where the record already has the results of the earlier steps.
+//! - `Capture::code_change` compares the code digest, to decide whether a version is [pinned](super::pins).
+//!
+//! A fixed word such as `WITH_LEFTOVERS` in the place of the source digest equals no real digest, and so makes the next
+//! plan find the snapshot outdated.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +34,7 @@ use crate::state::{Change, Record, ResourceState};
 
 /// Recorded instead of the source digest if the snapshot includes a part that the deploy is about to delete.
 const WITH_LEFTOVERS: &str = "withLeftovers";
-/// Recorded instead of the code digest if cdkd has not created the snapshot.
+/// Recorded instead of the code digest if the snapshot had no source digest, as after an adoption.
 const UNKNOWN_CODE: &str = "unknown";
 /// The length of the hash that CDK appends to the logical id of a snapshot.
 const CDK_HASH_LENGTH: usize = 32;
@@ -38,7 +45,7 @@ const SAM_KINDS: [&str; 2] = ["Version", "Deployment"];
 const AS_IMPORTED: &str = "imported";
 /// Recorded instead of the source digest if the snapshot has an earlier value of a secret, or code that was patched by hand. A
 /// digest of the recorded properties would show neither.
-const WITH_OLD_SECRET: &str = "withOldSecret";
+const MARKED_FOR_RENEWAL: &str = "withOldSecret";
 
 /// Whether a snapshot still matches its sources after the planned steps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,8 +70,9 @@ pub(crate) fn has_sources(type_name: &ResourceType) -> bool {
     snapshot(type_name).is_some_and(|facts| !facts.sources.is_empty())
 }
 
-/// Whether a resource is a snapshot whose logical id ends with a hash of CDK or SAM. Such a snapshot is always meant to show the
-/// current state of its sources, but the hash misses changes that come through references. Others may be [pinned](super::pins).
+/// Whether a resource is a snapshot whose logical id ends with a hash of CDK or SAM. Such a snapshot is always meant to
+/// show the current state of its sources. cdkd still has to watch these, because the hash misses changes that come
+/// through references. Only a snapshot without a hash can be [pinned](super::pins).
 pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType) -> bool {
     let id_without_hash = address.trim_end_matches(|letter| matches!(letter, '0'..='9' | 'a'..='f'));
     let hash = &address[id_without_hash.len()..];
@@ -75,7 +83,8 @@ pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType)
     has_sources(type_name) && (hash.len() >= CDK_HASH_LENGTH || is_of_sam)
 }
 
-/// Returns the ids of the snapshots on record that show an earlier state of their sources.
+/// Returns the ids of the snapshots on record that show an earlier state of their sources. A snapshot without a source
+/// digest is never among them.
 pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
     record.resource_states().filter(move |(_, state)| shows_earlier_state(state, record)).map(|(id, _)| id)
 }
@@ -84,7 +93,7 @@ fn shows_earlier_state(state: &ResourceState, record: &Record) -> bool {
     let Some(captured_digest) = state.cdkd_metadata().source_digest.get() else { return false };
     let needs = state.dependency_list();
     let Some(capture) = Capture::for_snapshot(state, &needs) else { return false };
-    capture.digest(record).is_some_and(|current_digest| current_digest != *captured_digest)
+    capture.current_digest(record).is_some_and(|current_digest| current_digest != *captured_digest)
 }
 
 /// Returns the snapshots that are not outdated, and that capture one of these `properties` of `source`.
@@ -129,20 +138,24 @@ pub fn follows_code(address: &ResourceAddress, state: &ResourceState) -> bool {
     knows_sources(state) || has_hashed_id(address, state.type_name())
 }
 
-/// Returns the state of a snapshot with the note that it has an earlier value of a secret, or code that was patched by hand. The next
-/// deploy then makes it anew.
+/// Returns the state of a snapshot with a fixed word as its source digest, so that the next plan finds it outdated. The
+/// drift function calls this for a snapshot that has captured something which the record does not show, such as an
+/// earlier value of a secret, or code that was patched by hand.
 pub fn marked_for_renewal(state: &ResourceState, record: &Record) -> ResourceState {
-    // Once the digest of the sources is gone, the record no longer tells which code a version has.
+    // A missing code digest can be derived only while the source digest is there, so it is added before that is
+    // overwritten.
     let needs = state.dependency_list();
     let with_all_digests =
         Capture::for_snapshot(state, &needs).and_then(|capture| capture.completed(state, record));
 
     let mut state = with_all_digests.unwrap_or_else(|| state.clone());
-    state.change_cdkd_metadata(|metadata| metadata.source_digest.set(Some(WITH_OLD_SECRET.to_owned())));
+    state.change_cdkd_metadata(|metadata| metadata.source_digest.set(Some(MARKED_FOR_RENEWAL.to_owned())));
     state
 }
 
-/// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier version of cdkd has made, does not.
+/// Whether the digests of a snapshot were recorded when it was created. That is not so for one that cdkd has adopted,
+/// or that an earlier version of cdkd has made. Such a snapshot has no source digest, or has got an assumed one
+/// together with `UNKNOWN_CODE`.
 pub(crate) fn knows_sources(state: &ResourceState) -> bool {
     !state.cdkd_metadata().source_digest.is_absent()
         && state.cdkd_metadata().code_digest.as_str() != Some(UNKNOWN_CODE)
@@ -179,7 +192,7 @@ impl<'c> Capture<'c> {
 
     /// Returns the resources of a record that are captured.
     pub fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r ResourceAddress, &'r ResourceState)> {
-        // The dependencies of the snapshot. For some types, the dependencies of its parts count too.
+        // A part is a source only if the snapshot depends on it. For some types, that may be through other parts.
         let needs = reachable(self.needs.iter(), |address: &&ResourceAddress| match record.view(address) {
             Some(state) if self.facts.has_indirect_parts && self.is_part(state) => {
                 state.depends_on().collect()
@@ -221,8 +234,9 @@ impl<'c> Capture<'c> {
         properties
     }
 
-    /// Returns the digest of the sources as they are recorded now, or `None` if there are no sources.
-    fn digest(&self, record: &Record) -> Option<String> {
+    /// Returns the digest of the sources as they are in the record now, or `None` if there are no sources.
+    /// `captured_digest` says what an existing snapshot has instead, and `digest_to_record` what a new one would get.
+    fn current_digest(&self, record: &Record) -> Option<String> {
         let mut texts: Vec<String> = self
             .sources(record)
             .iter()
@@ -246,12 +260,12 @@ impl<'c> Capture<'c> {
         }
 
         let needs = [self.needs, &state.dependency_list()].concat();
-        Capture::for_snapshot(state, &needs)?.digest(record)
+        Capture::for_snapshot(state, &needs)?.current_digest(record)
     }
 
     /// Whether the snapshot `state` has captured its sources as they are in the record now.
     fn is_current(&self, state: &ResourceState, record: &Record) -> bool {
-        self.captured_digest(state, record) == self.digest(record)
+        self.captured_digest(state, record) == self.current_digest(record)
     }
 
     /// Returns the digest of the code that the subject has after some steps, if its type has code.
@@ -264,7 +278,8 @@ impl<'c> Capture<'c> {
         Some(Digest::compute(code.as_bytes()).to_string())
     }
 
-    /// Compares the code that the snapshot `state` has captured with the code that its subject has after `steps`.
+    /// Compares the code that the snapshot `state` has captured with the code that its subject has after `steps`. The
+    /// result is also `Same` if the type captures no code, or if the record lacks the subject.
     pub(crate) fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
         let Some(planned_digest) = self.code_digest(record, steps) else { return CodeChange::Same };
         let with_all_digests = self.completed(state, record);
@@ -280,10 +295,11 @@ impl<'c> Capture<'c> {
     /// Adds the missing digests to the state of a snapshot, as far as the record still allows to compute them. Returns `None` if
     /// there is nothing to add.
     pub fn completed(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
-        let current_digest = self.digest(record)?;
+        let current_digest = self.current_digest(record)?;
 
-        // Without a source digest, cdkd cannot know which code the snapshot has. If the sources are unchanged, the snapshot has
-        // their present code.
+        // Without a source digest, cdkd cannot know which code the snapshot has. With a source digest that still
+        // matches, the snapshot has the present code of its subject. In the last case, the code digest is either there
+        // already, or cannot be computed because the sources have changed.
         let lacks_code_digest = state.cdkd_metadata().code_digest.is_absent();
         let code_digest_to_record = match state.cdkd_metadata().source_digest.get() {
             None => UNKNOWN_CODE.to_owned(),
@@ -301,7 +317,8 @@ impl<'c> Capture<'c> {
         Some(state)
     }
 
-    /// Returns the source digest for a snapshot that is created now. `is_wanted` says whether the templates have a resource.
+    /// Returns the source digest for a snapshot that is created now. It is a fixed word if the snapshot captures
+    /// something other than its recorded sources. `is_wanted` says whether the templates have a resource.
     fn digest_to_record(
         &self,
         record: &Record,
@@ -313,7 +330,7 @@ impl<'c> Capture<'c> {
         if self.has_parts_to_delete(record, is_wanted) {
             return Some(WITH_LEFTOVERS.to_owned());
         }
-        self.digest(record)
+        self.current_digest(record)
     }
 
     /// Whether the snapshot would capture a part that the clean-up has yet to delete, such as a removed method of the API.
@@ -325,7 +342,8 @@ impl<'c> Capture<'c> {
             return true;
         }
 
-        // A part that has moved to another stack stays in AWS.
+        // The pending deletes count too, except for a part that has moved to another stack (its `destination`), because
+        // that stays in AWS.
         record.pending_resources().any(|(_, state)| self.is_part(state) && state.destination().is_none())
     }
 
@@ -350,7 +368,9 @@ impl<'c> Capture<'c> {
         });
     }
 
-    /// Whether a snapshot that is created now would get another source digest than `state` has recorded.
+    /// Whether a snapshot that is created now would get another source digest than `state` has recorded. Returns
+    /// `false` if `state` has none. Unlike in `is_current`, a fixed word can match: a snapshot with `WITH_LEFTOVERS`
+    /// does not differ while there are still parts to delete.
     pub fn differs(
         &self,
         state: &ResourceState,
@@ -386,7 +406,8 @@ impl<'c> Capture<'c> {
             }
         }
 
-        // An earlier deploy may have changed a source without recreating the snapshot.
+        // An earlier deploy may have changed a source without recreating the snapshot. The digest does not tell which
+        // source that was, so the first one is named.
         if !self.is_current(state, record) {
             return Some(Freshness::Outdated((*first_source).to_owned()));
         }
@@ -403,6 +424,7 @@ impl<'c> Capture<'c> {
 
     /// Says what the step of one source means for the snapshot.
     fn freshness_after(&self, step: &Step) -> Freshness {
+        // A `Note` changes only the record, and nothing in AWS.
         if step.operation == Operation::Note {
             return Freshness::Current;
         }
@@ -412,6 +434,7 @@ impl<'c> Capture<'c> {
             return Freshness::Outdated(step.id.clone());
         }
 
+        // A `Check` may still find a change during the deploy, and an update may turn into a replacement.
         if step.operation == Operation::Check || step.may_replace {
             return Freshness::Doubtful(step.id.clone());
         }

@@ -26,8 +26,9 @@ pub fn with_stack_tags(schema: &TypeSchema, mut properties: Value, tags: &Map<St
 
 /// Adds the marks `cdkd:stack`, `cdkd:logical-id` and `cdkd:token` to the properties of a create.
 ///
-/// The marks are not stored, so they never count as a difference. In the id of a resource in a nested stack,
-/// `/` replaces `~`, because not every service accepts `~` in a tag.
+/// The properties get no marks if the type cannot take them in a create, or if they would exceed its limit of tags. The
+/// marks are not stored, so they never count as a difference. In the id of a resource in a nested stack, `/` replaces
+/// `~`, because not every service accepts `~` in a tag.
 pub fn mark(
     schema: &TypeSchema,
     mut properties: Value,
@@ -148,7 +149,9 @@ pub fn keep_tags_of_others(
         foreign_tags.retain(|(key, _)| key.starts_with("cdkd:") || key.starts_with("aws:"));
     }
 
-    // A masked tag cannot be sent again. That is fine only if the tags need not be sent at all.
+    // The live model has a mask in the place of a possible secret, so such a tag cannot be sent again. If the own tags
+    // are unchanged, the patch can leave out the property. That is not safe if AWS may differ from the record
+    // (`may_deviate`), as after a manual change or a failed update.
     let has_masked_tag =
         live[top_property] == MASK || foreign_tags.iter().any(|(_, tag)| tag.to_string().contains(MASK));
     if has_masked_tag {
