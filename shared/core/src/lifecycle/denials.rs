@@ -19,13 +19,14 @@ impl Engine<'_> {
     pub(super) fn note_denial(&self, provider: ProviderKind, intent: &Intent, refused: &Refused) {
         if provider == ProviderKind::Service
             && is_denied_to(&self.settings.budget.acting_role, &refused.code, &refused.message)
-            && !spares_items_of_others(intent)
+            && !updates_list_by_item(intent)
         {
             self.denied_direct_calls.borrow_mut().insert(intent.address.clone());
         }
     }
 
-    /// Whether a failed direct call is to be repeated through Cloud Control.
+    /// Whether a failed direct call is to be repeated through Cloud Control. `calls` has passed the refusal to
+    /// `note_denial` before the error gets here.
     pub(super) fn goes_to_cloud_control(
         &self,
         provider: ProviderKind,
@@ -43,7 +44,8 @@ impl Engine<'_> {
             return false;
         }
 
-        // The routing has changed if `note_denial` has allowed the fallback.
+        // `provider_for` avoids direct calls for the resources that `note_denial` has listed. So it chooses another
+        // provider than before only if the fallback is allowed.
         self.provider_for(request, state) == ProviderKind::CloudControl
     }
 
@@ -56,7 +58,7 @@ impl Engine<'_> {
 
 /// Whether a direct update changes a list item by item. Cloud Control would write the whole list, and so remove items
 /// that the plan has not named. Such an update must not fall back.
-fn spares_items_of_others(intent: &Intent) -> bool {
+fn updates_list_by_item(intent: &Intent) -> bool {
     if intent.operation != Operation::Update {
         return false;
     }
@@ -80,7 +82,7 @@ mod tests {
                 body: json!([{ "op": "add", "path": path, "value": [] }]),
                 ..intent("1", Operation::Update)
             };
-            assert_eq!(spares_items_of_others(&update), expected, "{path}");
+            assert_eq!(updates_list_by_item(&update), expected, "{path}");
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Destroys a stack in two passes: first the resources that are deleted, then the ones that a deletion policy retains.
 //!
 //! If the first pass fails, the retained resources are still in the state record, and a later deploy continues with
-//! them. Otherwise that deploy would create empty resources, or find their names taken.
+//! them. With a single pass they could have left the record already, and that deploy would create empty resources in
+//! their place, or find their names taken.
 
 use super::engine::Engine;
 use super::phases::Worked;
@@ -70,6 +71,7 @@ impl Engine<'_> {
             }
         }
 
+        // The steps that a first pass has finished find their resources gone from the record, and do nothing.
         self.delete_all(deletes, async |step| self.delete_or_abandon(step).await).await
     }
 

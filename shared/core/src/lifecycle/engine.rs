@@ -64,14 +64,16 @@ pub struct Engine<'h> {
     pub(super) permissions_changed: Cell<Timestamp>,
     /// Tells the schedule which resources others can use although AWS still works on them (requirement P30).
     pub(super) usable: RefCell<Option<UnboundedSender<ResourceAddress>>>,
-    /// The steps that a failed apply does not wait for, because the rollback can begin without them.
+    /// The slow creates of an apply that may be rolled back. After a failure, `run_steps` does not wait for these
+    /// steps, because the rollback can begin without them.
     pub(super) dispensable: RefCell<BTreeSet<ResourceAddress>>,
     /// The errors of the updates that Cloud Control has refused, and that CloudFormation tries next in a temporary
     /// stack.
     pub(super) refused_patches: RefCell<BTreeMap<ResourceAddress, Error>>,
     /// The resources for which a direct call was [denied](super::denials).
     pub(super) denied_direct_calls: RefCell<BTreeSet<ResourceAddress>>,
-    /// The resources that the clean-up, destroy or rollback of this invocation deletes.
+    /// The resources that the clean-up, destroy or rollback of this invocation is going to remove. This is no work
+    /// queue: companions and API stages only look up in it what is about to go.
     pub(super) to_delete: RefCell<Vec<RecordedResource>>,
     /// For each physical resource, the logical ids that refer or have referred to it. The index is built on first use.
     index: RefCell<Option<HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>>>,
@@ -81,7 +83,8 @@ pub struct Engine<'h> {
     owners_in_other_stacks: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
 }
 
-/// Returns the physical resources that a resource state has, or is about to have.
+/// Returns the physical resources that one resource state has, or is about to have. `Engine::identities_of` does the
+/// same for all entries of a logical id.
 pub(super) fn affected_identities(
     address: &ResourceAddress,
     state: &ResourceState,
@@ -194,8 +197,8 @@ impl<'h> Engine<'h> {
         }
     }
 
-    /// Whether the time budget is spent, or the work is interrupted. Then no new step starts, and calls that still run are left to
-    /// the next invocation.
+    /// Whether the time budget is spent, or the work is interrupted. Then no new step starts, and calls that still run
+    /// are left to the next invocation.
     pub(super) fn is_out_of_time(&self) -> bool {
         self.host.now() >= self.waits_until.get() || self.interrupt.has_come()
     }
@@ -232,12 +235,13 @@ impl<'h> Engine<'h> {
                 add_to_index(index, logical_id, state);
             }
 
-            // A resource that goes on record while its create still runs can be used by the steps that depend on it.
+            // A create records its resource as unfinished once others can use it, although AWS still works on it.
+            // `run_steps` listens on `usable`, and starts the steps that depend on the resource.
             if matches!(change, Change::Put { .. })
                 && state.is_unfinished()
                 && let Some(usable) = &*self.usable.borrow()
             {
-                // Nobody listens between two schedules.
+                // The send fails if no `run_steps` is running, and then no step waits for the resource.
                 let _ = usable.unbounded_send(logical_id.to_owned());
             }
         }
@@ -328,8 +332,12 @@ impl<'h> Engine<'h> {
         locked
     }
 
-    /// Returns the physical resources that a step for a logical id may write. These include the items of an `embedded` list: an
-    /// update of a role writes all of its `Policies` back as it has read them, also those of other resource states.
+    /// Returns the physical resources that a step for a logical id may write: those of its current resource and of its
+    /// pending deletes.
+    ///
+    /// They include the items of an `embedded` list, which can also be resources of their own. For example, an update
+    /// of a role writes all of its `Policies` back as it has read them, also those that an `AWS::IAM::Policy` has
+    /// added.
     pub(super) fn identities_of(&self, address: &ResourceAddress) -> BTreeSet<ResourceIdentity> {
         let mut identities = BTreeSet::new();
         for RecordedResource { state, .. } in self.resources_of(address) {

@@ -72,7 +72,8 @@ pub trait Host {
     /// Reads the secrets that a call sends, and returns their versions.
     fn read_secrets<'a>(&'a self, request: &'a Request) -> Pending<'a, Result<BTreeMap<String, String>>>;
 
-    /// Reads the secrets of a call that an earlier invocation has made.
+    /// Reads the secrets of a call that an earlier invocation has made. A plaintext lives only in the memory of one
+    /// invocation, so this one does not have them yet.
     fn recall_secrets<'a>(&'a self, intent: &'a Intent) -> Pending<'a, Result<()>>;
 
     /// Reads the secrets of a resource state as far as possible, so that they are masked when AWS repeats them.

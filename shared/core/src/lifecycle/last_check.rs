@@ -67,8 +67,9 @@ fn contains_placeholder(node: &Node, provider: ProviderKind) -> bool {
         Node::List(items) => items.iter().any(|item| contains_placeholder(item, provider)),
         Node::Text(text) => text.pieces().iter().any(|piece| match piece {
             Piece::Plain(plain) => named_in(plain).is_some(),
-            // A provider with its own CloudFormation stack puts the recorded form into a template. A secret that AWS has
-            // generated (`minted`) is recorded only as a mask.
+            // Only the provider that wraps a resource in a CloudFormation stack (`has_own_stack`) cannot fill in every
+            // secret, because it puts the stored form into a template. For a secret that AWS has generated (`minted`),
+            // that form is a mask, which CloudFormation cannot resolve.
             Piece::Secret(secret) => provider.has_own_stack() && secret.minted.is_some(),
             Piece::Unknown(_) => true,
         }),

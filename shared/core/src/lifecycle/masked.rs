@@ -1,7 +1,8 @@
 //! Keeps a [masked value](crate::stack_plan::changes::masked) from causing a change by itself.
 //!
 //! The state record never has a secret, only its *stored form*: a mask or a dynamic reference. So the record and the
-//! template can differ although both stand for the same value. Before a step, cdkd compares the real values. If they
+//! template can differ although both stand for the same value. For example, the record has a mask for a password, and
+//! the template now has a dynamic reference to the same password. Before a step, cdkd compares the real values. If they
 //! are equal, it *respells* the recorded value: it stores the template's form without calling AWS. A rollback undoes
 //! that.
 //!
@@ -40,8 +41,9 @@ impl Deploy<'_> {
     pub(super) async fn compare_masked_values(&self, step: &Step, target: &Target<'_>) -> Result<()> {
         let engine = self.engine;
         let Some(mut state) = engine.resource(target.address) else { return Ok(()) };
-        let adopts_or_restores = step.operation == Operation::Adopt || step.restores.is_some();
-        if adopts_or_restores || state.type_name() != target.type_name() {
+        // `step.restores` is set if a rollback reuses an earlier resource instead of creating a new one.
+        let adopts_or_reuses = step.operation == Operation::Adopt || step.restores.is_some();
+        if adopts_or_reuses || state.type_name() != target.type_name() {
             return Ok(());
         }
         let undecided = undecided_values(&state, target);
@@ -56,7 +58,8 @@ impl Deploy<'_> {
             state: Some(&state),
             call: None,
         };
-        // A provider that `can_import` is Cloud Control or direct calls. Only with these is the value in AWS compared too.
+        // Only Cloud Control and direct calls (`can_import`) can read the whole resource by its identifier. With any
+        // other provider, only the plaintexts are compared.
         let can_read = choose(Subject::Existing(&state)).can_import();
         let address_to_read = if can_read { Some(live_address) } else { None };
         let comparisons =
@@ -81,6 +84,7 @@ impl Deploy<'_> {
             &pointers.unknown,
             "cdkd cannot determine whether it has changed",
         )?;
+        // A value that has really changed may replace the resource if the plan has announced that possibility.
         if !step.may_replace {
             refuse_if_only_cause_of_loss(
                 step,
@@ -108,12 +112,14 @@ impl Deploy<'_> {
         let mut pointers = ComparedPointers::default();
         for (value, comparison) in undecided.into_iter().zip(comparisons) {
             match comparison {
-                // The template no longer has a reference that the record has (`drops_reference`), and the last deploy has sent that
-                // reference. A handler got it as text, and any other resource got a possibly older value of the secret.
+                // The record has a reference to a secret that the template no longer has (`drops_reference`), and the
+                // last deploy has sent that reference. A handler got it as text, and any other resource got a possibly
+                // older value of the secret. So today's value proves nothing.
                 Comparison::SameToday if value.drops_reference() && were_references_sent => {
                     pointers.unknown.push(value.pointer);
                 }
-                // Here a scrub may have written the reference in place of a plaintext, so the value is assumed to be unchanged.
+                // Nothing says that a deploy has sent the reference. A scrub may have written it to the record in place
+                // of a plaintext, so the value is assumed to be unchanged.
                 Comparison::SameToday if value.drops_reference() => {
                     self.engine.log.warn(address, warning_of_assumption(address, &value.pointer));
                     pointers.same.push(value.pointer);
@@ -196,8 +202,9 @@ impl Engine<'_> {
 
     /// Ends a rollback by putting the masks and references from before the run on record again.
     ///
-    /// The forms meant the same only at the time of the run. If a reference stayed on record, the next deploy of the same template would
-    /// see no change, although the secret may have been rotated since.
+    /// The old and the new form stood for the same value only at the time of the run. If the new reference stayed on
+    /// record, the next deploy of the same template would see no change, although the secret may have been rotated
+    /// since.
     pub(super) async fn restore_stored_forms(&self, plan: &Plan) -> Result<()> {
         let nonce = self.nonce_of_run();
 
@@ -281,6 +288,7 @@ fn refuse_if_only_cause_of_loss(
     let before = target.comparable_properties(state);
     let Some(loss) = loss_from_change(step, target, &before) else { return Ok(()) };
 
+    // If the loss remains when these values count as unchanged, another property causes it too.
     let has_other_cause = loss_from_change(step, target, &assume_same(&before, desired, pointers)).is_some();
     if has_other_cause {
         return Ok(());

@@ -38,15 +38,13 @@ use crate::template::{StackTree, exported_resources};
 /// deletes network interfaces within 20 minutes (AWS knowledge center, "How do I delete a VPC that is attached to a Lambda function").
 const DELETE_RETRY_TIMEOUT: Duration = Duration::from_mins(45);
 
-/// How an invocation ended. `deletes` is the number of steps of the clean-up, or 0 until it is known.
+/// How the work of an invocation ended. `deletes` is the number of steps of the clean-up, or 0 until it is known.
 #[derive(Debug)]
 pub enum Worked {
-    Unfinished {
-        deletes: usize,
-    },
-    Done {
-        deletes: usize,
-    },
+    /// Work remains, and the next invocation has to continue it.
+    Unfinished { deletes: usize },
+    /// All steps have succeeded.
+    Done { deletes: usize },
     /// A step has failed, and the stack was left in this state.
     Failed(Error, UnfinishedState),
     /// A step has failed. Later stacks have already created resources from this stack's outputs, and have to roll them
@@ -152,12 +150,15 @@ impl Engine<'_> {
         let nested_stack_changes = begin_nested(plan, &self.record());
         self.change_record(nested_stack_changes).await?;
 
-        // After a failure, the earlier version is restored without waiting for slow creates.
+        // If a step fails, the rollback should restore the earlier version soon. So the slow creates are marked as
+        // `dispensable`, and `run_steps` then returns without waiting for them.
         let has_earlier_version = plan.applies.iter().any(|step| step.before.is_some());
         if options.rollback && has_earlier_version {
             let slow_creates = plan.applies.iter().filter(|step| is_slow_create(step));
             self.dispensable.replace(slow_creates.map(|step| step.id.clone()).collect());
         }
+
+        // `Engine::cancel` interrupts the work only while `is_applying` is set, so it never interrupts a rollback.
         self.giving_up.is_applying.set(true);
         let mut applied = self.apply_steps(tree, plan, options).await;
         self.giving_up.is_applying.set(false);
@@ -201,6 +202,7 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
         error: Error,
     ) -> Result<Worked> {
+        // A stack has `offers` if it passes outputs to later stacks before its own deploy has ended.
         let has_early_consumers =
             plan.coordination.offers.is_some() && Safeguard::UndoEarlyCreatesFirst.is_on();
         if has_early_consumers && cancellation::is_cause_of(&error) {
@@ -211,7 +213,7 @@ impl Engine<'_> {
             });
         }
         if has_early_consumers {
-            self.note_rollback(options, &error).await?;
+            self.record_rollback_decision(options, &error).await?;
             return Ok(Worked::AwaitsConsumers(error));
         }
 
@@ -225,7 +227,7 @@ impl Engine<'_> {
     }
 
     /// Stores the decision for a rollback, so that a later invocation goes on with it and does not apply the plan again.
-    async fn note_rollback(&self, options: &DeployOptions<'_>, error: &Error) -> Result<()> {
+    async fn record_rollback_decision(&self, options: &DeployOptions<'_>, error: &Error) -> Result<()> {
         if options.cause_of_rollback().is_some() {
             return Ok(());
         }
@@ -233,8 +235,11 @@ impl Engine<'_> {
             .await
     }
 
-    /// Rolls back what the run has applied of a plan, because of an error. It goes on where an earlier invocation has stopped.
-    /// A rollback first restores the earlier resources, and then deletes the new ones. `RollbackExtent::Restore` ends after the former.
+    /// Rolls back what the run has applied of a plan, because of an error. It goes on where an earlier invocation has
+    /// stopped.
+    ///
+    /// A rollback first restores the earlier resources, and then deletes the new ones. With `RollbackExtent::Restore`
+    /// it ends after the restores, and a later call with another extent finishes it.
     pub async fn roll_back(
         &self,
         plan: &Plan,
@@ -243,7 +248,7 @@ impl Engine<'_> {
         extent: RollbackExtent,
     ) -> Result<Worked> {
         let is_resumed = options.cause_of_rollback().is_some();
-        self.note_rollback(options, &error).await?;
+        self.record_rollback_decision(options, &error).await?;
         if let Some(noticed_at) = cancellation::time_of(&error) {
             self.give_up_calls(noticed_at);
         }
@@ -256,7 +261,8 @@ impl Engine<'_> {
         let rollback_error = match Box::pin(rollback.run(is_resumed)).await {
             Ok(End::Unfinished) => return Ok(Worked::Unfinished { deletes: 0 }),
             Err(rollback_error) if ends_invocation(&rollback_error) => return Err(rollback_error),
-            // The rest of the rollback tries again what has failed, and reports it.
+            // A failed restore is not reported here. The later call that finishes the rollback tries it again, and
+            // reports it if it still fails.
             _ if extent == RollbackExtent::Restore => return Ok(Worked::Restored(error)),
             Ok(End::Done) => None,
             Err(rollback_error) => Some(rollback_error),
@@ -338,6 +344,7 @@ impl Engine<'_> {
     ) -> Result<Worked> {
         let plan = Plan { deletes, ..Plan::new(self.key()) };
         self.retry_deletes_while_in_use(&plan.deletes).await?;
+        // A step may need to know which other resources are about to be deleted.
         self.expect_deletes(&plan.deletes);
         self.log.plan(plan.deletes.iter().map(|step| (step.id.clone(), step)));
 

@@ -5,6 +5,9 @@
 //! operation requests"). So most updates keep running: only their request tells, for every type, when the service has
 //! finished.
 //!
+//! `Engine::cancel` and `Engine::give_up_calls` only set the times that select the calls. At each poll of a selected
+//! call, `calls` passes its status through `Engine::give_up_call`, which may turn it into a failure.
+//!
 //! A call that is given up is recorded as failed, so the record says what it may have changed. A handler's late
 //! response is never read, because it may come at any time or expire. The next deploy sends the update again, or
 //! reports the unanswered create.
@@ -37,7 +40,7 @@ pub(crate) struct GivingUp {
 }
 
 impl GivingUp {
-    /// Whether this invocation has begun to give calls up.
+    /// Whether `Engine::give_up_calls` has run in this invocation. It does not count if only handlers are given up.
     pub fn is_on(&self) -> bool {
         self.calls_until.get().is_some()
     }
@@ -73,11 +76,14 @@ impl GivingUp {
         match intent.operation {
             // Only the polls keep a direct create going, so there is nothing to cancel.
             Operation::Create if can_be_found && provider == ProviderKind::Service => Ending::Abandon,
-            // Only Cloud Control finishes a call by itself, and tells a later run the outcome.
+            // Any other call that is not with Cloud Control is awaited, because only Cloud Control finishes a call by
+            // itself and tells a later run the outcome. The arms below are all for Cloud Control.
             _ if !provider.works_unattended() => Ending::Await,
             Operation::Create if can_be_found => Ending::Cancel,
             Operation::Update if facts(&intent.type_name).update.takes_overlapping_updates => Ending::Cancel,
-            // The update of an earlier run would delay the plan. One for only a part of a resource is awaited all the same.
+            // Waiting for the update of an earlier run would delay the plan. An update of only a part of a resource is
+            // awaited all the same: `note_given_up_request` records only requests for a whole resource, so the next
+            // call would not wait for it.
             Operation::Update if self.is_recovering.get() && intent.part.is_empty() => Ending::Abandon,
             _ => Ending::Await,
         }
@@ -102,8 +108,9 @@ impl Engine<'_> {
         self.giving_up.calls_until.set(Some(until));
     }
 
-    /// Gives up a call, and returns the status to use instead of `polled_status`. `is_cancelled` is set once the
-    /// call has been cancelled or abandoned, so that it is cancelled only once.
+    /// Gives up a call, and returns the status to use instead of `polled_status`. This runs again at each poll of the
+    /// call. The caller keeps `is_cancelled` between the polls: it is set once the call has been cancelled or
+    /// abandoned, so that the provider is asked to cancel only once.
     pub(crate) async fn give_up_call(
         &self,
         intent: &Intent,
@@ -116,6 +123,7 @@ impl Engine<'_> {
             return Ok(progress);
         }
 
+        // Only the handler of a custom resource responds by callback.
         if provider.responds_by_callback() {
             let is_grace_period_over = self.host.now() >= intent.at + HANDLER_GRACE_PERIOD;
             return Ok(if is_grace_period_over {

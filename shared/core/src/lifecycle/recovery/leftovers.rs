@@ -4,9 +4,9 @@
 //! later run too, a deploy only warns and keeps the leftover in the record. A destroy leaves it in AWS, and removes it
 //! from the record.
 //!
-//! A deploy calls `delete_or_postpone` for each delete, and a destroy calls `delete_or_abandon`. A leftover
-//! `needs_consent` if another try could lose something, as with a bucket or a custom resource. A deploy then repeats its delete only
-//! if the user asks for it.
+//! A deploy calls `delete_or_postpone` for each delete, and a destroy calls `delete_or_abandon`. To *abandon* a
+//! resource is to remove it from the record and leave it in AWS. A leftover `needs_consent` if another try could lose
+//! something, as with a bucket or a custom resource. A deploy then repeats its delete only if the user asks for it.
 
 use serde_json::Value;
 
@@ -25,8 +25,8 @@ use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::ResourceState;
 use crate::template::DeletionPolicy;
 
-/// Returns the result of a delete that is left to a later deploy. The deletes of its dependencies wait too, unless it
-/// is a custom resource.
+/// Returns the result of a delete that is left to a later deploy. `Postponed` makes the deletes of its dependencies
+/// wait too. A custom resource gets `Unchanged`, which lets them go on, as CloudFormation does.
 fn end_of_postponed_delete(leftover: &RecordedResource) -> StepEnd {
     if leftover.state.is_custom_leftover() { StepEnd::Unchanged } else { StepEnd::Postponed }
 }
@@ -74,8 +74,9 @@ impl Engine<'_> {
         Ok(end_of_postponed_delete(&leftover))
     }
 
-    /// Returns the remains of a failed create if their delete was refused after the plan was made. The user has not
-    /// agreed to another try, so the delete must not be repeated.
+    /// Returns the remains of a failed create if their delete was refused after the plan was made, and another try
+    /// could lose something. The user has not agreed to that try, so the delete must not be repeated. `None` means that
+    /// the step may go on.
     fn tainted_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
         let leftover = self.latest_entry(&RecordedResource::from_delete_step(step)?)?;
         let is_tainted_delete = step.operation == Operation::Delete && leftover.taint().is_some();
@@ -89,7 +90,8 @@ impl Engine<'_> {
         if was_refused_before_plan || self.removes_whole_stack() { None } else { Some(leftover) }
     }
 
-    /// Carries out a step of a destroy. If the delete fails and has failed before, the resource stays in AWS.
+    /// Carries out a step of a destroy. If the delete fails and the record has an earlier failure, the resource stays
+    /// in AWS. Unlike `delete_or_postpone`, this function does not record a first failure.
     pub(crate) async fn delete_or_abandon(&self, step: &Step) -> Result<StepEnd> {
         let error = match self.delete(step).await {
             Err(error) => error,
@@ -116,8 +118,8 @@ impl Engine<'_> {
 
         let is_stateful =
             needs_consent(state) && !state.is_custom_leftover() && !physical.identity.is_attachment();
-        let is_of_earlier_run = state.failed_delete() != Some(self.nonce_of_run());
-        if ownership == Ownership::Own && is_stateful && is_of_earlier_run {
+        let has_failed_in_earlier_run = state.failed_delete() != Some(self.nonce_of_run());
+        if ownership == Ownership::Own && is_stateful && has_failed_in_earlier_run {
             return self.prove_ownership(state, physical).await;
         }
         Ok(ownership)
@@ -126,6 +128,7 @@ impl Engine<'_> {
     /// Counts a resource as the stack's own only if something proves that it is still the recorded one.
     async fn prove_ownership(&self, state: &ResourceState, physical: &PhysicalResource) -> Result<Ownership> {
         let provider = choose(Subject::Existing(state));
+        // `live` stays null if cdkd cannot read the resource. A handler or CloudFormation manages an opaque one.
         let mut live = Value::Null;
         if !provider.is_opaque() && provider.can_read_type(&physical.type_name) {
             let Some(found) = self.read(state, &physical.type_name, &physical.identifier).await? else {
@@ -168,7 +171,8 @@ impl Engine<'_> {
         self.dispose(leftover, DeletionPolicy::Retain).await
     }
 
-    /// Returns the resource of a step if AWS or a handler has refused to delete it.
+    /// Returns the resource of a step if AWS or a handler has refused to delete it. Returns `None` for any other error,
+    /// while a call for the resource has no outcome, and if the resource has left the record.
     pub(crate) fn undeleted_resource(&self, step: &Step, error: &Error) -> Option<RecordedResource> {
         let is_refused = error.code() == Code::ProvisioningFailed && !self.has_open_call(&step.address);
         if !is_refused {

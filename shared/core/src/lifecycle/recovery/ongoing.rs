@@ -27,8 +27,9 @@ const DATABASE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_STATUS_LAG: Duration = Duration::from_mins(5);
 
 impl Engine<'_> {
-    /// Records in the resource state that its request was cancelled, by cdkd or by anyone else. This runs before the
-    /// outcome is stored.
+    /// Records in the resource state that its request was cancelled, by cdkd or by anyone else, so that the next call
+    /// for the resource expects AWS to be busy. `calls` runs this before it stores the outcome. Nothing is recorded for
+    /// a request that is not cancelled, or that changes only a part of a resource.
     pub(crate) async fn note_given_up_request(
         &self,
         intent: &Intent,
@@ -37,18 +38,21 @@ impl Engine<'_> {
     ) -> Result<()> {
         let is_cancelled = matches!(&progress.status, Status::Failed { code, .. } if code == CANCELLED);
         let is_for_whole_resource = intent.part.is_empty();
+        // Cloud Control and direct calls count here for every operation, not only for creates.
         let may_still_run = is_cancelled && provider.goes_on_with_creates();
         if !may_still_run || !is_for_whole_resource {
             return Ok(());
         }
 
-        // During a replacement, the record has the old resource. The remains of the new one are recorded with the
+        // For a create, the state on record is the new resource only if it is unfinished. A finished one is the old
+        // resource of a replacement, which must not get the mark. The remains of the new one are recorded with the
         // outcome of its create.
         let Some(mut state) = self.resource(&intent.address) else { return Ok(()) };
         if intent.operation == Operation::Create && !state.is_unfinished() {
             return Ok(());
         }
 
+        // Only Cloud Control can be asked about the request later. For a direct call, only the time is recorded.
         let request_token = provider.works_unattended().then_some(progress.request_token.as_str());
         state.note_given_up_request(intent.at, request_token);
         self.change_record(vec![put(&intent.address, state)]).await.map(drop)
@@ -71,6 +75,8 @@ impl Engine<'_> {
         let Some(request_token) = state.given_up_request() else { return Ok(End::Done) };
 
         self.log.begin_wait_for_service(address);
+        // `No` means that the request still runs. The wait is over if it has succeeded or failed, and also if AWS
+        // refuses to tell its status.
         if self.wait_for_stabilization(request_token).await? == Stabilization::No {
             return Ok(End::Unfinished);
         }
@@ -78,8 +84,8 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
-    /// Waits until an update can take effect. If a pending change of RDS would overwrite the update, a rollback fails,
-    /// and a deploy warns.
+    /// Waits until an update can take effect. If a pending change of RDS would overwrite the update, the rollback of a
+    /// failed deploy fails, and any other update warns.
     pub(crate) async fn wait_for_earlier_changes(
         &self,
         target: &Target<'_>,
@@ -94,7 +100,9 @@ impl Engine<'_> {
         };
         let changed_properties =
             schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
-        // cdkd waits only for a change that it has begun itself: the one that a rollback undoes, or one that it has given up.
+        // cdkd waits only for a change that it has begun itself: one that it has given up, or one that it now undoes.
+        // `goes_back` is set for every return to the properties of an earlier deploy, whether they come from the record
+        // or from a template.
         let follows_own_change = target.goes_back || state.given_up_at().is_some();
 
         loop {
@@ -124,7 +132,7 @@ impl Engine<'_> {
         applies_immediately(state) && self.host.now() < given_up_at + MAX_STATUS_LAG
     }
 
-    /// Fails a rollback, or warns in a deploy, if RDS has `pending` changes that would overwrite the update.
+    /// Fails or warns if RDS has `pending` changes that would overwrite the update.
     fn report_pending(&self, target: &Target<'_>, pending: &[String]) -> Result<()> {
         if pending.is_empty() {
             return Ok(());
@@ -139,6 +147,8 @@ impl Engine<'_> {
         );
         let advice = "cancel the pending change in RDS before the next maintenance window";
 
+        // `restores` is narrower than `goes_back`: it is set only if the target is a recorded state, as in the rollback
+        // of a failed deploy. An update from a template only warns, even if the template is an earlier one.
         if target.restores.is_some() {
             let error = Error::new(Code::ProvisioningFailed, message);
             return Err(error.hint(format!("{advice}, and deploy again")).detail("logicalId", address));

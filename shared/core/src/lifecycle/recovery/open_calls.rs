@@ -111,9 +111,9 @@ impl Engine<'_> {
         self.record_stabilization(id).await?;
         self.recheck_all_doubtful(id).await?;
 
-        let has_work = open_intents.iter().any(|intent| intent.address == id)
+        let was_interrupted = open_intents.iter().any(|intent| intent.address == id)
             || self.resource(id).is_some_and(|state| state.is_unfinished());
-        if !has_work {
+        if !was_interrupted {
             if from_failed_deploys.contains(id) {
                 self.remove_from_record_if_gone(id).await?;
             }
@@ -141,14 +141,17 @@ impl Engine<'_> {
     /// Marks an open create as failed if somebody else has created the resource in the meantime. Sending it again would
     /// overwrite theirs.
     async fn fail_create_if_taken(&self, intent: &Intent) -> Result<()> {
+        // Cloud Control needs no check, because it refuses to create a resource that exists.
         if intent.operation != Operation::Create
             || intent.provider.is_some_and(ProviderKind::refuses_duplicates)
         {
             return Ok(());
         }
+        // These types have no tag of cdkd, so a repeated create takes any resource in its place for its own.
         if direct_calls::children::needs_vacancy(&intent.type_name) {
             return self.fail_create_if_child_exists(intent).await;
         }
+        // For a type without an existence check, the create itself refuses a resource that lacks its tag.
         if !direct_calls::has_existence_check(&intent.type_name) {
             return Ok(());
         }
@@ -182,6 +185,7 @@ impl Engine<'_> {
         let Some(live) = self.read(&state, &wanted.type_name, identifier).await? else { return Ok(false) };
         let Some(schema) = schema::lookup(&wanted.type_name) else { return Ok(false) };
         let differences = compare(&schema, &wanted.properties, None, &live);
+        // `deployed` lists the wanted properties that have another value in AWS.
         Ok(!differences.deployed.is_empty())
     }
 
@@ -229,7 +233,8 @@ impl Engine<'_> {
     }
 
     /// Checks which parts of a [doubtful](crate::state::ResourceState::is_doubtful) resource still exist and
-    /// belong to the stack, and takes the others off the record. Returns the remaining state.
+    /// belong to the stack, and takes the others off the record. Returns the remaining state, or `None` if the whole
+    /// resource has left the record.
     pub(crate) async fn recheck_if_doubtful(
         &self,
         recorded: &RecordedResource,
@@ -242,8 +247,8 @@ impl Engine<'_> {
         for physical in self.physical_resources(&recorded.address, &recorded.state) {
             let exists = self.may_exist(&state, &physical).await?;
 
-            // The ownership of an unproven remnant of a failed create is checked later by its delete, which also warns
-            // if it stays.
+            // `Unproven` marks the remains of a failed create that may belong to somebody else. They stay on record
+            // here, because their delete checks the ownership, and warns if they stay in AWS.
             let is_unproven = recorded.taint() == Some(Taint::Unproven);
             if exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own) {
                 continue;
@@ -284,6 +289,7 @@ impl Engine<'_> {
         let Some(request_token) = state.stabilizing() else { return Ok(()) };
 
         match self.stabilization(request_token).await? {
+            // AWS still works on the resource, or refuses to tell. The token stays on record for a later run.
             Stabilization::No | Stabilization::Unknown => return Ok(()),
             Stabilization::Yes => {}
             Stabilization::Failed => {
@@ -309,9 +315,12 @@ impl Engine<'_> {
         Taint::Proven.note(&mut state);
         let remove = Change::Remove { address: address.to_owned() };
         self.change_record(vec![remove, Change::Later(pending(address, &state))]).await?;
+
+        // An invocation that gives calls up must not wait for a new one, so it leaves the delete to a clean-up.
         if self.giving_up.is_on() {
             return Ok(End::Done);
         }
+        // `discard` returns `None` if AWS has refused the delete. It has warned then, and the resource stays pending.
         Ok(self.discard(&RecordedResource::pending(address, &state)).await?.unwrap_or(End::Done))
     }
 }

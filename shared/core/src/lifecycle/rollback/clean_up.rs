@@ -51,6 +51,7 @@ impl Rollback<'_> {
 
         match self.engine.delete_all(deletes, async |step| self.delete(step).await).await {
             Ok(Worked::Done { .. }) => Ok(End::Done),
+            // The only other result of `delete_all` is `Worked::Unfinished`.
             Ok(_) => Ok(End::Unfinished),
             Err(error) => Err(self.add_that_restore_succeeded(error)),
         }
@@ -182,7 +183,8 @@ impl Rollback<'_> {
             return Ok(StepEnd::Unchanged);
         };
 
-        // An earlier invocation of this run has given the delete up.
+        // `failed_delete` has the nonce of the run in which the delete has first failed. If that is this run, the
+        // failure is reported again without another try.
         if recorded.state.failed_delete() == Some(self.nonce()) {
             let message = format!("`{id}` ({}) left `{}` in AWS", step.type_name, recorded.state.id());
             return Err(Error::new(Code::ProvisioningFailed, message).detail("logicalId", id));
@@ -262,6 +264,8 @@ impl Rollback<'_> {
             return Ok(self.engine.change_record(changes).await?.did(Work::Retain));
         }
 
+        // A resource with a retaining policy gets here too if its create has not finished, or if another entry of the
+        // record stands for the same physical resource.
         self.engine.dispose(&recorded, DeletionPolicy::Delete).await
     }
 

@@ -40,10 +40,12 @@ impl Rollback<'_> {
         differences
     }
 
-    /// Says how the resource of a step differs from before the run. The text continues a sentence that begins with its address.
+    /// Says how the resource of a step differs from before the run, or returns `None` if it does not. The text
+    /// continues a sentence that begins with its address.
     fn difference(&self, step: &Step) -> Option<String> {
         let address = &step.id;
 
+        // A tainted resource that its policy would delete is still on record only if the rollback has not deleted it.
         for added in self.added_deletes(address) {
             if added.taint().is_some() && stack_plan::is_deleted(&added.state) {
                 return Some(format!("left `{}` in AWS", added.state.id()));
@@ -123,12 +125,14 @@ fn has_error_about(address: &ResourceAddress, errors: &[Error]) -> bool {
 
 /// Returns a property that an imported resource had with an unknown value, and that the run has set.
 fn overwritten_since_import<'s>(before: &'s ResourceState, now: &ResourceState) -> Option<&'s str> {
-    // If AWS may still deviate from the record, the run has not written the properties.
+    // A successful update leaves no deviation on record. So if AWS may still deviate, the run has not overwritten the
+    // properties.
     if !before.is_imported() || now.may_deviate() {
         return None;
     }
 
-    // `changed_by_hand` lists the properties whose values in AWS differed from the record.
+    // `changed_by_hand` lists the properties whose values in AWS differed from the record. An import records such a
+    // value only if it is a number or a boolean (`can_be_recorded`), so any other is unknown.
     let is_unknown = |name: &&str| before.properties().get(name).is_some_and(|value| !can_be_recorded(value));
     before.changed_by_hand().find(is_unknown)
 }

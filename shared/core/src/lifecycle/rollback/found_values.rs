@@ -26,7 +26,8 @@ impl Engine<'_> {
     ) -> Result<ResourceState> {
         let mut state = state.clone();
         let names = properties_to_read(&target.schema, &state, &target.desired);
-        // `restores` is set for the updates of a rollback, which are not rolled back themselves.
+        // `restores` is set if the update is part of the rollback of a failed deploy. Such an update is not rolled back
+        // itself, so it needs no found values.
         if target.restores.is_some() || names.is_empty() {
             return Ok(state);
         }
@@ -55,7 +56,8 @@ fn properties_to_read(schema: &TypeSchema, state: &ResourceState, desired: &Valu
     let mut names = Vec::new();
     for name in desired_properties.keys() {
         let is_new = is_set(desired, name) && !is_set(state.properties(), name);
-        // After a failed update, AWS may show the value of that update.
+        // A property that a failed update has tried to set is skipped too, because AWS may show the value of that
+        // update instead of the earlier one.
         if !is_new || state.attempted().any(|(attempted, _)| attempted == name) {
             continue;
         }
@@ -70,12 +72,14 @@ fn properties_to_read(schema: &TypeSchema, state: &ResourceState, desired: &Valu
 fn default_of_readable_property(schema: &TypeSchema, state: &ResourceState, name: &str) -> Option<Value> {
     let Reset::To(default) = schema::reset(&schema.type_name, name, state.properties())? else { return None };
 
-    // What people type into a description may be a secret.
+    // A blank default marks a free text, such as a description. It is not read, because what people type there may be a
+    // secret.
     let is_free_text = default.as_str().is_some_and(|text| text.trim().is_empty());
     if is_free_text || schema.is_write_only(&PropertyPath::new([name])) { None } else { Some(default) }
 }
 
-/// Returns what a rollback has to send for a property, unless the plain removal of the property leads to the `live` model again.
+/// Returns what a rollback has to send to give a property its `live` value again. Returns `None` if the usual reset
+/// does that, or if the value is missing or masked.
 fn value_to_restore(schema: &TypeSchema, state: &ResourceState, name: &str, live: &Value) -> Option<Value> {
     let live_value = live.get(name).filter(|live_value| !live_value.to_string().contains(MASK))?;
 
@@ -92,7 +96,7 @@ fn value_to_restore(schema: &TypeSchema, state: &ResourceState, name: &str, live
 }
 
 /// In a patch that returns to an earlier deploy, sets the found values instead of removing or resetting their
-/// properties.
+/// properties. `goes_back` covers the rollback of a failed deploy, and also a deploy of an earlier template.
 pub(crate) fn restore_found_values(target: &Target<'_>, state: &ResourceState, patch: &mut [Value]) {
     if !target.goes_back {
         return;

@@ -5,8 +5,12 @@
 //! `phases` calls [`Rollback::run`]. A rollback needs no template: each step of the plan has the state of its resource
 //! before the run.
 //!
+//! For example, a deploy creates a queue, points an existing function at it, and then fails. The first phase gives the
+//! function its earlier properties. Only then does the second phase delete the queue.
+//!
 //! A *pending delete* is an old resource that the record lists beside the current one of its logical id. An error that
-//! `ends_invocation` ends the whole invocation. After any other error, the rollback goes on with the other resources.
+//! `ends_invocation` (a lost lock or an internal error) ends the whole invocation. After any other error, the rollback
+//! goes on with the other resources.
 
 mod clean_up;
 mod comparison;
@@ -44,7 +48,8 @@ pub enum RollbackExtent {
     Whole,
     /// Only the first phase, because other stacks have yet to restore too.
     Restore,
-    /// Nothing is deleted, because a later stack may still use it.
+    /// The second phase fails without deleting anything if there is something to delete, because a later stack may
+    /// still use it.
     WithoutDeletes,
 }
 
@@ -99,6 +104,7 @@ impl<'r> Rollback<'r> {
     /// the rollback.
     pub async fn run(&self, is_resumed: bool) -> Result<End> {
         let engine = self.engine;
+        // This ends the calls that only wait for a signal, such as wait conditions.
         engine.stop_waiting().await;
         engine.retry_deletes_while_in_use(&self.plan.applies).await?;
 
@@ -163,6 +169,7 @@ impl<'r> Rollback<'r> {
 
             let open_calls =
                 Some(engine.open.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>());
+            // After the first pass, another one is of use only if the open calls have changed.
             if open_calls != previous_open_calls {
                 // Errors are dropped here. Once all calls have ended, `run` restores everything again, and reports what still fails.
                 let mut dropped_errors = Vec::new();
@@ -207,7 +214,9 @@ impl<'r> Rollback<'r> {
             .map(|step| (step.id.clone(), Vec::new(), 1));
 
         let recovered = engine.run_steps(OtherSteps::Stop, steps, async |id| {
-            let is_rolling_back = is_resumed && self.is_rolling_back(self.plan.step(id)?);
+            // The failure of a call of the apply is only recorded. The failure of a call of the rollback is kept in
+            // `failed_calls`, because each invocation would otherwise send that call again.
+            let is_rolling_back = is_resumed && self.has_open_rollback_call(self.plan.step(id)?);
             match engine.recover_calls(id, is_rolling_back).await {
                 Err(error) if is_rolling_back && !ends_invocation(&error) => {
                     self.failed_calls.borrow_mut().insert(id.to_owned(), error);
@@ -231,7 +240,7 @@ impl<'r> Rollback<'r> {
     }
 
     /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
-    fn is_rolling_back(&self, step: &Step) -> bool {
+    fn has_open_rollback_call(&self, step: &Step) -> bool {
         let open_calls = self.engine.open.borrow();
         open_calls.iter().any(|call| call.intent.address == step.address && undoes_step(&call.intent, step))
     }
