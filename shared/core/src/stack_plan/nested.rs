@@ -52,11 +52,12 @@ pub(super) fn stack_ids(tree: &StackTree<'_>) -> IndexMap<StackPath, String> {
         .collect()
 }
 
-/// Refuses to replace a resource by a nested stack, or the reverse, because a nested stack consists of many
-/// resources.
+/// Refuses two changes of type under the same logical id: to or from a nested stack, which consists of many resources,
+/// and from one custom resource type to another. The caller must have found that the types differ if both are custom,
+/// because this function does not compare them.
 pub(super) fn check_type(before: &ResourceType, after: &ResourceType) -> Result<()> {
-    // A custom resource may not change its type either, as in CloudFormation. Its handler may respond with the same physical id,
-    // and the delete of the old resource would then remove what is still in use.
+    // CloudFormation refuses to change the type of a custom resource too. The handler may respond with the same
+    // physical id, and the delete of the old resource would then remove what is still in use.
     let are_both_custom = crate::schema::is_custom(before) && crate::schema::is_custom(after);
     let is_only_one_nested = (before == NESTED) != (after == NESTED);
     if !is_only_one_nested && !are_both_custom {
@@ -86,7 +87,8 @@ impl Planner<'_> {
         dependencies: &[ResourceAddress],
         has_steps_inside: bool,
     ) -> Result<Option<Step>> {
-        // The evaluation sets this cell if it uses a value that an earlier step may change.
+        // Evaluating the properties and outputs below sets this cell if they use a value that an earlier step may
+        // change. It is cleared first, so that `may_change` does not see what an earlier evaluation has set.
         self.planned_values.likelihood_of_used_values.set(None);
         let desired = self.tree.properties(address, self.value_sources())?.preview();
         let outputs = self.tree.attributes(&address.nested_stack(), self.value_sources())?;
@@ -137,14 +139,16 @@ pub(super) enum ReplacedResources {
     LeftOut,
 }
 
-/// Returns, for each delete step, the steps that have to wait for it. `resources_to_delete` has the address and the state of the
-/// resource by the id of each step.
+/// Returns, for each delete step, the steps that have to wait for it. `resources_to_delete` has the address and the
+/// state of the resource by the id of each step. The id equals the address, except for a pending delete, such as
+/// `Queue#1` for the old resource of a replacement. A recorded dependency on `Queue` matches that step only if
+/// `replaced` is `Included`.
 ///
 /// A resource is deleted before its dependencies, and before the nested stacks that contain it. A dependency on a nested stack
 /// stands for all resources in it, and each of these resources shares the dependencies of the nested stack.
 ///
-/// Including the `replaced` resources can cause cycles, because an earlier template may have had its dependencies the other way
-/// round.
+/// `Included` can cause cycles, because an earlier template may have had its dependencies the other way round. The
+/// caller then tries again with `LeftOut`.
 pub(super) fn before_delete(
     record: &Record,
     resources_to_delete: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,

@@ -40,7 +40,8 @@ pub enum Ownership {
 }
 
 impl Taint {
-    /// Tells whether a pending delete is tainted, which means a resource that a failed create may have left in AWS.
+    /// Returns the taint of a pending delete whose resource a failed create or a rollback may have left in AWS. It is
+    /// `Proven` if cdkd knows that it has created the resource, and `Unproven` if the resource may be somebody else's.
     /// Returns `None` for any other pending delete, such as the old resource of a replacement.
     pub fn from_state(state: &ResourceState) -> Option<Self> {
         // The record stores the taint in the field `remnant`.
@@ -92,7 +93,8 @@ pub fn is_generated(schema: &TypeSchema, identifier: &PhysicalId, properties: &V
             continue;
         }
 
-        // The id of a budget is read-only and may look random, but it is the name from the template.
+        // A read-only id is generated only if it does not come from the template. The id of a budget, for example, is
+        // read-only and may look random, but it is the budget's name.
         if !repeats_property(&part.to_lowercase(), properties) {
             return true;
         }
@@ -155,7 +157,9 @@ pub(crate) fn can_be_marked(schema: &TypeSchema, properties: &Value) -> bool {
     tagging.on_create && tagging.accepts_marks && is_top_level_property
 }
 
-/// Decides who owns a resource by the tags in its `live` properties. Returns `None` if the tags do not tell.
+/// Decides who owns a resource by the tags in its `live` properties. The client token in the tag `cdkd:token` proves
+/// `Own`. The name of a stack in a tag can only show that the resource is `Foreign`. Returns `None` if the tags do not
+/// tell, and never `Gone`.
 pub(crate) fn by_marks(
     schema: &TypeSchema,
     state: &ResourceState,
@@ -169,12 +173,14 @@ pub(crate) fn by_marks(
         return Some(Ownership::Own);
     }
 
-    // After a failed create or delete, another resource may have the identifier. The name of a stack is then no proof.
-    let needs_token = taint.is_some() || state.is_doubtful();
+    // A tainted resource comes from a failed create, and a doubtful one may be gone, so another resource may have the
+    // identifier of either. The token has not matched above, so a tag with the name of any stack, even this one, then
+    // shows that the resource was created for something else.
+    let may_be_other_resource = taint.is_some() || state.is_doubtful();
 
     if let Some(owner) = stack_plan::tag(schema, live, "cdkd:stack") {
         let is_this_stack = owner == stack.as_str();
-        if needs_token || !is_this_stack {
+        if may_be_other_resource || !is_this_stack {
             return Some(created_by_stack(owner));
         }
     }
@@ -182,7 +188,7 @@ pub(crate) fn by_marks(
     if let Some(owner) = stack_plan::tag(schema, live, "aws:cloudformation:stack-name") {
         // An update through a temporary stack leaves the tags of that stack, and may drop those of cdkd.
         let is_temporary_stack = single_resource_stack::is_name(&owner.into());
-        if needs_token || !is_temporary_stack {
+        if may_be_other_resource || !is_temporary_stack {
             return Some(created_by_stack(owner));
         }
     }
@@ -208,13 +214,15 @@ pub(crate) fn is_provably_same(state: &ResourceState, live: &Value, stack_id: &s
         return true;
     }
 
-    // The resource is in a CloudFormation stack. No schema describes such a physical id, so only its last segment is judged.
+    // `stack` is set if CloudFormation manages the resource for cdkd. No schema describes such a physical id, so only
+    // its last segment is judged.
     if state.stack().is_some() {
         let id = state.id().rsplit([':', '/']).next().unwrap_or_default();
         return looks_random(id) && !repeats_property(&id.to_lowercase(), state.properties());
     }
 
-    // Otherwise only an id that AWS has generated is proof. A name that cdkd has generated is not.
+    // Otherwise only an id that AWS has generated is proof. Unlike `has_generated_id`, this does not accept a name that
+    // cdkd has generated.
     !is_named_by_cdkd(state) && is_generated(&schema, state.id(), state.properties())
 }
 

@@ -39,6 +39,7 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
             let options = delete_options(state?, step.policy == Some(DeletionPolicy::Snapshot));
             (direct_calls::Operation::Delete, options, state?.properties())
         }
+        // These operations change only the record.
         Operation::Adopt | Operation::Note | Operation::Retain => return None,
     };
 
@@ -58,7 +59,8 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
     let last_resource = state.and_then(|state| identifiers(state).pop());
     let identifier = last_resource.as_ref().map_or(PhysicalId::unknown(), |(_, identifier)| identifier);
 
-    // `lift` parses the references to secrets. `None` says that there are no recorded notes about them.
+    // `desired` has dynamic references as text, and `lift` parses them. It gets `None` in place of what a record would
+    // say about these references, and so goes by the text alone.
     let body = &placeholders::lift(&body, None);
     Some(choose(Subject::Call(routing, ProviderCall { operation, type_name, identifier, body, state })))
 }

@@ -29,8 +29,9 @@ use crate::state::Record;
 
 /// Returns each permission that the plan widens.
 ///
-/// `denying` is the result of [`denying()`]. `at_worst` has the properties of each resource whose inputs may change during the
-/// deploy, with these inputs as unknown values.
+/// `denying` has the result of [`denying()`], which tells whether an identity loses a `Deny` when it loses a managed
+/// policy or leaves a group. `at_worst` has the properties of each resource whose inputs may change during the deploy,
+/// with these inputs as unknown values. Any other resource is compared by the desired properties of its step.
 pub(crate) fn widened(
     plan: &Plan,
     denying: &BTreeSet<String>,
@@ -94,8 +95,9 @@ fn managed_policies_of_deleted_holders(plan: &Plan) -> Vec<&Value> {
     holders.flat_map(|holder| list(&holder.properties()["ManagedPolicyArns"])).collect()
 }
 
-/// Whether a managed policy is deleted together with an identity that lists it. If another identity loses the policy and stays,
-/// the step of that identity shows it.
+/// Whether a managed policy is deleted together with an identity that lists it. The caller skips such a step, because a
+/// `Deny` for a deleted identity no longer matters. If another identity loses the policy and stays, the step of that
+/// identity shows it.
 fn is_deleted_with_holder(step: &Step, models: &Models<'_>, policies_of_deleted_holders: &[&Value]) -> bool {
     let stays = !models.after.is_null();
     if stays {
@@ -120,7 +122,8 @@ fn ids_of_removed_holders(plan: &Plan, operation: Operation) -> BTreeSet<&str> {
     removed_holders(plan, operation).filter_map(|step| step.identifier.as_deref()).collect()
 }
 
-/// Policies, attachments and custom resources may have the physical id of a holder, and must not be taken for it.
+/// Whether a resource of this type can be the holder of a policy. Policies, attachments and custom resources may have
+/// the physical id of a holder, and must not be taken for it.
 fn can_be_holder(type_name: &ResourceType) -> bool {
     !is_policy(type_name) && !facts(type_name).identity.is_attachment && !is_custom(type_name)
 }
@@ -148,9 +151,11 @@ struct Others<'p> {
     deleted: BTreeSet<&'p str>,
     /// The physical ids of the holders that the plan replaces and then deletes.
     replaced: BTreeSet<&'p str>,
-    /// The physical ids of the resources that have a `Deny` statement.
+    /// The physical ids of the resources that have a `Deny` statement, and the names of the groups that hold such a
+    /// policy.
     denying: &'p BTreeSet<String>,
-    /// The ids of the roles and instance profiles that the plan shows.
+    /// The addresses of the apply steps that have a trust policy or a list of `Roles`, such as roles and instance
+    /// profiles. A resource that begins to use a new one of them does not count as widening a permission.
     roles: Vec<&'p str>,
 }
 

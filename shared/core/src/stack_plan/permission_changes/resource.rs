@@ -60,8 +60,12 @@ struct Policy<'p, 'v> {
 }
 
 impl<'v> Policy<'_, 'v> {
-    /// Returns the parts of `statement` that this policy does not state for `holders`. A holder without this policy gets the whole
-    /// statement. The old policy is asked about each new `Allow`, and the new policy about each old `Deny`.
+    /// Returns the parts of `statement` that this policy does not state for `holders`. It serves both directions: a new
+    /// `Allow` that the old policy lacks is gained, and an old `Deny` that the new policy lacks is lost.
+    ///
+    /// For example, a policy allows `s3:GetObject` to role A, and is changed to allow `s3:GetObject` and `s3:PutObject`
+    /// to A and B. The old policy returns two widenings: A gains only `s3:PutObject`, and B, which did not hold the
+    /// policy, gains the whole statement.
     fn not_covered(
         &self,
         statement: &Value,
@@ -72,7 +76,8 @@ impl<'v> Policy<'_, 'v> {
             holders.iter().partition(|holder| self.holders.contains(holder));
         let mut widenings = Vec::new();
 
-        // A document inside a resource, such as the trust policy of a role, names no holders.
+        // A document inside a resource, such as the trust policy of a role, names no holders. It always applies to that
+        // resource, so its statements are compared too.
         let policy_applies = holders.is_empty() || !with_policy.is_empty();
         if policy_applies && let Some(part) = uncovered_part(statement, &self.statements) {
             widenings.push(Widening {
@@ -99,7 +104,7 @@ impl<'v> Policy<'_, 'v> {
 pub(super) struct Widening<'v> {
     pub change: PermissionChange,
     pub what: Value,
-    /// The part of a statement that its holders did not have.
+    /// The part of the statement in `what` that its holders gain or lose. `None` stands for all of `what`.
     part: Option<Value>,
     pub holders: Vec<Holder<'v>>,
 }
@@ -355,7 +360,7 @@ impl<'v> Models<'v> {
         Some(Widening::new(PermissionChange::Grant, &permission.into()))
     }
 
-    /// A property that is removed may have been a restriction.
+    /// Whether a property gains items or is removed. A removal counts because the property may have been a restriction.
     fn gains_items_or_is_removed(&self, property: &str) -> bool {
         !self.added(property).is_empty() || self.after[property].is_null()
     }
@@ -374,7 +379,7 @@ impl<'v> Models<'v> {
             let was_open = old_value.as_deref() == Some(open_value);
             let will_be_open = match new_value {
                 Some(value) => value == open_value,
-                // A removed setting counts as open, unless it has to be switched on for that.
+                // A removed setting counts as open, unless it opens the resource only when it is set to `true`.
                 None => old_value.is_some() && open_value != "true",
             };
 

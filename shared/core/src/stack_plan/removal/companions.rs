@@ -20,13 +20,15 @@ pub(crate) fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
     companion.target_type == target.type_name() && state.properties()[companion.target] == target.id()
 }
 
-/// Skips the handler of each companion that would remove the data of a resource that stays in AWS.
+/// Skips the handler of each companion that would remove the data of a resource that stays in AWS. This looks only at
+/// the `deletes`. `spare_kept_targets` needs the whole plan, and covers the handlers that delete the target itself.
 pub(crate) fn spare_what_stays(deletes: &mut [Step]) {
     let spared: Vec<bool> = deletes.iter().map(|step| would_empty_surviving_target(step, deletes)).collect();
     skip_handlers(deletes, &spared);
 }
 
-/// Whether `step` deletes a companion whose handler would remove the data of a target that none of the `deletes` deletes.
+/// Whether `step` deletes a companion whose handler has to be skipped, because it would remove the data of a target
+/// that none of the `deletes` deletes.
 fn would_empty_surviving_target(step: &Step, deletes: &[Step]) -> bool {
     let Some(state) = &step.before else { return false };
     let effect = on_delete(state);
@@ -46,7 +48,9 @@ fn would_empty_surviving_target(step: &Step, deletes: &[Step]) -> bool {
         is_target_retained = true;
     }
 
-    // If the target stays in the stack, the handler is skipped only if its job is to empty the target before a delete.
+    // A retained target always keeps its data. If the target has no step among the `deletes`, the effect decides:
+    // `EmptiesForDelete` only prepares a delete that does not happen, so the handler is skipped. With `DeletesData`,
+    // the app asks for the data to be removed even if the target stays, so the handler runs.
     is_target_retained || effect == OnDelete::EmptiesForDelete
 }
 
@@ -59,7 +63,8 @@ fn skip_handlers(deletes: &mut [Step], spared: &[bool]) {
     }
 }
 
-/// Returns the resource that the handler of a companion deletes as a whole.
+/// Returns the target of a companion whose handler deletes the target itself, and not only its data. The returned state
+/// has only the type and the physical id. Returns `None` for any other resource.
 pub(crate) fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
     let companion = companion(state.type_name())?;
     if !companion.deletes_target(state.properties()) {
@@ -69,7 +74,8 @@ pub(crate) fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
     Some(ResourceState::new(companion.target_type, target_id))
 }
 
-/// Skips the handler of each companion that would delete a resource that the stack keeps or imports.
+/// Skips the handler of each companion that would delete a resource that the stack keeps or imports. Call it after
+/// `adopt_existing`, because an imported target is recognized by its step in `plan.applies`.
 pub(crate) fn spare_kept_targets(plan: &mut Plan, record: &Record) {
     let spared: Vec<bool> =
         plan.deletes.iter().map(|step| would_delete_kept_target(step, plan, record)).collect();

@@ -10,7 +10,7 @@ use crate::resource_types::{DeleteUse, delete_use, facts};
 use crate::schema::{self, PropertyPath};
 use crate::state::ResourceState;
 
-/// Listed among the options if the resource handler has to be told that no final snapshot is wanted.
+/// This name stands in `options`, in place of a property, if the handler has to be told to take no final snapshot.
 const DELETION_POLICY: &str = "DeletionPolicy";
 
 /// A delete whose handler needs the template.
@@ -20,7 +20,8 @@ pub(crate) struct DeleteWithTemplate {
 }
 
 impl DeleteWithTemplate {
-    /// Returns `None` if the resource can be deleted without its template.
+    /// Returns `None` if the resource can be deleted without its template. `takes_snapshot` says whether the delete is
+    /// to take a final snapshot.
     pub fn find(state: &ResourceState, takes_snapshot: bool) -> Option<Self> {
         let schema = schema::lookup(state.type_name())?;
         let facts = facts(&schema.type_name);
@@ -65,7 +66,9 @@ impl DeleteWithTemplate {
         Some(Self { options: vec![OPTION.to_owned()] })
     }
 
-    /// Whether nothing can be lost if Cloud Control deletes the resource after all.
+    /// Whether cdkd may try the delete through Cloud Control, without the options, if the resource cannot be imported
+    /// into a temporary stack. Nothing is lost by that: without an option that forces the delete, AWS at worst refuses
+    /// it, and without the deletion policy, the handler takes a final snapshot.
     pub fn has_fallback(&self) -> bool {
         self.options.iter().all(|name| name == DELETION_POLICY || delete_use(name) == DeleteUse::Forcing)
     }

@@ -86,17 +86,19 @@ pub(crate) fn deletes_except(
     let mut steps = Vec::new();
     for id in order.iter().rev() {
         let Some((address, state)) = leaving.by_step_id.get(id) else { continue };
-        let is_retained = leaving.is_retained(address, retained);
-        let policy = if is_retained { DeletionPolicy::Retain } else { policy_of(state) };
+        let must_stay = leaving.must_stay(address, retained);
+        let policy = if must_stay { DeletionPolicy::Retain } else { policy_of(state) };
 
+        // A pending delete has an id of its own, such as `Queue#1`. It has a destination if its resource has moved to
+        // another stack.
         let is_pending_delete = id != address;
         let has_moved_away = is_pending_delete && state.destination().is_some();
-        let belongs_to_other_stack = has_moved_away && !is_retained;
+        let belongs_to_other_stack = has_moved_away && !must_stay;
 
         let operation = if leaving.in_use_again.contains(id) || belongs_to_other_stack {
             // The resource only leaves the list of pending deletes.
             Operation::Note
-        } else if is_retained || !is_deleted(state) {
+        } else if must_stay || !is_deleted(state) {
             Operation::Retain
         } else {
             Operation::Delete
@@ -149,7 +151,7 @@ impl LeavingResources {
     }
 
     /// Whether a resource stays in AWS, whatever its own policy says.
-    fn is_retained(&self, address: &ResourceAddress, retained: &Retained<'_>) -> bool {
+    fn must_stay(&self, address: &ResourceAddress, retained: &Retained<'_>) -> bool {
         if retained.all || retained.lists(address) {
             return true;
         }
@@ -177,9 +179,9 @@ impl LeavingResources {
         dependencies
     }
 
-    /// Deletes the custom resources whose delete has failed before (leftovers) after the other custom resources. The handler of a
-    /// leftover may delete something that another custom resource has created since, and the delete of that other resource would
-    /// then fail forever.
+    /// Adds dependencies so that the custom resources whose delete has failed before (leftovers) are deleted after the
+    /// other custom resources. The handler of a leftover may delete something that another custom resource has created
+    /// since, and the delete of that other resource would then fail forever.
     fn put_custom_leftovers_last(&self, dependencies: &mut Dependencies) {
         let mut leftovers = Vec::new();
         let mut other_custom_resources = Vec::new();
@@ -187,6 +189,7 @@ impl LeavingResources {
             if !schema::is_custom(state.type_name()) {
                 continue;
             }
+            // A custom resource needs consent as soon as its delete has failed, so this test finds the leftovers.
             if needs_consent(state) {
                 leftovers.push(id);
             } else {
@@ -269,7 +272,7 @@ fn cannot_have_snapshot(type_name: &ResourceType, properties: &Value) -> bool {
 /// Returns the deletion policy that applies to a resource state.
 pub(crate) fn policy_of(state: &ResourceState) -> DeletionPolicy {
     if state.is_unfinished() && state.deletion_policy() == Some(DeletionPolicy::RetainExceptOnCreate) {
-        // The deploy that creates the resource has failed.
+        // The create of the resource has not ended, and this policy retains only a resource whose create has succeeded.
         return DeletionPolicy::Delete;
     }
     deletion_policy(state.deletion_policy(), state.type_name(), state.properties())

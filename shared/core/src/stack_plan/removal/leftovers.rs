@@ -5,11 +5,14 @@
 //! with `--allow-data-loss`. Otherwise the leftover is *spared*: its delete is postponed, or cdkd gives it up and leaves it in
 //! AWS.
 //!
-//! The dependencies of a postponed leftover stay too, because their deletes *wait* for its delete. A custom resource is the
+//! For example, a stack drops a bucket and the key that encrypts it, and the delete of the bucket fails. The next
+//! deploy postpones that delete, because another try could lose data. It also postpones the delete of the key, which
+//! *waits* for that of the bucket, because a resource is deleted before its dependencies. A custom resource is the
 //! exception: its dependencies may be deleted, and it is given up once the stack no longer has its handler.
 //!
-//! The caller builds a [`SparedLeftovers`] with a constructor and the methods that add to it, and passes it to `Plan::spare`. A
-//! step whose `id` differs from its `address` is that of a *pending delete*, such as the old resource of a replacement.
+//! `spare_leftovers` in `run/stack/redeploy.rs` builds a [`SparedLeftovers`] while a stack is planned, and passes it to
+//! `Plan::spare`, which stores it in the plan. The clean-up plans its deletes again from the record of that time, and
+//! calls `apply` on them.
 
 use std::collections::BTreeSet;
 
@@ -40,8 +43,9 @@ pub struct SparedLeftovers {
     postponed: BTreeSet<String>,
     /// These leave the record, and stay in AWS.
     given_up: BTreeSet<String>,
-    /// The leftovers of other stacks may use these resources. If the run replaces one, the old resource stays on record, and so
-    /// does each resource whose delete waits for it.
+    /// These are not leftovers, but current resources that the run may replace, and that the leftovers of other stacks
+    /// may use. If the run replaces one, the old resource stays on record, and so does each resource whose delete waits
+    /// for it.
     held: BTreeSet<String>,
 }
 
@@ -55,6 +59,8 @@ impl SparedLeftovers {
         let mut spared = Self::default();
         for step in deletes.iter().filter(|step| !step.has_moved_away()) {
             let Some(state) = &step.before else { continue };
+            // `has_left_over` says that the deploy of the recorded revision has dropped the resource, and has not
+            // deleted it yet.
             let is_leftover = step.is_pending_delete() || deploy.has_left_over(&step.id);
 
             if names.iter().any(|name| is_called(&step.address, state, name)) {
@@ -86,13 +92,15 @@ impl SparedLeftovers {
         self.postponed.contains(&key) || self.given_up.contains(&key)
     }
 
-    /// Also spares the deletes that [need consent](needs_consent) and are not `allowed`, and the deletes that wait for them.
+    /// Also spares the deletes that [need consent](needs_consent) and are not `allowed`. The deletes that wait for them
+    /// are postponed too, unless they wait for a custom resource.
     pub fn add_those_without_consent(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
         self.add_custom_leftovers(plan, record, allowed);
         self.add_other_leftovers(plan, allowed);
     }
 
-    /// Spares the custom resources that lack consent. The deletes that wait for them go ahead.
+    /// Spares the custom resources that lack consent. Such a delete is postponed while the stack keeps the handler, and
+    /// given up otherwise. As in CloudFormation, the dependencies of the resource are still deleted.
     fn add_custom_leftovers(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
         for step in &plan.deletes {
             let Some(state) = &step.before else { continue };
@@ -118,7 +126,8 @@ impl SparedLeftovers {
             return;
         }
 
-        // A companion also waits as long as the delete of its bucket does.
+        // A companion, such as the custom resource for `autoDeleteObjects`, empties its bucket when it is deleted. So
+        // its delete is postponed together with that of the bucket.
         let with_companions = selected_and_waiting(deletes, |step, state| {
             staying_ids.contains(&step.id)
                 || deletes_of_target(state, deletes).any(|target| staying_ids.contains(&target.id))
@@ -154,6 +163,7 @@ impl SparedLeftovers {
         });
         self.postpone(&plan.deletes, &spared_ids);
 
+        // The old resource of a replacement has no delete step yet, so `apply` postpones its delete in the clean-up.
         for step in &plan.applies {
             let may_be_replaced = step.may_replace || step.operation == Operation::Replace;
             if may_be_replaced && step.before.as_ref().is_some_and(is_held) {
@@ -171,8 +181,8 @@ impl SparedLeftovers {
         self.postponed.contains(&key_of_step(step))
     }
 
-    /// Removes the postponed deletes from the steps of a clean-up, and turns the deletes of given-up leftovers into `Retain`
-    /// steps.
+    /// Removes the postponed deletes from the steps of a clean-up, as well as the deletes of held resources and those
+    /// that wait for them. Turns the deletes of given-up leftovers into `Retain` steps.
     pub fn apply(&self, deletes: &mut Vec<Step>) {
         if *self == Self::default() {
             return;
@@ -353,8 +363,9 @@ fn may_need_new_resource(step: &Step) -> bool {
     step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace)
 }
 
-/// Whether the delete of a resource was refused, and another try could lose something. The app may still use a bucket by its name,
-/// and a handler may delete what it has created since under the same name.
+/// Whether the delete of a resource was refused, and another try could lose something. The app may still use a bucket
+/// by its name, and a handler may delete what it has created since under the same name. A custom resource never counts
+/// as stateless. The safeguard is off only in tests.
 pub fn needs_consent(state: &ResourceState) -> bool {
     state.failed_delete().is_some() && !is_stateless(state.type_name()) && Safeguard::SpareLeftovers.is_on()
 }
@@ -374,15 +385,16 @@ pub(crate) fn removal_hint(key: &RecordKey, address: &ResourceAddress, state: &R
     )
 }
 
-/// Returns the key of a step's resource. The id of the step cannot be the key, because pending deletes are renumbered during a
-/// run.
+/// Returns the `key` of the resource of a step, or an empty text if the step has no recorded resource. The id of the
+/// step cannot be the key, because pending deletes are renumbered during a run.
 fn key_of_step(step: &Step) -> String {
     step.before.as_ref().map(|state| key(&step.address, state)).unwrap_or_default()
 }
 
 /// Returns a text that identifies a recorded resource throughout a run.
 fn key(address: &ResourceAddress, state: &ResourceState) -> String {
-    // A handler may return a new physical id in an update. The old and the new resource then have the same identity.
+    // A handler may return a new physical id in an update. The old and the new resource then have the same identity, so
+    // the key also needs the physical id to tell them apart.
     if is_custom(state.type_name()) {
         return format!("{address} {} {}", identity_of(state), state.id());
     }

@@ -85,6 +85,8 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
         return false;
     }
 
+    // `removes` covers a delete and a certain or possible replacement. `retains` says that the policy of the step
+    // leaves the old resource in AWS.
     let is_stateful = holds_data(state.type_name()) || step.has_data_volume;
     is_stateful && step.removes() && !step.retains()
 }
@@ -101,7 +103,8 @@ pub(crate) fn breaks_protection(step: &Step) -> bool {
         return false;
     }
 
-    // An update without changes only checks a resource that may be gone, and recreates it only if it is.
+    // A doubtful resource may be gone. An update without changes only checks that, and recreates the resource only if
+    // it is gone.
     let is_update_without_changes = step.operation == Operation::Update && step.why.is_empty();
     if is_update_without_changes && state.is_doubtful() {
         return false;
@@ -118,7 +121,7 @@ pub(crate) fn is_left_to_aws(step: &Step) -> bool {
     if step.operation != Operation::Update || !step.may_replace {
         return false;
     }
-    // A custom resource reports a replacement only after its handler has made it.
+    // The handler of a custom resource decides in place of AWS, and reports a replacement only after it has made it.
     if schema::is_custom(&step.type_name) {
         return false;
     }
@@ -130,7 +133,8 @@ pub(crate) fn is_left_to_aws(step: &Step) -> bool {
     schema.may_replace(before.properties(), &step.desired)
 }
 
-/// Whether a resource is a custom resource whose delete may empty another one.
+/// Whether a resource is a companion whose delete may empty its target. This judges a recorded resource, whereas
+/// `destroys_data` judges a step of a plan, and a resource of any type.
 pub fn deletes_data(state: &ResourceState) -> bool {
     companion(state.type_name()).is_some() && on_delete(state) != OnDelete::KeepsData
 }

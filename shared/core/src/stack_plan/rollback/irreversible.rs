@@ -1,8 +1,9 @@
-//! Finds the operations in a rollback's patch that AWS would refuse, because the property can only grow. An example is the engine
-//! version of a database.
+//! Finds the operations in the JSON patch of an update that AWS would refuse, because the property can only grow. An
+//! example is the engine version of a database.
 //!
-//! As in CloudFormation, the rollback skips such an operation. The state record still gets the earlier value, so that the earlier
-//! version of the app can be deployed.
+//! `lifecycle/update.rs` skips such an operation in a rollback, as CloudFormation does. The state record still gets the
+//! earlier value, so that the earlier version of the app can be deployed. Any other update skips it only if the record
+//! already has the lower value.
 
 use serde_json::Value;
 
@@ -15,7 +16,8 @@ pub(crate) fn sets_any(type_name: &ResourceType, patch: &[Value]) -> bool {
     patch.iter().any(|operation| growing_property(type_name, operation).is_some())
 }
 
-/// Returns the property that an operation of a patch would lower, although AWS refuses that.
+/// Returns the property that an operation of a patch would set below its value in the `live` properties, although AWS
+/// refuses that. Returns `None` for any other operation.
 pub(crate) fn lowered(type_name: &ResourceType, live: &Value, operation: &Value) -> Option<String> {
     let name = growing_property(type_name, operation)?;
     is_lower(&operation["value"], &live[&name]).then_some(name)

@@ -4,8 +4,11 @@
 //! rollback instead gives each logical id the same physical resource that it had then: the resource *returns*. And it deletes
 //! only what cdkd has created since. `docs/concepts/history.md` has the details.
 //!
-//! A resource is recognized by its identity (`identity_of`). A *pending delete* is a replaced or removed resource that is still
-//! recorded because it has not been deleted yet. The id of its step differs from the step's address.
+//! Three methods of `RollbackResources` make the decisions. `find_earlier` finds the resource that is to return,
+//! `may_delete` says which resources the rollback may delete, and `retain_undeletable` changes the steps of the others.
+//!
+//! A resource is recognized by its identity (`identity_of`). A *pending delete* is a replaced or removed resource that
+//! is still recorded because it has not been deleted yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +38,8 @@ pub type ResourceIdentities = BTreeMap<ResourceAddress, String>;
 /// Returns a text that identifies a resource in its region, and that stays the same through updates and moves.
 pub(crate) fn identity_of(state: &ResourceState) -> String {
     match state.origin() {
-        // The mark is the value of the tag by which a create recognizes its resource.
+        // The mark is the value of the tag by which a create recognizes its resource. It tells apart two resources that
+        // have had the same name. The fingerprint cannot, because it is a digest of the type and the physical id.
         Some(Origin::Create { mark: Some(mark), .. }) => mark.clone(),
         _ => fingerprint(state),
     }
@@ -123,17 +127,21 @@ impl<'e> Earlier<'e> {
         }
     }
 
-    /// Whether the properties of the resource are known. If it comes from the input of the run, or from a history entry of an
-    /// earlier version of cdkd, only its id is known.
+    /// Whether the properties of the resource are known. If a retained resource comes from the input of the run, or
+    /// from a history entry of an earlier version of cdkd, only its id is known. Such a state is recognized by its
+    /// missing `provisioned_by`.
     pub fn has_properties(self) -> bool {
         matches!(self, Self::Pending(..)) || self.state().provisioned_by().is_some()
     }
 
     /// Whether cdkd can reuse the resource.
     ///
-    /// A resource such as a Lambda version is recreated from its function instead. An attachment, such as an inline policy, is
-    /// normally written anew. But a retained attachment still exists and would block that, so it is reused if its properties are
-    /// known. The same holds for an *expanded* type, which cdkd deploys as one attachment for each role, queue or topic.
+    /// That normally needs `can_be_read`, which rules out a snapshot such as a Lambda version: it is recreated from its
+    /// function instead.
+    ///
+    /// An attachment, such as an inline policy, is normally written anew. But a retained attachment still exists and
+    /// would block that, so it is reused if its properties are known. The same holds for an *expanded* type, which cdkd
+    /// deploys as one attachment for each role, queue or topic.
     pub fn can_return(self) -> bool {
         let is_known_and_retained = matches!(self, Self::Retained(_)) && self.has_properties();
         if schema::is_expanded(self.state().type_name()) {
@@ -198,7 +206,8 @@ impl RollbackResources {
         if is_in_use_again { None } else { Some(Earlier::Retained(retained)) }
     }
 
-    /// Whether the rollback may delete a resource. `is_pending` says that it waits for its delete.
+    /// Whether the rollback may delete a resource. `is_pending` says that the resource is a pending delete, and not the
+    /// current one of its logical id.
     pub fn may_delete(&self, state: &ResourceState, is_pending: bool) -> bool {
         let type_name = state.type_name();
 
@@ -217,6 +226,7 @@ impl RollbackResources {
             return !holds_data(type_name);
         }
         match state.origin() {
+            // A resource with data may be deleted only if one of the runs that are rolled back has created it.
             Some(Origin::Create { run, .. }) => !holds_data(type_name) || self.rolled_back_runs.contains(run),
             Some(Origin::Import { .. }) => false,
             // An earlier version of cdkd or another tool has recorded the resource.
@@ -227,7 +237,8 @@ impl RollbackResources {
         }
     }
 
-    /// Whether a resource is left over from before the earlier deploy: its delete has failed, and the rollback may not delete it.
+    /// Whether a resource is left over from before the earlier deploy: cdkd has created it, its delete has failed, the
+    /// earlier deploy did not have it, and the rollback may not delete it. The rollback postpones such a delete.
     pub(crate) fn is_older_leftover(&self, state: &ResourceState) -> bool {
         let is_created_by_cdkd = matches!(state.origin(), Some(Origin::Create { .. }));
         if state.failed_delete().is_none() || !is_created_by_cdkd {
@@ -248,6 +259,8 @@ impl RollbackResources {
             if self.may_delete(state, step.is_pending_delete()) {
                 continue;
             }
+            // `may_replace` marks an update or a check that may turn out to be a replacement. It gets the policy too,
+            // but no warning, because the resource may well stay in the stack.
             if !step.may_replace {
                 warnings.push(self.warning_of_undeletable(&step.address, state));
             }
@@ -264,7 +277,9 @@ impl RollbackResources {
         warnings
     }
 
-    /// Returns a warning for each resource with data that a rolled-back run has added, and that its policy leaves in AWS.
+    /// Returns a warning for each resource with data that a rolled-back run has added, and that its policy leaves in
+    /// AWS. Call it before `retain_undeletable`, which sets that policy on further steps and has its own warnings for
+    /// them.
     pub(crate) fn warnings_of_retained<'s>(&self, steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in steps {

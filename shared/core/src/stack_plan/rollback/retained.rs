@@ -3,7 +3,12 @@
 //! A retained resource keeps its name in AWS. If the template sets that name, the create would fail, so the deploy reuses the
 //! retained resource. The same holds for an *attachment*, such as the policy of a topic.
 //!
-//! A resource with a generated name is created anew instead. If it holds data (it is a *store*), the plan reports a loss of data.
+//! A resource with a generated name is created anew instead. If it holds data (it is a *store*), the plan reports a
+//! loss of data.
+//!
+//! For example, one deploy removes a table with the policy `Retain`, and a later deploy adds it again. With `TableName:
+//! orders`, the app gets the old table back. Without a `TableName`, it gets an empty table, and the old one is *left
+//! behind*.
 //!
 //! The callers use this module in three stages. First, [`Plan::names_possibly_retained`], [`Plan::new_stores`] and
 //! [`Plan::stores_from_failed_deploys`] tell what to look for in the history of the stack. Then [`retained_under`] and
@@ -99,7 +104,8 @@ impl Plan {
     /// Whether a name refers to a resource that gets a generated name in this run. `preview` is the name with its unknown parts,
     /// each of which mentions the id of its resource in backticks.
     fn generates_part_of(&self, preview: &str) -> bool {
-        // The identities of IAM are in lower case.
+        // The text may be the identity of an IAM attachment, which is in lower case. So `mentions` compares in lower
+        // case.
         let preview = preview.to_lowercase();
 
         self.applies.iter().any(|source| mentions(&preview, &source.id) && has_generated_name(source))
@@ -173,8 +179,9 @@ impl Plan {
             || has_unknown_part(&attachments(&step.type_name, &step.desired))
     }
 
-    /// Notes that a logical id gets an empty resource although the `retained` one still exists, and warns of it. `unused` is the
-    /// empty resource, if a failed deploy has created it already. It may have no step, and then gets one that changes nothing.
+    /// Marks the step at `address` as giving the app an empty resource although the `retained` one still exists, and
+    /// warns of it. `unused` is that empty resource if a failed deploy has created it already. The plan may have no
+    /// step for it, because it is unchanged. It then gets a `Note` step to carry the mark.
     pub(crate) fn leave_behind(
         &mut self,
         address: &ResourceAddress,
@@ -197,7 +204,9 @@ impl Plan {
         ));
     }
 
-    /// Lets the step with an id reuse a resource, instead of creating one.
+    /// Lets the step at `address` reuse the retained resource `state`, instead of creating one. The resource is always
+    /// entered in `Plan::reused`, where the deploy looks for it. `Step::restores` says that the resource does return,
+    /// so it is set only if the step's name is known. Otherwise the plan warns that the deploy decides.
     pub(crate) fn reuse(&mut self, address: &ResourceAddress, state: ResourceState) {
         let is_uncertain = self.has_unknown_name(address);
         let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
@@ -324,11 +333,13 @@ fn has_unknown_part(identities: &BTreeSet<ResourceIdentity>) -> bool {
     identities.iter().any(|identity| !Preview::parse(&identity.name).is_known())
 }
 
-/// Whether a record still has a resource. The history entry of a run that has failed also lists such resources as retained.
+/// Whether a record still has a resource that the history lists as retained. Callers have to check that, because the
+/// history entry of a failed run also lists resources as retained that have not left the record.
 pub fn is_on_record(record: &Record, retained: &ResourceState) -> bool {
     let mut recorded = record.resource_states().chain(record.pending_resources());
 
-    // Policies of different roles may have the same name, which is their physical id.
+    // cdkd deploys an expanded type, such as `AWS::IAM::Policy`, as one part for each role. Policies of different roles
+    // may have the same name, which is their physical id, so the parts are compared instead.
     if schema::is_expanded(retained.type_name()) {
         // A retained resource has no address any more, so an empty one stands in.
         let parts = identity::identities(ResourceAddress::detached(), retained);
