@@ -5,8 +5,11 @@
 //! continues where it has stopped.
 //!
 //! `apply` first recovers an *open* call (one that the journal has without an outcome) and locks the physical resource.
-//! Then `converge` chooses between `create`, `update` and `replace`. Throughout, `step.before` is the resource state
-//! that the plan has seen, and `state` is the one that the record has now. `Work::Note` means that only the record has changed.
+//! Then `converge` chooses between `create`, `update` and `replace`.
+//!
+//! Throughout, `step.before` is the resource state that the plan has seen, and `state` is the one that the record has
+//! now. For example, a step replaces the queue A by B, and its invocation dies. When the step runs again, `step.before`
+//! is still A, but `state` is B, which matches the target. So nothing is created a second time.
 
 use std::collections::BTreeSet;
 
@@ -54,15 +57,16 @@ pub(super) struct Deploy<'d> {
     pub new_permissions: BTreeSet<ResourceAddress>,
     /// The resources that use another one which this run creates.
     pub new_dependencies: BTreeSet<ResourceAddress>,
-    /// The new resources for which the run does not wait until AWS has finished them.
+    /// The new resources for which the run does not wait until AWS has finished them. `new` leaves this empty, and
+    /// `phases` fills it.
     pub stabilize_later: BTreeSet<ResourceAddress>,
     /// Set if the run takes the stack over from CloudFormation.
     pub adoption: Option<Adoption<'d>>,
     /// What the stack goes back to, if the run is a rollback.
     pub rollback_resources: Option<&'d RollbackResources>,
-    /// Whether the run returns to an earlier deploy: it is a rollback, or repeats the templates and parameters of the
-    /// last successful deploy.
-    pub goes_back: bool,
+    /// Whether the run is a rollback, or repeats the templates and parameters of the last successful deploy. Only a
+    /// rollback also has `rollback_resources`.
+    pub returns_to_earlier_deploy: bool,
     /// The name of the run.
     pub run: &'d str,
 }
@@ -94,7 +98,7 @@ impl<'d> Deploy<'d> {
             needs,
             adoption: options.adoption,
             rollback_resources: options.rollback_resources,
-            goes_back: options.rollback_resources.is_some() || repeats_last_deploy,
+            returns_to_earlier_deploy: options.rollback_resources.is_some() || repeats_last_deploy,
             run: execution_name(options.execution),
         })
     }
@@ -106,8 +110,8 @@ impl<'d> Deploy<'d> {
         let continues_create = step.operation == Operation::Create && engine.has_open_call(address);
         let has_begun_early = self.has_early_call(address);
 
-        // An earlier invocation may have left a call open. Its error is not returned yet, because a denied replacement
-        // may be allowed below, and a failed rollback may be only a warning.
+        // An earlier invocation may have left a call open. Its error is not returned yet, because the step may still go
+        // on with a replacement, or `handle_failed_update` may turn the error into a warning.
         let earlier_failure = match engine.resume_calls(address).await {
             Ok(End::Unfinished) => return Ok(StepEnd::Unfinished),
             Ok(End::Done) => None,
@@ -115,7 +119,7 @@ impl<'d> Deploy<'d> {
                 // The create was sent early, before the stack's dependencies were deployed, and gets a second try.
                 // Other steps may have used the unfinished resource. The next invocation repeats all steps, so they get
                 // the new values.
-                engine.note_early_failure(address, &error);
+                engine.warn_of_early_failure(address, &error);
                 engine.interrupt();
                 return Ok(StepEnd::Unfinished);
             }
@@ -148,12 +152,14 @@ impl<'d> Deploy<'d> {
                     let (Some(state), Ok(Some(target))) = (engine.resource(address), target) else {
                         return Err(error);
                     };
-                    return self.fail_update(&target, &state, error).await;
+                    return self.handle_failed_update(&target, &state, error).await;
                 }
             }
         }
 
         let Some(mut target) = target? else { return Ok(StepEnd::TooEarly) };
+        // The record may have a masked value where the target has the same value in another form. This corrects the
+        // record, so that `converge` does not see a change there.
         Box::pin(self.compare_masked_values(step, &target)).await?;
         if replacement_was_denied {
             target = self.with_replacement_allowed(step, &target).await?;
@@ -180,7 +186,7 @@ impl<'d> Deploy<'d> {
         if continues_create && end == StepEnd::Unchanged {
             return Ok(StepEnd::Did(Work::Create));
         }
-        self.note_unannounced_replacement(step, end).await
+        self.check_unannounced_replacement(step, end).await
     }
 
     /// Returns the identities (type and name) of the desired and the current resource. Two logical ids can stand for one
@@ -198,7 +204,7 @@ impl<'d> Deploy<'d> {
 
     /// Detects a replacement that only the response has revealed, as when a custom resource's handler returns a new
     /// physical id. Fails if the replacement is not allowed. The old resource exists until the clean-up.
-    async fn note_unannounced_replacement(&self, step: &Step, end: StepEnd) -> Result<StepEnd> {
+    async fn check_unannounced_replacement(&self, step: &Step, end: StepEnd) -> Result<StepEnd> {
         if !step.may_replace || end == StepEnd::Did(Work::Replace) {
             return Ok(end);
         }
@@ -210,12 +216,13 @@ impl<'d> Deploy<'d> {
         }
 
         self.allow_replacement(step).await?;
-        self.note_creation(&step.address).await?;
+        self.record_origin_of_replacement(&step.address).await?;
         Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end })
     }
 
-    /// After a handler has replaced an imported custom resource, records that this run has created the new one.
-    async fn note_creation(&self, address: &ResourceAddress) -> Result<()> {
+    /// Changes the origin of an imported custom resource to a create of this run. Call it only after the handler has
+    /// replaced the resource. It does nothing for other resources.
+    async fn record_origin_of_replacement(&self, address: &ResourceAddress) -> Result<()> {
         if let Some(mut state) = self.engine.resource(address)
             && state.is_imported()
             && schema::is_custom(state.type_name())
@@ -253,16 +260,20 @@ impl<'d> Deploy<'d> {
             return Ok(self.create(step, target, Some(&state)).await?.did(work_if_new));
         }
 
-        // An earlier invocation of this run has tried in vain to roll back a failed update.
-        if state.failed_rollback() == Some(engine.nonce_of_run()) && is_only_rollback(&state, target) {
+        // An earlier invocation of this run could not undo a failed update, and has warned of that (see
+        // `handle_failed_update`). Only the next run tries again.
+        if state.failed_rollback() == Some(engine.nonce_of_run()) && only_undoes_failed_update(&state, target)
+        {
             return Ok(StepEnd::Unchanged);
         }
 
-        // A delete that has failed may have removed the resource after all.
+        // A resource is *doubtful* if it may be gone, as after a failed delete. It is then read, and created again if
+        // it is missing.
         let Some(state) = engine.recheck_if_doubtful(&RecordedResource::live(target.address, &state)).await?
         else {
             return Ok(self.create(step, target, None).await?.did(work_if_new));
         };
+        // A *snapshot*, such as a Lambda version, may have to be renewed because what it captures has changed.
         if let Some(end) = Box::pin(self.renew_snapshot(step, target, &state)).await? {
             return Ok(end);
         }
@@ -280,6 +291,8 @@ impl<'d> Deploy<'d> {
                 Ok(engine.change_record(vec![put(target.address, new_state)]).await?.did(Work::Note))
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
+            // The update removes list items that were added by hand and that a drift revert has put on record.
+            // `as_planned` spares those that another resource has declared since, such as a policy of a role.
             RequiredChange::Update { .. } => self.update(step, target, &as_planned(state, step)).await,
             RequiredChange::Replace { because } => {
                 stack_plan::check_identity(&target.schema, &state, &target.desired, &because)?;
@@ -288,9 +301,9 @@ impl<'d> Deploy<'d> {
         }
     }
 
-    /// Updates a resource. Some providers, such as CloudFormation, replace a resource within an update. That needs the
-    /// consent of [`Self::allow_replacement`] if other stacks may use the resource through an export, or if its data
-    /// is protected.
+    /// Updates a resource. Some providers, such as CloudFormation, replace a resource within an update. If other stacks
+    /// may use the resource through an export, or if its data is protected, the target has `replacement_needs_consent`.
+    /// The consent is that [`Self::allow_replacement`] succeeds; the user is not asked.
     async fn update(&self, step: &Step, target: &Target<'_>, state: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
         let provider = engine.host.provider(engine.provider_for_patch(target, state, &target.patch(state)));
@@ -328,7 +341,7 @@ impl<'d> Deploy<'d> {
         error: Error,
     ) -> Result<StepEnd> {
         if !calls_for_replacement(&error, target, state) {
-            return self.fail_update(target, state, error).await;
+            return self.handle_failed_update(target, state, error).await;
         }
 
         // If a fixed name prevents the replacement, the refusal of the update is the error to report. AWS has not said
@@ -347,7 +360,7 @@ impl<'d> Deploy<'d> {
     }
 
     /// Fails if the plan has not shown the replacement, if it would lose protected data, or if a stack outside of the
-    /// run imports an export that names the resource.
+    /// run imports an export that names the resource. This is more than a check: it withdraws the step's exports.
     async fn allow_replacement(&self, step: &Step) -> Result<()> {
         if !self.is_replacement_planned(step) && Safeguard::ReplaceAsPlanned.is_on() {
             let message = format!(
@@ -374,7 +387,8 @@ impl<'d> Deploy<'d> {
         }
 
         stack_plan::values::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
-        // An export is *held* while another stack imports it. Withdrawing a held export fails.
+        // Another stack can use the resource only if `may_be_held` is true. In that case the exports are withdrawn
+        // below, which fails while a stack outside of the run imports one.
         if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
         }
@@ -387,7 +401,9 @@ impl<'d> Deploy<'d> {
             return true;
         }
 
-        // If an early create has failed, the resources that were built on it are created again for its second try.
+        // A planned create can also become a replacement. `turn_started_at` is set if the stack has begun before the
+        // stacks that it depends on were deployed. If one of those early creates has failed and is repeated, the
+        // resources that were built on it may have to be replaced.
         step.operation == Operation::Create
             && self.plan.coordination.turn_started_at.is_some()
             && !holds_data(&step.type_name)
@@ -418,20 +434,26 @@ impl<'d> Deploy<'d> {
     /// Handles a failed update, normally by returning its error. The exception is an update that was only to undo a
     /// failed update of an earlier deploy. Then the deploy continues with a warning, unless AWS shows that the resource
     /// differs from the template.
-    async fn fail_update(&self, target: &Target<'_>, state: &ResourceState, error: Error) -> Result<StepEnd> {
+    async fn handle_failed_update(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+        error: Error,
+    ) -> Result<StepEnd> {
         let engine = self.engine;
         let has_failed_for_certain =
             error.code() == Code::ProvisioningFailed && !engine.has_open_call(target.address);
-        if !has_failed_for_certain || !is_only_rollback(state, target) {
+        if !has_failed_for_certain || !only_undoes_failed_update(state, target) {
             return Err(error);
         }
 
-        // cdkd cannot read what a custom resource's handler or CloudFormation has done ("opaque" providers).
+        // The deploy may go on only if a read shows no trace of the failed update. The read is skipped for an *opaque*
+        // provider (CloudFormation or the handler of a custom resource), because cdkd cannot see what it has done.
         if !choose(Subject::Existing(state)).is_opaque() {
             let Ok(Some(live)) = engine.live_model(state, &engine.identifier(state)).await else {
                 return Err(error);
             };
-            if shows_attempt(target, state, &live) {
+            if has_traces_of_failed_update(target, state, &live) {
                 return Err(error);
             }
         }
@@ -456,6 +478,8 @@ impl<'d> Deploy<'d> {
             Error::new(Code::InternalError, format!("the plan has no id for the nested stack `{path}`"))
         })?;
 
+        // The state of a nested stack is *unfinished* while not all of its resources exist. Such a state is dropped, so
+        // the step counts as the create.
         let before = self.engine.resource(path).filter(|state| !state.is_unfinished());
         let mut state = before.clone().unwrap_or_else(|| ResourceState::new(NESTED, stack_id));
         let (properties, outputs) = self
@@ -550,7 +574,7 @@ impl<'d> Deploy<'d> {
             replacement_needs_consent: step.may_be_held() || step.refuses_replacement,
             restores: None,
             keeps_old: self.rollback_resources.is_some() && step.retains(),
-            goes_back: self.goes_back,
+            goes_back: self.returns_to_earlier_deploy,
             used_attributes: self.used_attributes(step),
         }))
     }
@@ -579,7 +603,7 @@ impl<'d> Deploy<'d> {
 
     /// Returns the physical id of a resource if this run has created the resource, and the id was generated for it.
     fn new_id(&self, address: &ResourceAddress) -> Option<PhysicalId> {
-        // The create has to be the only step of the plan for this address.
+        // The id counts as new only if a create is the only step of the plan for this address.
         let mut steps = self.plan.steps().filter(|step| step.address == address);
         let first_step = steps.next()?;
         if first_step.operation != Operation::Create || steps.next().is_some() {
@@ -614,9 +638,9 @@ impl<'d> Deploy<'d> {
     /// Reads the attributes whose absence has made an evaluation fail. Returns whether it may succeed now.
     async fn read_missing_attributes(&self, error: &Error) -> Result<bool> {
         let engine = self.engine;
-        let unread = stack_plan::unread_attributes(&engine.record(), error);
+        let missing_attributes = stack_plan::unread_attributes(&engine.record(), error);
         let mut has_found = false;
-        for (logical_id, name) in unread {
+        for (logical_id, name) in missing_attributes {
             let Some(state) = engine.resource(&logical_id) else { continue };
             let live = engine.live_model(&state, &engine.identifier(&state)).await?;
             let (Some(live), Some(schema)) = (live, schema::lookup(state.type_name())) else { continue };
@@ -654,7 +678,7 @@ fn calls_for_replacement(error: &Error, target: &Target<'_>, state: &ResourceSta
         return false;
     }
 
-    !is_only_rollback(state, target)
+    !only_undoes_failed_update(state, target)
 }
 
 /// Copies the attribute `name` from the `live` model if it is an empty list, which by now is its real value, or if
@@ -668,8 +692,10 @@ fn add_requested_attribute(values: &mut Map<String, Value>, live: &Value, name: 
     }
 }
 
-/// Whether the template equals the record, so that an update only undoes what a failed update may have changed.
-fn is_only_rollback(state: &ResourceState, target: &Target<'_>) -> bool {
+/// Whether an update would only undo what an earlier, failed update may have changed. The record keeps the old
+/// properties after such a failure, and lists the values that were tried as `attempted`. For example, a deploy fails to
+/// change a timeout from 30 to 60, and the next template has 30 again.
+fn only_undoes_failed_update(state: &ResourceState, target: &Target<'_>) -> bool {
     let has_failed_update = state.attempted().next().is_some();
     if !has_failed_update || state.type_name() != target.type_name() {
         return false;
@@ -687,7 +713,7 @@ fn is_only_rollback(state: &ResourceState, target: &Target<'_>) -> bool {
 }
 
 /// Whether the `live` model shows any of the changes that a failed update has attempted.
-fn shows_attempt(target: &Target<'_>, state: &ResourceState, live: &Value) -> bool {
+fn has_traces_of_failed_update(target: &Target<'_>, state: &ResourceState, live: &Value) -> bool {
     let differences = compare(&target.schema, &deployed(state), None, live);
 
     for (name, attempted) in state.attempted() {

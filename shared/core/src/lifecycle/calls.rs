@@ -86,8 +86,9 @@ impl RunningCall {
             && self.open_intent().is_some_and(|intent| intent.operation == Operation::Delete)
     }
 
-    /// Whether these entries may be stored later. That is usually so for the entry that AWS has accepted the call. If
-    /// it is lost, the call is sent again with the same client token, and gets the same response.
+    /// Whether these entries may be stored together with the next ones, and so be lost if the invocation dies first.
+    /// That is usually so for `Entry::Accepted`, which has the request token. If it is lost, the call is sent again
+    /// with the same client token, and gets the same response.
     fn may_store_later(&self, entries: &[Entry]) -> bool {
         if !matches!(entries, [Entry::Accepted { .. }]) || self.provider.needs_stored_tokens() {
             return false;
@@ -111,6 +112,7 @@ impl Engine<'_> {
     /// Returns the provider for a call about a resource on record.
     pub(super) fn provider_for(&self, request: &Request, state: Option<&ResourceState>) -> ProviderKind {
         let mut routing = self.settings.routing.clone();
+        // Once IAM has denied a direct call for an address, direct calls are switched off for that address.
         routing.service_calls &= !self.denied_direct_calls.borrow().contains(&request.address);
 
         choose(Subject::Call(
@@ -151,8 +153,9 @@ impl Engine<'_> {
         state: Option<&'a ResourceState>,
     ) -> Pending<'a, Result<End>> {
         Box::pin(async move {
-            // A resource is `stabilizing` if it was recorded while AWS still worked on it. AWS refuses calls until it has finished.
-            // If the status is unknown, the call is sent, and reports any problem.
+            // A resource is `stabilizing` if it was recorded while AWS still worked on it. AWS refuses calls until it
+            // has finished. `No` means that it still works, and the time is up. After `Yes`, `Failed` and `Unknown`,
+            // the call is sent, and reports any problem.
             if let Some(request_token) = state.and_then(ResourceState::stabilizing)
                 && self.wait_for_stabilization(request_token).await? == Stabilization::No
             {
@@ -161,7 +164,8 @@ impl Engine<'_> {
 
             if let Some(state) = state {
                 return_if_unfinished!(self.wait_for_given_up_request(&request.address, state).await?);
-                // Until then a conflict is retried, because the service may still work on a request that cdkd stopped waiting for.
+                // The call retries a conflict until `busy_until`, because the service may still work on a request that
+                // cdkd has stopped waiting for.
                 request.busy_until = state.busy_until();
             }
 
@@ -196,9 +200,10 @@ impl Engine<'_> {
         }
     }
 
-    /// Finds out the outcome of the open calls for an address. With `may_fail`, a call that has failed permanently
-    /// makes this function fail too. That suits a call of this run, which would otherwise be repeated forever. Without it, the
-    /// failure is only recorded.
+    /// Finds out the outcome of the open calls for an address, and records it. A permanent failure is also returned as
+    /// an error if `may_fail` is set. Set it for a call of this run, as `resume_calls` does, because the step would
+    /// otherwise repeat the call forever. Do not set it for a call of an earlier run, whose failure must not fail this
+    /// one.
     pub(super) async fn recover_calls(&self, address: &ResourceAddress, may_fail: bool) -> Result<End> {
         let is_for_address = |intent: &Intent| intent.address == address;
 
@@ -213,7 +218,7 @@ impl Engine<'_> {
         self.recover_calls_where(&is_for_address, may_fail).await
     }
 
-    /// Continues the open calls of this run for an address, and fails if one of them has failed permanently.
+    /// Calls `recover_calls` for the open calls of this run, and so fails if one of them has failed permanently.
     pub(super) async fn resume_calls(&self, address: &ResourceAddress) -> Result<End> {
         let may_fail = true;
         self.recover_calls(address, may_fail).await
@@ -297,7 +302,7 @@ impl Engine<'_> {
             let provider = provider_of_open_call(&self.settings.routing, &mut open, state.as_ref());
 
             if let Err(error) = self.host.recall_secrets(&open.intent).await {
-                // The rollback has to know the call.
+                // The call is put back, because it is still open and the rollback has to know of it.
                 self.open.borrow_mut().push(open);
                 return Err(error);
             }
@@ -352,7 +357,8 @@ impl Engine<'_> {
 
             let mut replies = Vec::new();
             for effect in effects {
-                // An interrupt may end a pause only if the next invocation can go on with the call.
+                // An interrupt may end a pause only if the next invocation can go on with the call. Any other pause is
+                // left to `carry_out`, where no interrupt shortens it.
                 if let Effect::Pause { duration, jitter } = effect
                     && running.can_be_handed_over()
                 {
@@ -415,7 +421,7 @@ impl Engine<'_> {
                 return Ok(Reply::Model(provider.read(Address { type_name, identifier, state, call }).await));
             }
             // The remains of a cancelled create stay in the record for the clean-up, so that the rollback does not wait
-            // for their delete.
+            // for their delete. The flag of `Discarded` says whether the create may be tried again.
             Effect::Discard(_) if running.is_cancelled => return Ok(Reply::Discarded(true)),
             Effect::Discard(remains) => {
                 let tainted = RecordedResource::pending(remains.address(), &remains.state);
@@ -469,8 +475,11 @@ impl Engine<'_> {
         self.lock(&BTreeSet::from([identity])).await
     }
 
-    /// Sends a call. A create may be repeated because its response was lost, and the identifier with it. If the service
-    /// refuses that repetition, this looks for the resource that the first try has created.
+    /// Sends a call. The inner result is the answer of AWS, which may be a refusal.
+    ///
+    /// A create may be repeated because its response was lost, and the identifier with it. If the service refuses that
+    /// repetition, this looks for the resource that the first try has created. It then returns the refusal as a failed
+    /// `Progress`, which can carry the identifier of that resource.
     async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<ProviderResult<Progress>> {
         let type_name = &call.intent.type_name;
         let refused = match self.host.provider(provider).send(call).await? {
@@ -578,7 +587,8 @@ impl Engine<'_> {
         .await
     }
 
-    /// Reads a resource on record, and masks its secrets. Returns `None` if it does not exist.
+    /// Does the same as `read` for a whole resource, but first fetches the secrets in its state, so that they are
+    /// masked if AWS repeats them. Returns `None` if the resource does not exist.
     pub(super) async fn live_model(
         &self,
         state: &ResourceState,
@@ -596,11 +606,11 @@ fn may_have_left_a_copy(provider: ProviderKind, call: Sent<'_>, refused: &Refuse
         return false;
     }
 
-    // A client token or a known identifier leads to the resource of the first try.
+    // No unknown copy can exist if a client token or a known identifier leads to the resource of the first try.
     if provider.has_client_tokens() || call.intent.identifier.is_some() {
         return false;
     }
 
-    // The state machine of the call deals with these two kinds of refusal.
+    // A retryable refusal and `AlreadyExists` are left to the state machine of the call. Any other refusal counts.
     !refused.is_retryable() && Fault::from_code(&refused.code) != Fault::AlreadyExists
 }

@@ -40,8 +40,8 @@ use crate::state::{Change, DeletionPolicy, Origin, ProvisionedBy, ResourceState}
 pub(super) enum Name {
     /// No resource has ever had it.
     New(String),
-    /// The name of a resource that is gone. It is used again, so that references by name reach the new
-    /// resource.
+    /// The name of a resource that is gone. It is used again, so that references by name reach the new resource. Unlike
+    /// a `New` name, it does not prove that the name is free.
     Former(String),
 }
 
@@ -77,8 +77,8 @@ impl Deploy<'_> {
             return engine.reuse(target, earlier, old).await;
         }
 
-        // For a custom resource, the remains of failed creates are deleted first. Afterwards, that delete could hit
-        // the new resource.
+        // Only the provider of custom resources `takes_all_properties`. For these, the remains of failed creates
+        // (*tainted* resources) are deleted first. After the create, that delete could hit the new resource.
         if target.provider_of_type.takes_all_properties() {
             return_if_unfinished!(Box::pin(engine.discard_tainted(target.address)).await?);
         }
@@ -100,8 +100,8 @@ impl Deploy<'_> {
         }
     }
 
-    /// Whether a resource has moved away from the target's logical id, and this run rolls back to a deploy in which that
-    /// id had another resource.
+    /// Whether a resource has moved away from the target's logical id, and this run rolls back to a deploy in which
+    /// that id did not have this resource. The move then does not block a create, and the moved resource is not reused.
     fn is_displaced_by_rollback(&self, target: &Target<'_>, state: &ResourceState) -> bool {
         let Some(rollback_resources) = self.rollback_resources else { return false };
         state.destination().is_some() && !rollback_resources.had_at(target.address, state)
@@ -165,8 +165,9 @@ impl Deploy<'_> {
         // A stack policy protects a logical id, whichever resource has it.
         state.set_protected(step.before.as_ref().is_some_and(ResourceState::is_protected));
 
-        // This value identifies the resource even if an update changes its physical id. It is not the tag `cdkd:token`, and
-        // the resources of Cloud Control and of direct calls do not get it.
+        // The `mark` of the origin identifies the resource even if an update changes its physical id. Despite its name,
+        // it is not the tag `cdkd:token`. The resources of Cloud Control and of direct calls (`can_import`) do not get
+        // it.
         let mark = if target.provider_of_type.can_import() {
             None
         } else {
@@ -189,8 +190,8 @@ impl Deploy<'_> {
         let mut lowest_unused = 0;
 
         for recorded in self.engine.resources_of(target.address) {
-            // A failed create of a part (such as an inline policy) leaves an entry of another type, which is no
-            // generation of this logical id.
+            // Each entry counts, except a tainted one of another type. The failed create of a part (such as an inline
+            // policy) leaves such an entry, which is no generation of this logical id.
             if recorded.taint().is_none() || recorded.state.type_name() == target.type_name() {
                 lowest_unused = lowest_unused.max(recorded.state.generation() + 1);
             }
@@ -214,7 +215,8 @@ impl Deploy<'_> {
         old: Option<&ResourceState>,
         is_first_generation: bool,
     ) -> Option<String> {
-        // This run has deleted it, or has found that it is gone.
+        // The plan has seen a previous resource, but there is no `old`. So this run has deleted it, or has found that
+        // it is gone.
         if old.is_none()
             && let Some(before) = &step.before
             && before.type_name() == target.type_name()
@@ -223,7 +225,8 @@ impl Deploy<'_> {
             return Some(name);
         }
 
-        // An earlier run has taken it off the record, and has noted its name.
+        // Otherwise an earlier run may have taken the resource off the record, and have stored its name in
+        // `former_names`. That name is used only if neither the record nor the plan has another generation.
         if !is_first_generation {
             return None;
         }
@@ -270,7 +273,8 @@ impl Engine<'_> {
             return self.ask_handler(target, None, state, changes_on_success).await;
         }
 
-        // CloudFormation names a resource itself, and replaces it if its template has another name later.
+        // The generated name goes into the request, unless the provider is CloudFormation. That names a resource
+        // itself, and would replace it if its template had another name later.
         let mut new_ids = target.new_ids.clone();
         if let Some(naming) = &target.schema.name
             && let Some(name) = name
@@ -301,8 +305,10 @@ impl Engine<'_> {
         return_if_unfinished!(Box::pin(self.delete_colliding_tainted(&request, wanted.as_ref())).await?);
         let mut provider = Box::pin(self.provider_for_create(&request, new_ids)).await?;
 
-        // A create must not overwrite a resource, or collide with one. `unused_name` notes that none has existed, so
-        // the clean-up after a failed create may delete what has this name. An opaque provider chooses the name by itself.
+        // A create must not overwrite a resource, or collide with one. `unused_name` records the proof that no resource
+        // had the name, so the clean-up after a failed create may delete what has it. If the identifier is not known
+        // yet, `PhysicalId::unknown()` says that any identifier is new. The check is skipped for an opaque provider,
+        // which chooses the name by itself.
         if !provider.is_opaque()
             && let Some(wanted) = wanted
         {
@@ -338,6 +344,8 @@ impl Engine<'_> {
         let changed_state = if request.part.is_empty() { Some(state) } else { None };
         match self.call_provider(provider, request.clone(), changed_state).await {
             Err(error) if self.goes_to_cloud_control(provider, &request, None, &error) => {
+                // IAM has denied the direct call, so the address is now routed to Cloud Control. The create starts
+                // over, because the checks above depend on the provider.
                 Box::pin(self.send_create(request, new_ids, state)).await
             }
             end => end,
@@ -352,13 +360,14 @@ impl Engine<'_> {
             return Ok(provider);
         }
 
-        // Only a request of Cloud Control can be followed after its run has ended.
+        // With `Wait::Usable`, the run may end before AWS has finished the resource. Only a request of Cloud Control
+        // can be followed after that.
         if request.wait == Wait::Usable && stack_plan::is_usable_early(&request.type_name) {
             return Ok(ProviderKind::CloudControl);
         }
 
-        // A direct create of some children of an API is safe only if no child has the same place, such as a path. That is certain
-        // in a new parent.
+        // Most types are safe to create directly. Some children of an API (`needs_vacancy`) are safe only if no other
+        // child has the same place, such as a path. That is certain in a new parent, and otherwise takes a read.
         if !direct_calls::children::needs_vacancy(&request.type_name) {
             return Ok(provider);
         }
@@ -367,7 +376,8 @@ impl Engine<'_> {
             return Ok(provider);
         }
 
-        // Cloud Control refuses a duplicate by itself, and needs no permission to read for that.
+        // If the place is taken or the read fails, Cloud Control makes the create. It refuses a duplicate by itself,
+        // and needs no permission to read for that.
         match self.find_existing(&request.type_name, &properties).await {
             Ok(None) => Ok(provider),
             Err(error) if ends_invocation(&error) => Err(error),
@@ -386,7 +396,8 @@ impl Engine<'_> {
                 Err(error)
                     if error.code() == Code::ProvisioningFailed && !self.has_open_call(&entry.address) =>
                 {
-                    // If no name collides, the delete can wait for the clean-up.
+                    // With `wanted`, the name certainly collides, so the create fails. Without it, the create is tried,
+                    // and the delete is left to the clean-up.
                     if wanted.is_some() {
                         return Err(error.hint(
                             "a failed create in an earlier deploy left this resource in AWS. cdkd tried \
@@ -434,8 +445,9 @@ impl Engine<'_> {
         ids
     }
 
-    /// Whether it is proven that a physical resource does not exist. Fails if a create would overwrite it, or
-    /// collide with it.
+    /// Checks that a create would not overwrite a resource or collide with one, and fails if it would. `true` means
+    /// that a read has proven the name to be free. `false` means that there is no proof either way, and the create may
+    /// still be sent.
     pub(super) async fn check_vacancy(
         &self,
         address: &ResourceAddress,
@@ -445,14 +457,15 @@ impl Engine<'_> {
     ) -> Result<bool> {
         let Described { identity, type_name, identifier, properties } = wanted;
         let schema = schema::lookup(type_name).unwrap_or_default();
+        // cdkd has an existence check for the types whose create does not refuse an existing resource.
         let create_would_overwrite = direct_calls::has_existence_check(type_name);
 
         if !Safeguard::CheckBeforeCreate.is_on() {
             return Ok(false);
         }
 
-        // Two stacks could both find the name free, and no tag would tell later which of them owns the resource. So the
-        // name is reserved first.
+        // Two stacks could both find the name free. The name is reserved first if the second create would overwrite the
+        // first, or if no tag would tell later which stack owns the resource.
         let needs_reservation = create_would_overwrite || !can_be_marked(&schema, properties);
         if needs_reservation && !self.host.claim(identity, create_would_overwrite).await? {
             return Err(self.name_is_taken(address, identity, "another stack is creating it"));

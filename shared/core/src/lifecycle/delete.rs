@@ -37,7 +37,7 @@ use crate::template::DeletionPolicy;
 impl RecordedResource {
     /// Returns the resource that a step of a clean-up is about.
     pub(crate) fn from_delete_step(step: &Step) -> Option<Self> {
-        // The id of a step is its address. Only for a pending delete, the id has a number added.
+        // The step is about the current resource of its address, or about one of its pending deletes.
         Some(Self {
             is_pending: step.is_pending_delete(),
             ..Self::live(&step.address, step.before.as_ref()?)
@@ -45,6 +45,7 @@ impl RecordedResource {
     }
 
     /// If the resource is the remains of a failed create, returns whether it is proven that this stack has created it.
+    /// Returns `None` for any other resource, and always for the current one of a logical id.
     pub(crate) fn taint(&self) -> Option<Taint> {
         if self.is_pending { Taint::from_state(&self.state) } else { None }
     }
@@ -84,7 +85,8 @@ impl Engine<'_> {
                 Ok(self.change_record(recorded.changes_to_remove()).await?.did(Work::Note))
             }
             stack_plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
-            // The resource state stays, because the resources in the nested stack are found through it (requirement E8).
+            // A nested stack stays on record while it has resources, because they are found through it (requirement
+            // E8).
             _ if planned.state.type_name() == NESTED && self.has_resources_inside(address) => {
                 Ok(StepEnd::Unchanged)
             }
@@ -98,8 +100,9 @@ impl Engine<'_> {
             || self.pending_deletes().iter().any(|recorded| recorded.address.is_inside(nested_stack))
     }
 
-    /// Deletes a tainted resource. If AWS refuses, this warns and returns `None`, and the resource stays in the record
-    /// for a later clean-up.
+    /// Calls `delete_if_owned` for a tainted resource, and tolerates a failure, unless that ends the invocation. `None`
+    /// means that the delete has failed: this has warned of it, and the resource stays in the record for a later
+    /// clean-up.
     pub(super) async fn discard(&self, tainted: &RecordedResource) -> Result<Option<End>> {
         let error = match self.delete_if_owned(tainted).await {
             Ok(end) => return Ok(Some(end)),
@@ -134,8 +137,9 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
-    /// Deletes a tainted resource. Without proof that this stack has created it, it stays in AWS, and is recorded as
-    /// retained, so that the result names it even if this invocation dies.
+    /// Deletes a tainted resource, and, unlike `discard`, fails if AWS refuses. Without proof that this stack has
+    /// created the resource, it stays in AWS, and is recorded as retained, so that the result names it even if this
+    /// invocation dies.
     pub(super) async fn delete_if_owned(&self, tainted: &RecordedResource) -> Result<End> {
         let mut tainted = tainted.clone();
         let physical = self.physical_resources(&tainted.address, &tainted.state).pop();
@@ -251,8 +255,8 @@ impl Engine<'_> {
         let mut request = Request::new(Operation::Delete, logical_id, &physical.type_name, then);
         request.identifier = Some(physical.identifier.clone());
         if Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read() {
-            // `otherwise` is applied to the record if the call fails. The delete may have taken effect all the same, so the state
-            // is then marked to be read again.
+            // `otherwise` is applied to the record if the call fails. The delete may have taken effect all the same, so
+            // the state is then marked to be read again.
             request.otherwise = recorded.changes_to_store(after_failed_delete(state, physical));
         }
 
@@ -265,7 +269,8 @@ impl Engine<'_> {
 
         if !stack_plan::is_deleting(policy, state.type_name()) {
             if state.is_incomplete() {
-                // The physical id of the resource state may not name this part.
+                // Only an incomplete resource (one that may be partly written) gets a warning with the part's
+                // identifier, because its physical id may not name this part.
                 self.warn_that_it_stays(recorded, physical, "its removal policy retains it");
             }
             return Ok(self.change_record(request.then).await?.did(Work::Retain));
@@ -316,6 +321,9 @@ impl Engine<'_> {
         let needs_more_than_record = is_unproven_taint || name_may_be_taken_over;
 
         let schema = schema::lookup(&physical.type_name).unwrap_or_default();
+        // `token` is the value of the tag `cdkd:token` that the create has set. A resource that has the tag and no
+        // generated id is read even if nothing else is in doubt, because the tag shows whether somebody else has taken
+        // the name.
         let has_marks = can_be_marked(&schema, state.properties()) && state.token().is_some();
         let has_marked_name = has_marks && !is_id_generated;
         let is_worth_reading = needs_more_than_record || has_marked_name;
@@ -401,7 +409,8 @@ impl Engine<'_> {
             ..Request::new(operation, &request.address, state.type_name(), Vec::new())
         };
 
-        // `body` is an object only for a delete with options. Some of these deletes need an update first.
+        // `body` is an object only for a delete with options, such as a final snapshot. Some of these deletes need an
+        // update first.
         if body.is_object()
             && let Some(patch) = deletes::preparation(state.type_name(), state.properties())
         {
@@ -412,11 +421,11 @@ impl Engine<'_> {
             }
         }
 
-        // CloudFormation manages the resource in a stack of its own. The delete with the final snapshot bypasses that
-        // stack.
+        // If cdkd manages the resource through a CloudFormation stack of its own, a final snapshot takes two calls. The
+        // first bypasses that stack, and deletes the resource with the snapshot.
         if takes_snapshot && provider.has_own_stack() {
             return_if_unfinished!(self.call(request_by_physical_id(Operation::Delete, body), None).await?);
-            // CloudFormation deletes the stack, and accepts that its resource is gone.
+            // The second call deletes the stack. CloudFormation accepts that its resource is gone.
             return self.call(request, Some(state)).await;
         }
 

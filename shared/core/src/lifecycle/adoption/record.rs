@@ -91,6 +91,7 @@ impl Engine<'_> {
         let physical_id = step.existing_id()?;
         let mut state = target.state_after(&ResourceState::new(target.type_name(), physical_id));
 
+        // An earlier invocation of this step may have written the resource already.
         let is_already_recorded = self.resource(target.address).is_some_and(|recorded| {
             recorded.has_same_id(&state) && recorded.properties() == state.properties()
         });
@@ -99,13 +100,14 @@ impl Engine<'_> {
         }
 
         state.set_origin(Some(Origin::Import { run: run.to_owned() }));
-        // Only a resource of Cloud Control or of direct calls is read here. One with parts is checked below.
+        // `can_import` is true for Cloud Control and for direct calls, and only their resources are read here. One with
+        // parts is checked below. The others, such as custom resources, are recorded without a read.
         if step.provisioner.can_import() {
             match self.read_existing_resource(target, &state).await? {
                 Some(model) => {
                     state.set_attributes(attributes(&target.schema, &model));
                     if adoption.is_none() {
-                        self.note_differences(target, &mut state, &model)?;
+                        self.record_differences_from_template(target, &mut state, &model)?;
                     }
                 }
                 // The resource is gone, but others refer to it. It is recorded as doubtful, so the next deploy looks
@@ -126,7 +128,12 @@ impl Engine<'_> {
 
     /// Records the properties in which an imported resource (`model`) differs from the template, and warns that the
     /// next deploy sets them. Fails if that deploy would replace the resource.
-    fn note_differences(&self, target: &Target<'_>, state: &mut ResourceState, model: &Value) -> Result<()> {
+    fn record_differences_from_template(
+        &self,
+        target: &Target<'_>,
+        state: &mut ResourceState,
+        model: &Value,
+    ) -> Result<()> {
         let address = target.address;
         let template_properties = deployed(state);
         // A difference in the billing mode concerns two properties: the mode and the capacity.
@@ -221,7 +228,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Removes the parts from `state` that somebody has deleted in AWS, so that the next deploy creates them.
+    /// Removes the parts that do not exist in AWS from `state`, and then marks it as incomplete, so that the next
+    /// deploy creates them.
     async fn leave_out_missing_parts(&self, step: &Step, state: &mut ResourceState) -> Result<()> {
         if !step.provisioner.has_parts() {
             return Ok(());
@@ -236,7 +244,8 @@ impl Engine<'_> {
     }
 
     /// Whether a custom resource stays in its CloudFormation stack. If it does, a release (the return of the stack to
-    /// CloudFormation) need not create it a second time.
+    /// CloudFormation) need not create it a second time. This warns if only a secret in its properties keeps it from
+    /// staying.
     fn can_custom_resource_remain(
         &self,
         address: &ResourceAddress,
@@ -248,6 +257,8 @@ impl Engine<'_> {
             return false;
         }
 
+        // `lifted` has the properties with their secrets parsed. `handler_properties` is `None` if a template of that
+        // stack could not pass one of these secrets to the handler.
         let properties = state.lifted();
         let stack_address = adoption.address(address);
         let record = self.record();
@@ -281,7 +292,8 @@ impl Engine<'_> {
             || adoption.stack.handles.contains(address)
             || self.can_custom_resource_remain(address, resource, state, adoption);
 
-        // `adopt` has set one of these flags if the resource or one of its parts is missing in AWS.
+        // `Engine::adopt` has set one of these flags if the resource or one of its parts is missing in AWS. Such a
+        // resource does not count as staying in the stack.
         if state.is_doubtful() || state.is_incomplete() {
             self.log.warn(address, warning_of_missing(address, state.type_name(), state.id()));
         } else if is_unadopted {
@@ -312,7 +324,8 @@ impl Engine<'_> {
             None => Map::new(),
         };
         if !schema::is_custom(state.type_name()) {
-            // A masked attribute is not needed if a property of the same name has its value.
+            // `MASK` stands for an attribute that CloudFormation could not return. It is not needed if a property of
+            // the same name has its value.
             attributes.retain(|name, value| *value != MASK || state.properties().get(name).is_none());
         }
         for (name, _) in attributes.iter().filter(|(_, value)| **value == MASK) {

@@ -56,7 +56,8 @@ impl Engine<'_> {
         Ok(Some(state))
     }
 
-    /// Takes a custom resource out of its stack before an update that CloudFormation cannot make.
+    /// Takes a custom resource out of its stack before an update that CloudFormation cannot make. Does nothing for any
+    /// other resource or update.
     pub(crate) async fn take_out_for_update(
         &self,
         target: &Target<'_>,
@@ -120,11 +121,14 @@ impl Engine<'_> {
         );
     }
 
-    /// Takes a custom resource out of its stack, so that cdkd calls its handler.
+    /// Takes an unadopted custom resource out of its stack, so that cdkd calls its handler. Does nothing for any other
+    /// resource. This changes only CloudFormation: the caller still has to record that the resource has left.
     pub(crate) async fn take_out_of_stack(&self, state: &ResourceState) -> Result<End> {
         let Some(stack_address) = stack_address_of_custom_resource(state) else {
             return Ok(End::Done);
         };
+        // `retain` returns `false` if the next invocation has to finish the work. `true` does not prove a success, so
+        // the stack is asked afterwards.
         if !self.host.provider(choose(Subject::Existing(state))).retain(state).await {
             return Ok(End::Unfinished);
         }
@@ -165,12 +169,14 @@ fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
         return false;
     }
     if operation != Operation::Delete {
-        // Only CloudFormation can give a secret to a type for which cdkd calls the service.
+        // An update also needs CloudFormation if the properties have a secret, because only CloudFormation can give one
+        // to a type for which cdkd calls the service.
         return is_needed(type_name, state.properties()) || !state.lifted().secrets().is_empty();
     }
 
-    let has_own_delete = deletes::identifiers(type_name, state.id(), state.properties()).is_some();
-    is_needed(type_name, state.properties()) && !has_own_delete && type_name != WAIT_CONDITION
+    // cdkd can delete some of these types with a direct call to the service.
+    let has_direct_delete = deletes::identifiers(type_name, state.id(), state.properties()).is_some();
+    is_needed(type_name, state.properties()) && !has_direct_delete && type_name != WAIT_CONDITION
 }
 
 /// Returns the error for a resource that only CloudFormation can change, and that has left its stack.

@@ -1,9 +1,9 @@
 //! Finds the attributes of a custom resource that the templates read with `Fn::GetAtt`, by evaluating the resource's
 //! users.
 //!
-//! The call for the resource needs this list for two reasons. If the resource has stayed in a CloudFormation stack,
-//! cdkd has to ask for each attribute by name. And if a template applies `Fn::Split` to a secret attribute, cdkd has to
-//! store the pieces separately.
+//! `apply` puts this list into the target of every step, not only in an adoption. The call for the resource needs it
+//! for two reasons. If the resource has stayed in a CloudFormation stack, cdkd has to ask for each attribute by name.
+//! And if a template applies `Fn::Split` to a secret attribute, cdkd has to store the pieces separately.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -82,6 +82,7 @@ impl Deploy<'_> {
         }
 
         let (stack_path, _) = address.parts();
+        // The values are dropped. The evaluation only lets the collector see which attributes the outputs read.
         let _outputs = self.tree.outputs(&stack_path, sources());
         used_in_names
     }

@@ -41,7 +41,8 @@ impl Interrupt {
         self.sender.borrow().is_none()
     }
 
-    /// Waits for the end of a pause or for the interrupt, whichever comes first.
+    /// Waits for the end of a pause or for the interrupt, whichever comes first. `has_come` then tells whether the
+    /// interrupt was given.
     pub(crate) async fn cut_short(&self, pause: impl Future<Output = ()>) {
         future::select(self.receiver.clone(), pin!(pause)).await;
     }
@@ -53,8 +54,8 @@ impl Engine<'_> {
         self.interrupt.sender.take();
     }
 
-    /// Creates the resources that are `ready`. A failed create is postponed to the stack's turn, and the other creates
-    /// continue.
+    /// Creates the resources that are `ready`. The function `provision` calls this before the stack's turn. A failed
+    /// create is postponed to that turn, and the other creates continue.
     pub async fn create_early(
         &self,
         tree: &StackTree<'_>,
@@ -80,7 +81,7 @@ impl Engine<'_> {
     }
 
     /// Warns that an early create has failed, and will be tried again.
-    pub(crate) fn note_early_failure(&self, address: &ResourceAddress, error: &Error) {
+    pub(crate) fn warn_of_early_failure(&self, address: &ResourceAddress, error: &Error) {
         let warning = format!(
             "to save time, cdkd tried to create `{address}` before the stacks that it depends on were \
              deployed. That failed, so cdkd tries again after those stacks. No action is needed. The error \
@@ -105,14 +106,15 @@ impl Deploy<'_> {
             }
             Err(error) if ends_invocation(&error) => Err(error),
             Err(error) => {
-                self.engine.note_early_failure(&step.id, &error);
+                self.engine.warn_of_early_failure(&step.id, &error);
                 Ok(StepEnd::Postponed)
             }
         }
     }
 
-    /// Whether the properties of a resource can no longer be changed by a producer. A producer could still write any
-    /// SSM parameter, and any secret that this stack has not created.
+    /// Whether the properties of a resource are known, and can no longer be changed by a producer. A producer could
+    /// still write any SSM parameter, and any secret that this stack has not created. So a secret has to be named by
+    /// the ARN of one of the step's own dependencies.
     async fn has_final_values(&self, step: &Step) -> bool {
         let Ok(properties) = self.evaluate(|sources| self.tree.properties(&step.address, sources)).await
         else {

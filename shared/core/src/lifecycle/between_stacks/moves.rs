@@ -17,7 +17,8 @@ use crate::state::{Record, ResourceLocation, ResourceState};
 
 impl Engine<'_> {
     /// Removes a resource from the record after it has moved to another stack. This stack then deletes the resource's
-    /// former dependencies, so this fails until the destination has been deployed with the new ones.
+    /// former dependencies, so this fails until the destination has been deployed with the new ones. If the destination
+    /// does not have the resource at all, this warns, and the resource stays in AWS without a stack.
     pub(crate) async fn forget_moved_resource(
         &self,
         moved: &RecordedResource,
@@ -37,6 +38,7 @@ impl Engine<'_> {
             return Ok(self.change_record(moved.changes_to_remove()).await?.did(Work::Retain));
         };
 
+        // An arrival is `published` once the deploy of the destination has published its outputs.
         let is_move_unfinished = |arrived: &ResourceState| {
             arrived.has_same_id(state) && arrived.arrival().is_some_and(|arrival| !arrival.published)
         };

@@ -68,13 +68,15 @@ impl<'d> Offers<'d> {
     /// Offers the outputs that were waiting only for this step.
     pub async fn after_step(&self, step: &Step, end: StepEnd) -> Result<()> {
         let has_ended = matches!(end, StepEnd::Did(_) | StepEnd::Unchanged);
-        // The step of a slow resource, such as a CloudFront distribution, can end while its create may still fail.
+        // The step of a slow resource, such as a CloudFront distribution, can end while its create may still fail. The
+        // outputs that refer to it, or to a nested stack that contains it, keep waiting and are not offered.
         let may_fail = self.deploy.stabilize_later.iter().any(|id| *id == step.id || id.is_inside(&step.id));
         if !has_ended || may_fail {
             return Ok(());
         }
 
         for output in self.waiting.borrow_mut().values_mut() {
+            // The output no longer waits for this step, but for the unfinished creates on which the step has built.
             if output.needs.remove(&step.id) {
                 output.needs.extend(self.unfinished_early_creates(step));
             }
@@ -109,7 +111,8 @@ impl<'d> Offers<'d> {
 
         let mut outputs = IndexMap::new();
         for (name, WantedOutput { export_name, .. }) in ready_outputs {
-            // An output may contain an import that is not known yet. A real error is reported at the end of the apply.
+            // An output is left out if it has a secret or an unknown value, such as an import that is not known yet. An
+            // error is ignored here, because the end of the apply reports a real one.
             if let Ok(value) =
                 self.deploy.evaluate(|sources| tree.output_value(&StackPath::ROOT, &name, sources)).await
                 && value.unknown().is_none()
