@@ -1,7 +1,8 @@
 //! Computes the steps that roll back a failed deploy, by comparing the state record from before the run with the current one.
 //!
-//! The steps are not stored, so a rollback that is interrupted is simply computed again. A deploy is rolled back only before it
-//! has published its outputs. Until then it has deleted nothing, except to make room for a replacement.
+//! `lifecycle/rollback/restore.rs` asks for the steps and carries them out. They are not stored, so a rollback that is
+//! interrupted is simply computed again. A deploy is rolled back only before it has published its outputs. Until then
+//! it has deleted nothing, except to make room for a replacement.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +43,8 @@ impl RollbackStep {
     }
 }
 
-/// Returns the steps of the rollback for these resources. [`needs`] says which ones a step waits for.
+/// Returns a step for each of `resources` that the run has changed. `before` is the record from before the run, and
+/// `now` is the current one. [`needs`] says which steps each step waits for.
 pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddress]) -> Vec<RollbackStep> {
     let outdated = outdated_responses(before, now);
 
@@ -52,10 +54,12 @@ pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddres
         match (before.resource(&address), now.resource(&address)) {
             (None, Some(state)) => steps.push(RollbackStep::Delete { address, state }),
             (Some(before), Some(now)) => steps.extend(step_for_existing(address, before, now, &outdated)),
-            // A doubtful resource may have been gone before the run, so it is not created again.
+            // The run has deleted the resource to make room for a replacement.
             (Some(before), None) if !before.is_doubtful() => {
                 steps.push(RollbackStep::Recreate { address, before });
             }
+            // Either the resource is in neither record, or it was doubtful. A doubtful resource may have been gone
+            // before the run, so it is not created again.
             _ => {}
         }
     }
@@ -69,7 +73,8 @@ fn step_for_existing(
     now: ResourceState,
     outdated: &BTreeSet<String>,
 ) -> Option<RollbackStep> {
-    // An import under another type has changed only the record.
+    // The run has imported the same physical resource under another type, such as a table as a global table. That has
+    // changed only the record. This case comes first, because the new type would look like a replacement.
     if now.is_imported() && is_other_type_of(&before, now.type_name(), now.id()) {
         return Some(RollbackStep::Note { address, before });
     }
@@ -85,13 +90,15 @@ fn step_for_existing(
     Some(RollbackStep::Note { address, before })
 }
 
-/// A resource that uses a secret from an outdated response may have the same recorded properties, but another value in AWS.
+/// Whether a resource uses a secret from one of the `outdated` responses. The record has only a mask for such a secret,
+/// so the recorded properties may be the same although the value in AWS differs.
 fn uses_outdated_response(state: &ResourceState, outdated: &BTreeSet<String>) -> bool {
     !outdated.is_empty() && !state.used_responses().is_disjoint(outdated)
 }
 
-/// Returns the responses that custom resources had given before the run, and that a newer response has replaced or will replace.
-/// Each is identified by the client token of its call. Resources that use a secret from such a response have to be updated too.
+/// Returns the responses that the handlers of custom resources had given before the run, and that are no longer the
+/// last ones. Either the run has got a newer response, or it has changed the custom resource, so that the rollback will
+/// get one. A response is identified by the client token of its call.
 fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
     let mut outdated = BTreeSet::new();
 
@@ -105,19 +112,21 @@ fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
     outdated
 }
 
-/// Whether the run may have changed a resource in AWS.
+/// Whether the run may have changed a resource in AWS, so that restoring its entry in the record is not enough.
 pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
     // Two secrets have the same mask, so the properties alone do not show that one has changed.
     if before.properties() != now.properties() || before.generated_secrets() != now.generated_secrets() {
         return true;
     }
 
-    // If several entries share a physical resource, the one that has written it last has the highest rank.
+    // Several entries of a record may share a physical resource, and the one that has written it last has the highest
+    // rank. So a new rank shows a write. A failed update may have changed a part of the resource.
     if before.rank() != now.rank() || has_failed_in_this_run(before, now) {
         return true;
     }
 
-    // A resource that is made of parts may have got only some of them. Both sides get the same empty address.
+    // cdkd deploys some resources in parts, such as a policy with one part for each role, and the run may have written
+    // only some of them. The address does not matter for this comparison, so both sides get an empty one.
     let identities_of_parts = |state| identities(ResourceAddress::detached(), state);
     if is_expanded(now.type_name()) && identities_of_parts(before) != identities_of_parts(now) {
         return true;
@@ -131,7 +140,8 @@ pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
     now.changed_by_hand().any(|name| before.changed_by_hand().all(|name_before| name_before != name))
 }
 
-/// Whether the last update of a resource in this run has failed.
+/// Whether the last update of a resource in this run has failed. A failed call stays on record until an update
+/// succeeds, so one that `before` has too is from an earlier run.
 fn has_failed_in_this_run(before: &ResourceState, now: &ResourceState) -> bool {
     let call = now.failed_call();
     call.is_some() && call != before.failed_call()
@@ -197,8 +207,8 @@ fn awaited_steps(
     for dependency in dependencies {
         let Some(its_dependencies) = all_dependencies.get(dependency) else { continue };
 
-        // A half-deployed record mixes the dependencies of two templates, and so may have a cycle. Steps in a cycle do not wait
-        // for each other.
+        // A half-deployed record mixes the dependencies of two templates, and so may have a cycle. Steps in a cycle do
+        // not wait for each other. `dependencies` includes `address` itself, which this test drops too.
         let is_in_cycle = its_dependencies.contains(address);
         if !is_in_cycle {
             awaited.push(dependency.clone());

@@ -1,7 +1,8 @@
 //! Finds the resources that a plan deletes, and which of them are *exposed*: other stacks may use their ids or ARNs through
 //! exports.
 //!
-//! Before an exposed resource is deleted, cdkd has to scan the other stacks for users. All other deletes skip that scan.
+//! For example, the stack `Data` exports the ARN of a table. Before a deploy of `Data` deletes that table, cdkd has to
+//! scan the other stacks for users. The delete of a queue that no export has ever referred to skips that scan.
 //! Resources are identified by their [`fingerprint`], which stays the same when a resource moves to another stack.
 //!
 //! [`DeletedResources`] is the set with which that scan recognizes values that name a deleted resource. Its constructors are
@@ -37,7 +38,8 @@ impl Exposure {
             // These are the resources that any export has ever referred to, also one that is gone by now.
             exposure.fingerprints.extend(record.exposed());
 
-            // A resource that was reached through other stacks is not one of this stack.
+            // An export may pass on an imported value. Its resource then belongs to another stack, and `via_stacks`
+            // lists the stacks through which the value has come. The list is empty for this stack's own resources.
             let sources = record.origins().values().flatten().flat_map(|provenance| &provenance.resources);
             for (fingerprint, via_stacks) in sources {
                 if via_stacks.is_empty() {
@@ -60,7 +62,8 @@ impl Exposure {
         !self.fingerprints.is_empty() && self.fingerprints.contains(&fingerprint(state))
     }
 
-    /// Sets [`Step::is_exposed`].
+    /// Sets [`Step::is_exposed`] on each step that deletes an exposed resource or may do so, and clears it on the
+    /// others.
     pub fn mark<'s>(&self, steps: impl IntoIterator<Item = &'s mut Step>) {
         for step in steps {
             let may_delete = certainly_deletes(step) || possibly_deletes(step);
@@ -114,17 +117,19 @@ fn staying_fingerprints(
 }
 
 impl DeletedResources {
-    /// Collects the resources that the steps of a plan for this record are certain to delete.
+    /// Collects the resources that the steps are certain to delete. Possible replacements and retained resources are
+    /// left out. `record` is the one for which the steps were planned.
     pub fn from_deletes<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         Self::from_steps(steps.into_iter().filter(|step| certainly_deletes(step)), record)
     }
 
-    /// Collects the exposed resources that the steps are certain to delete.
+    /// Does the same as `from_deletes`, but only for exposed resources. `Exposure::mark` must have run on the steps.
     pub fn exposed<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         Self::from_deletes(steps.into_iter().filter(|step| step.is_exposed), record)
     }
 
-    /// Collects the existing resource of each step, as if the step deleted it.
+    /// Collects the existing resource of each step, whatever its operation and policy are. Unlike with `from_deletes`,
+    /// the caller decides which steps count as deletes, and so can include possible replacements.
     pub fn from_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         // These addresses lose the resource that they have now.
         let mut losing_addresses = BTreeSet::new();
@@ -133,7 +138,8 @@ impl DeletedResources {
         for step in steps {
             let Some(state) = &step.before else { continue };
 
-            // If the step deletes the old resource of an earlier replacement, its address belongs to a newer resource, which stays.
+            // The address loses its resource if the step is about the resource that it has now. Otherwise the step
+            // deletes the old resource of an earlier replacement, and the newer resource at the address stays.
             if let Some(current) = record.view(&step.address)
                 && !state.is_replaced_by(current)
             {
@@ -159,7 +165,9 @@ impl DeletedResources {
         Self::new(record, record.addresses().cloned().collect(), &all_resources)
     }
 
-    /// Returns the exports on record that would be lost if the step of a resource replaced it.
+    /// Returns the exports on record that would be lost if a step turned out to be a replacement. There are none unless
+    /// the step has `may_replace` and would delete the old resource. `references` says which resources the expression
+    /// of each export names in the template.
     pub fn exports_at_risk(step: &Step, record: &Record, references: &References) -> Vec<ExportName> {
         let Some(state) = step.before.as_ref() else {
             return Vec::new();

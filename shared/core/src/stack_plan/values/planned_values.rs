@@ -1,12 +1,15 @@
 //! Answers `Ref` and `Fn::GetAtt` while a plan is made, for resources whose steps have not run yet.
 //!
-//! A value of a new resource is unknown, and a value of an unchanged resource comes from the state record. In between are values
-//! that *may* change, such as the attributes of an updated resource. By default the recorded value is returned, and the use is
-//! noted, so that the planner can add a `Check` step. [`PlannedResources::with_unknown_up_to`] evaluates the worst case instead.
+//! A value of a new resource is unknown, and a value of an unchanged resource comes from the state record. In between
+//! are values that *may* change, such as the attributes of an updated resource. For example, a function uses the
+//! endpoint address of a database that the plan updates. The evaluation returns the recorded address, and sets
+//! `likelihood_of_used_values`. The planner (`stack_plan/build.rs`) sees that, and gives the function a `Check` step
+//! although its properties look unchanged.
 //!
-//! [`ChangeLikelihood`] is ordered from the most to the least likely change: `OnUpdate`, `OnReplacement`, `Unexpected`. So
-//! `with_unknown_up_to(Unexpected, …)` makes every value unknown that may change at all. The function `pending` returns the unknown
-//! value that stands for a `Ref` or an attribute.
+//! [`PlannedResources::with_unknown_up_to`] evaluates the worst case instead, in which such values are unknown.
+//! [`ChangeLikelihood`] is ordered from the most to the least likely change: `OnUpdate`, `OnReplacement`, `Unexpected`.
+//! So `with_unknown_up_to(Unexpected, …)` makes every value unknown that may change at all, and `min` picks the more
+//! likely of two changes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -46,7 +49,8 @@ pub(crate) struct PlannedResources<'a> {
     planned_changes: RefCell<HashMap<ResourceAddress, PlannedChange>>,
     updates: RefCell<HashMap<ResourceAddress, Update>>,
     creations: RefCell<HashMap<ResourceAddress, Creation>>,
-    /// The highest likelihood of a change among the values that were used since the caller reset this cell.
+    /// The most likely change among the values that evaluations have used, or `None` if none of them can change. The
+    /// planner resets it to `None` before it evaluates a resource, and reads it afterwards.
     pub(crate) likelihood_of_used_values: Cell<Option<ChangeLikelihood>>,
     /// Values that are at least this likely to change are returned as unknown. With `None`, all are assumed to stay.
     unknown_threshold: Cell<Option<ChangeLikelihood>>,
@@ -75,7 +79,8 @@ impl<'a> PlannedResources<'a> {
         planned_resources
     }
 
-    /// Notes what a step does. `likelihood` says how likely the step's least stable input is to change.
+    /// Makes later evaluations take a step into account. `likelihood` says how likely the step's least stable input is
+    /// to change, and is `None` if all its inputs are certain.
     pub(crate) fn add_step(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
         if let Some(creation) = Creation::from_step(step, likelihood) {
             self.creations.borrow_mut().insert(step.address.clone(), creation);
@@ -124,20 +129,22 @@ impl<'a> PlannedResources<'a> {
         let creations = self.creations.borrow();
         let creation = creations.get(address)?;
         let value = creation.attribute(name)?;
-        let is_unknown = self.note_use_and_check_unknown(creation.likelihood);
+        let is_unknown = self.track_use_and_check_unknown(creation.likelihood);
         if is_unknown { None } else { Some(value) }
     }
 
-    /// Returns the `Ref` of a resource that is recreated under its former name. The use is noted as a possible change, so that
-    /// each user of the name gets a step that checks it.
+    /// Returns the `Ref` of a resource that somebody has deleted by hand, and that the plan recreates under its former
+    /// name. Returns `None` for any other resource, or if the name has to be treated as unknown. The name counts as a
+    /// value that may change, so that each resource which uses it gets a step that checks it.
     fn former_reference(&self, address: &ResourceAddress) -> Option<Node> {
         let former_names = self.former_names.get(address.as_str())?;
         let name = self.creations.borrow().get(address)?.former_reference(former_names)?;
-        let is_unknown = self.note_use_and_check_unknown(Some(ChangeLikelihood::Unexpected));
+        let is_unknown = self.track_use_and_check_unknown(Some(ChangeLikelihood::Unexpected));
         if is_unknown { None } else { Some(name) }
     }
 
-    /// Returns how likely an update in place is to change the `Ref` of a resource. For most types it cannot.
+    /// Returns how likely an update in place is to change the `Ref` of a resource. `None` means that the plan has no
+    /// such update, or that the `Ref` stays, as it does for most types.
     fn likelihood_of_new_reference(
         &self,
         address: &ResourceAddress,
@@ -150,7 +157,8 @@ impl<'a> PlannedResources<'a> {
         if is_reference_a_version {
             return Some(update.renewal_likelihood());
         }
-        // An update may give a policy another name.
+        // An expanded type is one that cdkd deploys in parts, such as a policy on several roles. An update may give
+        // such a policy another name.
         schema::is_expanded(type_name).then_some(ChangeLikelihood::Unexpected)
     }
 
@@ -169,7 +177,7 @@ impl<'a> PlannedResources<'a> {
             let may_be_added =
                 planned_change != PlannedChange::Stays && may_come_with_update(address, state, name);
             if may_be_added || can_be_read(state, name) {
-                self.note_use(ChangeLikelihood::OnUpdate);
+                self.track_use(ChangeLikelihood::OnUpdate);
                 return Ok(pending(address, Some(name)));
             }
         }
@@ -180,23 +188,24 @@ impl<'a> PlannedResources<'a> {
             Some(Outlook::MayChange(likelihood)) => (recorded_value, Some(likelihood)),
             Some(Outlook::Stays) | None => (recorded_value, None),
         };
-        if self.note_use_and_check_unknown(planned_change.likelihood_of_new_value(likelihood_in_place)) {
+        if self.track_use_and_check_unknown(planned_change.likelihood_of_new_value(likelihood_in_place)) {
             return Ok(pending(address, Some(name)));
         }
         expected_value
     }
 
-    /// Notes that the evaluation uses a value, and returns whether the value has to be treated as unknown. `likelihood` is `None`
-    /// for a value that cannot change.
-    fn note_use_and_check_unknown(&self, likelihood: Option<ChangeLikelihood>) -> bool {
+    /// Adds the use of a value to `likelihood_of_used_values`, and returns whether the value has to be treated as
+    /// unknown. That happens only inside of `with_unknown_up_to`. `likelihood` is `None` for a value that cannot
+    /// change.
+    fn track_use_and_check_unknown(&self, likelihood: Option<ChangeLikelihood>) -> bool {
         let Some(likelihood) = likelihood else { return false };
-        self.note_use(likelihood);
+        self.track_use(likelihood);
 
         // The most likely change sorts first.
         self.unknown_threshold.get().is_some_and(|threshold| likelihood <= threshold)
     }
 
-    fn note_use(&self, likelihood: ChangeLikelihood) {
+    fn track_use(&self, likelihood: ChangeLikelihood) {
         let likelihood_so_far = self.likelihood_of_used_values.get().unwrap_or(likelihood);
         self.likelihood_of_used_values.set(Some(likelihood_so_far.min(likelihood)));
     }
@@ -225,7 +234,7 @@ impl Resources for PlannedResources<'_> {
         }
 
         let likelihood_in_place = self.likelihood_of_new_reference(address, state.type_name());
-        if self.note_use_and_check_unknown(planned_change.likelihood_of_new_value(likelihood_in_place)) {
+        if self.track_use_and_check_unknown(planned_change.likelihood_of_new_value(likelihood_in_place)) {
             return pending(address, None);
         }
         reference(state)
@@ -250,7 +259,7 @@ struct PlannedImports<'a> {
 
 impl PlannedImports<'_> {
     fn value_or_unknown(&self, value: Node, likelihood: Option<ChangeLikelihood>) -> Node {
-        if !self.resources.note_use_and_check_unknown(likelihood) {
+        if !self.resources.track_use_and_check_unknown(likelihood) {
             return value;
         }
         let mut text = Text::default();
@@ -269,7 +278,8 @@ impl Imports for PlannedImports<'_> {
     }
 }
 
-/// Whether a resource has to be read after an update, because its handler may return the old version.
+/// Whether a resource has to be read after an update. Some types have attributes that name a version, which each update
+/// changes, and their handlers may return the version from before the update.
 pub(crate) fn has_to_be_read(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
     !facts.attributes.update_returns_version && !facts.attributes.versions.is_empty()

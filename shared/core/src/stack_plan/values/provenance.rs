@@ -1,7 +1,11 @@
 //! Traces the value of an export to the resources that it comes from, through nested stacks and imports (requirement E48).
 //!
-//! The result is called its *provenance*, and is stored with the export. It lets cdkd refuse the delete of a resource whose ARN
-//! another stack uses. The trace evaluates the output's expression, and watches which values it asks for.
+//! The result is called its *provenance*, and is stored with the export when a deploy publishes it
+//! (`run/steps/publish.rs`). It lets cdkd refuse the delete of a resource whose ARN another stack uses. The trace
+//! evaluates the output's expression, and watches which values it asks for.
+//!
+//! For example, the stack `Data` exports the ARN of a table, and `Api` imports that ARN and exports it again. The
+//! provenance of both exports then has the [`fingerprint`] of the table.
 
 use std::cell::RefCell;
 
@@ -27,7 +31,8 @@ use crate::value::Node;
 pub fn fingerprint(state: &ResourceState) -> String {
     let type_and_id = [state.type_name().as_str(), state.id().as_str()];
 
-    // Many handlers give all their resources the same physical id.
+    // The handler of a custom resource chooses the physical id, and many give all their resources the same one. The
+    // service token at least tells the resources of different handlers apart.
     if schema::is_custom(state.type_name()) {
         return digest(&json!([type_and_id, state.properties()["ServiceToken"]]));
     }
@@ -70,7 +75,7 @@ pub(crate) struct Tracer<'d> {
 }
 
 impl Tracer<'_> {
-    /// Returns where the exports of the stack at a path come from.
+    /// Returns the provenance of each export of the stack at `path`, by the name of the export.
     pub fn origins(self, path: &StackPath, outputs: &OutputEntries) -> Provenances {
         let mut origins = Provenances::new();
 
@@ -108,6 +113,7 @@ impl Tracer<'_> {
     /// added too.
     fn add_to_provenance(self, used: &UsedValue, provenance: &mut Provenance) {
         match &used.source {
+            // Only tests switch a safeguard off.
             ValueOrigin::Import(_) if !Safeguard::TraceImports.is_on() => {}
 
             // An import passes on the resources that its producer has recorded for the export.
@@ -147,7 +153,9 @@ impl Tracer<'_> {
     }
 }
 
-/// Whether an attribute of a resource contains a value that the resource was given. Its own name does not count.
+/// Whether `attribute`, a value that a resource returns, contains `input`, a value that its properties use. An input
+/// that is part of the physical id counts as the resource's own name, and is ignored. That does not hold for a custom
+/// resource, whose handler may return any text as the id.
 fn repeats_input(state: &ResourceState, attribute: &Value, input: &Value) -> bool {
     for input_text in texts(input) {
         let is_own_name = !schema::is_custom(state.type_name()) && state.id().contains(input_text);
@@ -167,7 +175,8 @@ fn texts(value: &Value) -> impl Iterator<Item = &str> {
     items.iter().filter_map(Value::as_str)
 }
 
-/// Gives an expression the recorded values, and notes which of them it asks for. The `hidden` one is given as unknown.
+/// Gives an expression the recorded values, and collects those that it asks for in `used`. The values of the `hidden`
+/// source are given as unknown, and are not collected.
 struct Watcher<'w> {
     tracer: Tracer<'w>,
     hidden: Option<&'w ValueOrigin>,
@@ -175,8 +184,8 @@ struct Watcher<'w> {
 }
 
 impl Watcher<'_> {
-    /// Notes the use of a source, and returns the value that the expression gets for it.
-    fn note_and_pass(&self, source: ValueOrigin, value: Node) -> Node {
+    /// Adds a value to `used` and returns it, or returns an unknown value if its source is hidden.
+    fn collect_or_hide(&self, source: ValueOrigin, value: Node) -> Node {
         if self.hidden == Some(&source) {
             return pending(ResourceAddress::detached(), None);
         }
@@ -191,7 +200,7 @@ impl Watcher<'_> {
 
 impl Resources for Watcher<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
-        self.note_and_pass(
+        self.collect_or_hide(
             ValueOrigin::Resource(address.to_owned()),
             Recorded(self.tracer.record).reference(address),
         )
@@ -199,13 +208,13 @@ impl Resources for Watcher<'_> {
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         let value = Recorded(self.tracer.record).attribute(address, name)?;
-        Ok(self.note_and_pass(ValueOrigin::Resource(address.to_owned()), value))
+        Ok(self.collect_or_hide(ValueOrigin::Resource(address.to_owned()), value))
     }
 }
 
 impl Imports for Watcher<'_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
-        Ok(self.note_and_pass(ValueOrigin::Import(export.to_owned()), self.tracer.imports.import(export)?))
+        Ok(self.collect_or_hide(ValueOrigin::Import(export.to_owned()), self.tracer.imports.import(export)?))
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {

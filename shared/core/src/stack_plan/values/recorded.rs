@@ -96,7 +96,8 @@ fn model_for_reference(state: &ResourceState) -> Value {
         return Value::Null;
     }
 
-    // For some types, `Ref` depends on whether the template sets a property. A value that only AWS has returned must not count.
+    // For some types, `Ref` returns another property if the template leaves out the property `name`. The model also has
+    // the attributes, where AWS may have returned a value for `name`, so that value is removed.
     let mut model = state.model();
     if let Some((name, _)) = facts(type_name).attributes.reference_without
         && state.properties().get(name).is_none()
@@ -107,9 +108,12 @@ fn model_for_reference(state: &ResourceState) -> Value {
     model
 }
 
-/// Returns the value of `Fn::GetAtt`. A value that comes from AWS is plain text (requirement S15). If a secret is
-/// masked in it, the secret is read from the resource when it is needed (requirement S16). A value that comes from
-/// the template keeps its references to secrets.
+/// Returns the value of `Fn::GetAtt`. It comes from the attributes that AWS has returned, or else from the property of
+/// the same name that cdkd has sent.
+///
+/// A returned value is plain text, even if it looks like a dynamic reference (requirement S15). If a secret is masked
+/// in it, the secret is read from the resource when it is needed (requirement S16). A sent value keeps its references
+/// to secrets.
 pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: &str) -> Result<Node> {
     if let Some(secret) = single_resource_stack::secret_attribute(state, name) {
         return Ok(secret_to_node(secret));
@@ -122,7 +126,8 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     // A custom resource has only the attributes that its handler returned.
     let sent = if is_custom { None } else { schema::attribute(type_name, state.properties(), name) };
 
-    // If AWS has only repeated a property, the property is used instead, because it still has its references to secrets.
+    // A returned value wins only if it differs from the sent one. If AWS has only repeated a property, the property is
+    // used below, because its dynamic references then count as secrets.
     if let Some(returned) = returned
         && sent != Some(returned)
     {
@@ -189,8 +194,9 @@ fn missing_attribute_hint(address: &ResourceAddress, state: &ResourceState, name
     Some(format!("did you mean `{similar_name}`?"))
 }
 
-/// Whether an adoption has recorded only the attributes that were in use. Cloud Control cannot tell the attributes of a custom
-/// resource, or of a resource that CloudFormation manages.
+/// Whether an adoption has recorded only the attributes that were in use. Cloud Control cannot tell the attributes of a
+/// custom resource, or of a resource that CloudFormation manages. `state.stack()` is the CloudFormation stack that
+/// manages the resource, if any does.
 fn has_only_used_attributes(state: &ResourceState) -> bool {
     let is_in_cloudformation = state.stack().is_some();
     if schema::is_custom(state.type_name()) {
@@ -200,9 +206,12 @@ fn has_only_used_attributes(state: &ResourceState) -> bool {
     }
 }
 
-/// Whether an attribute that is not recorded can be read from AWS. The command line tool does not record all attributes. And cdkd
-/// reads an attribute that is also a property only when a template asks for it.
+/// Whether an attribute that is missing from the record can be read through Cloud Control. A valid attribute may be
+/// missing for three reasons. cdkd records the `more_attributes` of a schema, most of which are also properties, only
+/// when a template asks for them. The command line tool does not record all attributes. And `ADDED_LATER` gets its
+/// value after the resource is recorded.
 pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
+    // CloudFormation manages the resource, or its create has not ended.
     if state.stack().is_some() || state.is_unfinished() {
         return false;
     }

@@ -13,7 +13,7 @@ use crate::resource_types::facts;
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::Record;
 
-/// Returns the names and values that the resource of a step has published so far.
+/// Returns the names and values that a writer has published before its step. There are none for any other type.
 pub fn published(step: &Step) -> impl Iterator<Item = (&String, &Value)> {
     let state = step.before.as_ref();
     let exports = state.and_then(|state| exports_in(&step.type_name, state.properties()));
@@ -46,7 +46,8 @@ impl KeptExport<'_> {
     }
 }
 
-/// Returns the published names that the template still has.
+/// Returns the published names that the template still has. Only the writers that have a step in the plan are looked
+/// at.
 fn kept_exports(plan: &Plan) -> Vec<KeptExport<'_>> {
     let mut kept = Vec::new();
     for writer in &plan.applies {
@@ -60,7 +61,8 @@ fn kept_exports(plan: &Plan) -> Vec<KeptExport<'_>> {
     kept
 }
 
-/// Refuses to let a step delete a resource whose name stays published.
+/// Refuses to let a step delete a resource whose id or attribute is in a value that stays published. It does not look
+/// at the operation, so call it only for a step that deletes or replaces its resource.
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError`.

@@ -1,6 +1,10 @@
 //! Decides whether the plans of a run need the user's approval, and words the reasons, such as "it widens permissions in Api".
 //!
 //! Everything follows from the views of the plans, so the Lambda functions and `cdkdctl` come to the same decision.
+//!
+//! `reason` checks only what one approval level covers. `concerns` adds all else that a person should confirm, such as
+//! a loss of data, and `cdkdctl` uses it to ask. `judge` refuses a run with `reason`, or with `first_question` if the
+//! run is to stop so that `cdkdctl` can ask (`stops_to_ask`).
 
 use indexmap::IndexSet;
 
@@ -12,7 +16,7 @@ use crate::text::listed;
 /// The reason for a question about a plan with a misspelt property, or with a name that is taken.
 pub const PREDICTED_REFUSAL: &str = "AWS will probably refuse it";
 
-/// Returns the reason if the plans have changes of the kind that needs an approval.
+/// Returns why the plans need an approval at the level `approval`, or `None` if they need none.
 pub fn reason(plans: &[StackView], approval: Approval) -> Option<String> {
     match approval {
         Approval::Never => None,
@@ -34,7 +38,8 @@ pub fn change_of_owner(plans: &[StackView]) -> Option<String> {
     reason_naming("it changes which app owns", stacks_where(plans, |plan| plan.change_of_owner().is_some()))
 }
 
-/// Returns the reasons for which a person at a terminal is asked. `approval` is what a flag or `cdk.json` says.
+/// Returns the reasons for which a person at a terminal is asked. `approval` is what a flag or `cdk.json` says. `None`
+/// means that neither sets a level, and counts as `Broadening`.
 pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> {
     if approval == Some(Approval::Never) {
         return Vec::new();
@@ -115,7 +120,8 @@ fn may_abandon_data(resource: &ResourceView) -> bool {
     loses_own_data(resource) && resource.leaves_data_in_aws()
 }
 
-/// With `gives_up_store`, the lost data is in a resource of another stack, which is a concern of its own.
+/// Whether the resource itself has the data that is lost. `loses_data` is also set on a resource that only switches
+/// from another stack's resource with data to an empty one (`gives_up_store`). `concerns` lists that separately.
 fn loses_own_data(resource: &ResourceView) -> bool {
     resource.loses_data && !resource.gives_up_store
 }

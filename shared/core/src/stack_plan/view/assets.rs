@@ -32,9 +32,11 @@ fn without_hash(value: Option<&Value>) -> Option<String> {
     Some(text_of(value).replace(hash, ""))
 }
 
-/// Counts the assets that resources begin to use. An earlier deploy has published the other ones.
+/// Counts the assets that the deploy has to publish: those that the changed resources begin to use, and that no
+/// deployed resource uses yet. `count_reused_assets` must have run on the view for the latter to count.
 pub(crate) fn new_assets(plan: &StackView) -> usize {
-    // The assets move to another bucket or repository, so all of them have to be published.
+    // A resource with `repoints` changes only because the assets move to another bucket or repository. All of them then
+    // have to be published there.
     if plan.resources.iter().any(|resource| resource.repoints) {
         return plan.assets;
     }

@@ -1,7 +1,9 @@
 //! Converts the plan of a stack to its *view*, the JSON form that people, pipelines and the review function get.
 //!
-//! The plan has steps with whole sets of properties. The view has only the differences, with construct paths and masked secrets.
-//! The caller supplies everything that the plan does not know in a [`ViewContext`].
+//! The plan has steps with whole sets of properties. The view has only the differences, with construct paths and masked
+//! secrets. The caller, `run/plan/view/stacks.rs`, supplies everything that the plan does not know in a
+//! [`ViewContext`]. It then finishes the views of all stacks together: it fills in imports, masks the secrets of one
+//! stack in the others, and lists the identifiers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -66,12 +68,14 @@ pub struct ViewContext {
     pub paths: BTreeMap<ResourceAddress, String>,
     /// The construct paths of the recorded resources of the run's stacks, by physical id and ARN.
     pub known: Rc<KnownResources>,
-    /// By id, the properties of the resources that use values which may change during the deploy, with these values as unknown.
+    /// By the id of a step, its properties with the values that an update or a replacement of another resource may
+    /// change as unknown. They are used to find the permissions that the step may widen.
     pub at_worst: BTreeMap<ResourceAddress, Value>,
     /// By the id of a step, the inputs that may change and so cause a check or a possible replacement. They are named by logical
     /// ids.
     pub uncertain_inputs: BTreeMap<ResourceAddress, UncertainInputs>,
-    /// The physical ids of the resources on record that deny something.
+    /// The physical ids of the recorded resources whose policies deny something, and the names of the groups that have
+    /// such a policy. An identity that loses one of them gains permissions.
     pub denying: BTreeSet<String>,
     /// The moves into and out of the stack.
     pub moves: Vec<MoveView>,
@@ -90,7 +94,8 @@ pub struct ViewContext {
     pub dependents: Vec<String>,
     /// Whether the installation changes this stack only by a saved plan.
     pub needs_saved_plan: bool,
-    /// Whether the run is a rollback.
+    /// Whether the run has the action `Rollback`, which returns to an earlier deploy. This is not the automatic
+    /// rollback of a failed deploy.
     pub goes_back: bool,
     /// The manual changes in AWS that the updates would overwrite.
     pub hotfixes: StackHotfixes,
@@ -133,7 +138,8 @@ pub fn view(plan: &Plan, context: &ViewContext) -> StackView {
     let changed_exports = context.exports.iter().filter(|export| export.changes());
     let exports: Vec<ExportView> = changed_exports.map(|export| export_view(export, context)).collect();
 
-    // A resource that is only checked may well stay as it is. If it may widen permissions, somebody has to approve that.
+    // A resource that is only checked may well stay as it is, so a `Check` step alone is no change. It counts as one if
+    // it may widen permissions, because somebody has to approve that.
     let permissions = permission_changes::widened(plan, &context.denying, &context.at_worst);
     let changes = plan.steps().any(|step| step.operation != Operation::Check)
         || !permissions.is_empty()
@@ -187,7 +193,8 @@ fn is_implied_by_move(step: &Step, plan: &Plan, context: &ViewContext) -> bool {
     step.operation == Operation::Note && plan.moved_resources.contains(&step.id) && keeps_policies
 }
 
-/// Whether a step only drops the pending delete of a resource that another step takes into use again.
+/// Whether a step only drops the pending delete of a resource that another step reuses. `restores` is the physical id
+/// of the resource that a step reuses instead of creating one.
 fn is_cancelled_delete(step: &Step, plan: &Plan) -> bool {
     if step.operation != Operation::Note || step.identifier.is_none() {
         return false;
@@ -229,8 +236,10 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
     };
 
     let is_replaced = step.operation == Operation::Replace;
+    // With `refuses_replacement`, the deploy fails instead of replacing the resource.
     let may_replace = step.may_replace && !step.refuses_replacement;
-    // By default a replacement deletes the old resource, so the policy is shown.
+    // `step.policy` says what happens to the old resource of a replacement, or to a deleted resource. The view has it
+    // only in the first case.
     let replacement_policy = if is_replaced || may_replace { step.policy } else { None };
     let policy_changes = if step.phase == Phase::Apply { context.policies.get(&step.address) } else { None };
     let nested_stack_path = step.address.stack();

@@ -15,10 +15,13 @@ use crate::state::field::present;
 /// The members by which the items of a list are told apart, such as tags, variables and containers.
 const ITEM_KEY_MEMBERS: [&str; 6] = ["Key", "Name", "Id", "PolicyName", "IndexName", "AttributeName"];
 
-/// A difference between two sets of properties.
+/// A difference between two sets of properties. `before` is `None` for an added value, and `after` for a removed one. A
+/// JSON null is `Some`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Difference {
+    /// The place of the value. `Tags[team].Value` leads through a list item with the key `team`, and `Rules.0` is an
+    /// item at a position. `Tags.(order)` stands for the order of the keys in a list.
     pub path: String,
     #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub before: Option<Value>,
@@ -40,7 +43,7 @@ pub fn differences(before: &Value, after: &Value) -> Vec<Difference> {
     differences_as(ValueType::TEXT, before, after)
 }
 
-/// Does the same as [`differences`] for values of a certain type.
+/// Does the same as [`differences`], but `value_type` decides which values count as equal.
 pub(crate) fn differences_as(value_type: ValueType<'_>, before: &Value, after: &Value) -> Vec<Difference> {
     let mut changes = Vec::new();
     compare(value_type, Some(before), Some(after), "", &mut changes);

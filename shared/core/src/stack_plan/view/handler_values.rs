@@ -1,7 +1,9 @@
 //! Collects the values that the handlers of custom resources have returned, so that a plan does not print them.
 //!
-//! Such a value may be a secret, and cdkd cannot tell. So people see a reference such as `${Data/Lookup.Token}` instead. Values
-//! that look like credentials are also replaced in the JSON of the plan.
+//! Such a value may be a secret, and cdkd cannot tell. So people see a reference such as `${Data/Lookup.Token}`
+//! instead. The renderer makes that replacement, with the values that `Identifiers::add_values` takes from here, so the
+//! JSON of the plan still has them. Values that look like credentials are replaced in the JSON too, by
+//! `hide_credentials`.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +25,7 @@ pub(crate) struct HandlerValues {
     pub(super) references: BTreeMap<String, String>,
     /// The reference for each value that is also hidden in the JSON: values that look generated, and credentials that an earlier
     /// version of cdkd has recorded in plain text.
-    exposed: BTreeMap<String, String>,
+    credentials: BTreeMap<String, String>,
 }
 
 impl HandlerValues {
@@ -41,7 +43,7 @@ impl HandlerValues {
                 self.add_value(record, state, &format!("{path}.{name}"), text);
             });
             for (name, plain) in state.exposed_credentials() {
-                self.exposed.insert(plain, format!("${{{path}.{name}}}"));
+                self.credentials.insert(plain, format!("${{{path}.{name}}}"));
             }
         }
     }
@@ -61,13 +63,13 @@ impl HandlerValues {
             }
 
             let prefix = if part == value { "" } else { "a part of " };
-            self.exposed.insert(part.to_owned(), format!("${{{prefix}{reference}}}"));
+            self.credentials.insert(part.to_owned(), format!("${{{prefix}{reference}}}"));
         }
     }
 
     /// Takes the credentials out of a view, so that its JSON does not have them either.
     pub fn hide_credentials(&self, view: &mut StackView) {
-        let mut longest_first = Vec::from_iter(&self.exposed);
+        let mut longest_first = Vec::from_iter(&self.credentials);
         longest_first.sort_by_key(|(plain, _)| std::cmp::Reverse(plain.len()));
 
         for (plain, reference) in longest_first {
@@ -77,6 +79,7 @@ impl HandlerValues {
 }
 
 /// If a value looks like a generated credential, returns it and those of its parts that `Fn::Split` may have passed on.
+/// Returns nothing for an ARN, or for a reference to the attribute store, which only says where a secret is kept.
 fn generated_parts(value: &str) -> Vec<&str> {
     let refers_to_attribute_store = named_in(value).is_some();
     if refers_to_attribute_store || value.starts_with("arn:") || !looks_generated(value) {

@@ -1,8 +1,12 @@
 //! Replaces the ids and ARNs of the app's own resources with construct paths, so that a plan shows `${Data/Files.Arn}` instead of
 //! a generated ARN.
 //!
-//! This takes two steps. The engine lists the identifiers that occur in a view ([`Identifiers::write_list`]), and leaves the exact
-//! values in its JSON. The renderer reads that list ([`Identifiers::from_view`]) and replaces them.
+//! This takes two steps. The Lambda function that plans the run lists the identifiers that occur in a view
+//! ([`Identifiers::write_list`]), and leaves the exact values in its JSON. The renderer reads that list
+//! ([`Identifiers::from_view`]) and replaces them.
+//!
+//! `KnownResources` in `names.rs` has a similar table. It serves only the widened permissions, and its construct paths
+//! are written into the JSON.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -116,8 +120,9 @@ impl Identifiers {
             constructs.into_iter().map(|(value, construct)| NamedIdentifier { value, construct }).collect();
     }
 
-    /// Returns the identifiers in new values whose resources the plan deletes or replaces. They must not look like valid
-    /// references.
+    /// Returns the identifiers in new values whose resources the plan deletes or replaces. For example, a template may
+    /// have the literal name of a bucket that is replaced. Shown as `${Data/Files}`, that name would look like a
+    /// reference to the new bucket.
     fn dangling_identifiers(&self, view: &StackView) -> Vec<String> {
         let mut removed_paths = Vec::new();
         for resource in &view.resources {

@@ -1,7 +1,8 @@
 //! Adds construct paths to the view of a plan, because CDK users know `Api/Handler` and not the logical id `ApiHandler5E7490E8`.
 //!
-//! It names resources, the holders of policies, and the resources that unknown values wait for. [`name_imports`] does the same
-//! for values that come from earlier stacks of the run.
+//! It names resources, the holders of policies, and the resources that unknown values wait for. `view` in `build.rs`
+//! does that for one stack. Once all views of a run exist, [`name_imports`] fills in the values that come from earlier
+//! stacks.
 //!
 //! The *holders* of a policy are the identities (`who`) and the resources (`on`) to which it is attached. An unknown value is part
 //! of a string, written as its reason in parentheses: ``(known after `Queue.Arn`)``. `Reason::mark` writes that text, and
@@ -57,7 +58,8 @@ impl KnownResources {
         self.0.get(name)?.as_deref()
     }
 
-    /// Returns the holders of a policy with the known construct paths in the place of their names, or none if no path is known.
+    /// Returns the holders of a policy with the known construct paths in the place of their names. Returns an empty
+    /// list if no holder has a known path.
     fn paths_of_holders(&self, holders: &[Value]) -> Vec<Value> {
         let mut paths = Vec::new();
         let mut has_known_path = false;
@@ -101,7 +103,8 @@ pub(super) fn may_borrow_identifier(state: &ResourceState) -> bool {
     facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name())
 }
 
-/// Returns the construct path of a resource. A security group of a plain template gets its logical id, because `sg-…` tells nothing.
+/// Returns the construct path of a resource. A template that CDK has not made has no paths. A resource whose physical
+/// id tells nothing, such as `sg-…`, then gets its logical id, and any other resource gets `None`.
 pub(super) fn name_for_people<'n>(
     id: &'n str,
     state: &ResourceState,
@@ -184,8 +187,11 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
     unknowns(properties).filter_map(|reason| reason.pending_value()).collect()
 }
 
-/// Fills in the imported values that an earlier stack of the run has yet to publish, with the planned value of that output.
-/// `views` are in the order of the run.
+/// Fills in the imported values that an earlier stack of the run has yet to publish, with the planned value of that
+/// output. `views` are in the order of the run.
+///
+/// For example, `Api` imports the ARN of a bucket that `Data` creates in the same run. The view of `Api` says only that
+/// the value is known after the deploy of `Data`. It gets the text from the view of `Data`, which names the bucket.
 pub(crate) fn name_imports(views: &mut [StackView]) {
     // The planned values of the outputs of the stacks so far. An import that is not known yet has a reason such as "known after the
     // deploy of {stack} as {name}". `later_value` builds the same text for each output, and that text is the key.

@@ -35,7 +35,8 @@ pub(crate) fn dependents_in_words(plan: &StackView) -> Vec<String> {
     plan.dependents.iter().map(sentence).collect()
 }
 
-/// Names a reader as `Stack (region)`.
+/// Names a reader as `Stack (region)`. cdkd does not know the names of the readers that CloudFormation deploys, so one
+/// phrase stands for all of them.
 pub(crate) fn name_of(reader: &Reader) -> String {
     if reader.is_in_cloudformation {
         return "a CloudFormation stack".to_owned();
@@ -87,6 +88,8 @@ fn warning_about_reader(plan: &StackView, stack: &str, reads: &[&Reader], effect
     }
 }
 
+/// Whether the plan removes the output that is read. This is not the opposite of `has_new_value`: both are false for an
+/// output that the plan does not change, or that belongs to a third stack.
 fn is_output_removed(plan: &StackView, read: &Reader) -> bool {
     output_of(plan, read).is_some_and(|output| output.after.is_none())
 }

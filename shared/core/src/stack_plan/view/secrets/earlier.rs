@@ -86,9 +86,11 @@ impl Plaintexts {
 /// The values that become secrets in one resource, or in the settings or outputs of one stack.
 #[derive(Default)]
 pub(super) struct EarlierSecrets {
-    /// The values to mask in the earlier state of that resource or stack only. They may have any length.
+    /// The values to mask in the earlier state of that resource or stack only. They may have any length, and match only
+    /// a whole string, number or boolean.
     local: BTreeSet<String>,
-    /// The values that are distinctive enough to be masked in all plans.
+    /// The values that are distinctive enough to be masked in all plans of the run, on both sides of a change. The
+    /// longer ones are also masked inside of other texts.
     pub everywhere: Plaintexts,
 }
 
@@ -144,7 +146,8 @@ impl EarlierSecrets {
         });
     }
 
-    /// Adds a whole value.
+    /// Adds a whole value to `local`, and to `everywhere` if it is distinctive enough. A part of a text is added only
+    /// to `everywhere`, because `local` does not match parts.
     fn add(&mut self, text: String) {
         self.everywhere.add(&text);
         self.local.insert(text);
@@ -193,6 +196,8 @@ impl Comparison<'_> {
         self.compare_and_remove_pairs(&mut unpaired_old, &mut unpaired_new, strictly_equal);
         self.compare_and_remove_pairs(&mut unpaired_old, &mut unpaired_new, have_same_name);
 
+        // If a new item has a secret, the loop below compares each unpaired old item with it. Otherwise a list that has
+        // shrunk has lost one of them, which may have become a secret in another property.
         let has_shrunk = unpaired_old.len() > unpaired_new.len();
         let new_with_secrets: Vec<&Value> =
             unpaired_new.into_iter().filter(|item| contains_secret(item)).collect();
@@ -266,7 +271,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// Compares a field that is gone with the new fields that have secrets, because it may have been renamed.
+    /// Compares a field that is gone with the new fields that have secrets, because it may have been renamed to one of
+    /// them. Its values are masked in this resource in any case.
     fn compare_renamed(&mut self, old: &Value, candidates: &[&Value]) {
         let texts = possible_secrets(old);
         if texts.is_empty() {

@@ -4,8 +4,11 @@
 //! would show it as the old value, for example in the comment on a pull request. `earlier` finds such values, and this file masks
 //! them: first in the view of their own stack (`mask_view`), and then in all views of the run ([`mask_secrets`]).
 //!
-//! An `EarlierSecrets` has the values to mask in one resource or stack. The distinctive ones among them are [`Plaintexts`],
-//! which are masked in the whole run.
+//! An `EarlierSecrets` has the values to mask in one resource or stack. The distinctive ones among them are
+//! [`Plaintexts`], which are masked in the whole run.
+//!
+//! Users can also read the plan documents of a dry run, which have whole steps instead of views.
+//! `run/plan/view/masked.rs` masks those with `mask_values` and `mask_steps`.
 
 mod earlier;
 mod fetched;
@@ -42,8 +45,8 @@ pub fn mask_secrets(views: &mut [StackView]) {
     }
 }
 
-/// A rollback may replace a secret with the plain text of an earlier template. This adds such texts to those that
-/// [`mask_secrets`] masks.
+/// A run with the action `Rollback` may replace a secret with the plain text of an earlier template. This adds such
+/// texts to `view.plaintexts`. It masks nothing itself, so [`mask_secrets`] has to run afterwards.
 pub(crate) fn mask_restored_secrets(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
         let Some(state) = &step.before else { continue };
@@ -84,8 +87,8 @@ pub(crate) fn mask_values<'v>(steps: &[Step], values: impl Iterator<Item = &'v m
     }
 }
 
-/// Masks the earlier secrets in the steps of all stacks of a run. Returns the plaintexts that the caller has to mask elsewhere
-/// too.
+/// Masks the earlier secrets in the steps of all stacks of a run. The steps cannot be carried out afterwards. Returns
+/// the plaintexts that the caller has to mask in the outputs and imports too.
 pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
     let with_secrets = steps.iter().filter(|step| contains_secret(&step.desired));
     let steps_with_secrets: Vec<Step> = with_secrets.map(|step| Step::clone(step)).collect();
@@ -148,15 +151,15 @@ pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
     mask_everywhere(view, &plaintexts);
 }
 
-/// Masks the earlier values of the properties and outputs whose imports have turned out to be secrets. `before_naming` is the same view
-/// before `name_imports` has filled in the imports.
-pub(super) fn mask_imported(view: &mut StackView, before_naming: &StackView) {
-    for (resource, resource_before_naming) in view.resources.iter_mut().zip(&before_naming.resources) {
+/// Masks the earlier values of the properties and outputs whose imports have turned out to be secrets.
+/// `without_imports` is the same view before `name_imports` has filled in the imports.
+pub(super) fn mask_imported(view: &mut StackView, without_imports: &StackView) {
+    for (resource, resource_without_imports) in view.resources.iter_mut().zip(&without_imports.resources) {
         let mut secrets = EarlierSecrets::default();
-        for (difference, difference_before_naming) in
-            resource.properties.iter().zip(&resource_before_naming.properties)
+        for (difference, difference_without_imports) in
+            resource.properties.iter().zip(&resource_without_imports.properties)
         {
-            let has_filled_in_import = difference != difference_before_naming;
+            let has_filled_in_import = difference != difference_without_imports;
             if has_filled_in_import
                 && let Difference { before: Some(before), after: Some(after), .. } = difference
             {
@@ -173,6 +176,7 @@ fn earlier_secrets_in_step(step: &Step) -> EarlierSecrets {
     let mut secrets = EarlierSecrets::default();
     if let Some(state) = &step.before {
         secrets.compare(state.properties(), &step.desired);
+        // Only a step of the apply phase keeps the resource, and so can remove single properties or variables.
         if step.phase == Phase::Apply {
             secrets.add_removed(state.properties(), &step.desired);
             secrets.add_fetched(state.properties(), &step.desired);
@@ -214,6 +218,8 @@ fn mask_resource(view: &mut StackView, id: &str, secrets: &EarlierSecrets) {
     }
 
     for permission in &mut view.permissions {
+        // These changes widen permissions by removing a denial, a managed policy or a permissions boundary. So their
+        // `what` is a value from before the plan.
         let shows_earlier_values = matches!(
             permission.change,
             PermissionChange::NoLongerDeny | PermissionChange::Detach | PermissionChange::Unbind
