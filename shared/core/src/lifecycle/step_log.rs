@@ -36,7 +36,8 @@ pub struct StepLog {
 }
 
 impl StepLog {
-    /// Notes what the next steps are to do, by their ids.
+    /// Stores what the steps of the next schedule are to do, by their ids. The id of a step is the address of its
+    /// resource, with a number added for a pending delete. `without_number` turns an id back into the address.
     pub(super) fn plan<S: Into<PlannedStep>>(&self, steps: impl IntoIterator<Item = (ResourceAddress, S)>) {
         self.planned.replace(steps.into_iter().map(|(id, step)| (id, step.into())).collect());
     }
@@ -47,15 +48,16 @@ impl StepLog {
         let is_recovery =
             self.planned.borrow().get(address).is_some_and(|step| step.operation == Work::Recover);
         let open = engine.open.borrow();
-        // The call of a recovery step belongs to another run, so its time is ignored.
+        // An *open* call has begun, but has no outcome in the journal yet. The open call of a recovery step belongs to
+        // another run, so its time is ignored.
         let calls_of_step =
             open.iter().filter(|open| !is_recovery && open.intent.address == address.without_number());
         let started_at = calls_of_step.map(|open| open.intent.at).min().unwrap_or_else(|| engine.host.now());
         self.running.borrow_mut().insert(address.to_owned(), started_at);
     }
 
-    /// Notes that a step has ended. `did` is its work, or `None` if it has failed. The id of a step is its address,
-    /// with a number added for a pending delete.
+    /// Adds a step to `done`, with the work that it `did`, or to `failed` if that is `None`. The entry takes over the
+    /// warnings of the resource.
     pub(super) fn end(&self, engine: &Engine<'_>, id: &ResourceAddress, did: Option<Work>) {
         self.end_wait_for_service(&id.without_number());
         let now = engine.host.now();
@@ -90,7 +92,7 @@ impl StepLog {
         done_or_failed.borrow_mut().push(step);
     }
 
-    /// Notes that a step waits for the handler of this call.
+    /// Stores when the handler of a custom resource times out for this call, so that the progress can show it.
     pub(super) fn note_handler(&self, intent: &Intent) {
         if let Ok(seconds) = custom::timeout(&intent.body["ResourceProperties"]) {
             self.deadlines
@@ -114,7 +116,7 @@ impl StepLog {
         self.schedule.borrow_mut().put_back(address);
     }
 
-    /// Notes that a step had nothing to do.
+    /// Ends a step that had nothing to do or is postponed, without an entry in `done` or `failed`.
     pub(super) fn skip(&self, address: &ResourceAddress) {
         self.end_wait_for_service(&address.without_number());
         self.running.borrow_mut().remove(address);

@@ -40,7 +40,8 @@ pub(crate) enum StepEnd {
 }
 
 impl StepEnd {
-    /// Reduces the result to whether a later invocation has to continue the step.
+    /// Returns `End::Unfinished` only for `Unfinished`. `TooEarly` and `Postponed` count as `End::Done`, although their
+    /// work has not been done, so a caller that can get them has to test for them first.
     pub fn end(self) -> End {
         if self == Self::Unfinished { End::Unfinished } else { End::Done }
     }
@@ -122,10 +123,11 @@ impl Engine<'_> {
             }
         }
 
+        // The steps were interrupted if one is unfinished, or if one was ready but has not been started.
         let is_interrupted = results.has_unfinished || schedule.borrow().has_ready();
         error_of_steps(results.errors, after_failure, is_interrupted)?;
         if is_interrupted {
-            // The next invocation tries the failed steps again, so they have not failed yet.
+            // The next invocation tries the failed steps again, so the log does not report them as failed yet.
             self.log.failed.borrow_mut().truncate(earlier_failure_count);
         }
 
@@ -146,6 +148,7 @@ impl Engine<'_> {
 
         let has_no_work_to_show =
             matches!(end, Ok(StepEnd::Unchanged | StepEnd::Unfinished | StepEnd::Postponed));
+        // A warning reaches the user only in the log entry of its step, so a step without work gets an entry for it.
         if has_no_work_to_show && self.log.has_warning(address) {
             self.log.end(self, address, Some(Work::Note));
         }
@@ -181,7 +184,8 @@ impl Engine<'_> {
         };
         schedule.borrow_mut().finish(address, may_dependents_start);
 
-        // After a failure, the rollback can begin without the `dispensable` steps. If only those still run, the wait for them ends.
+        // The `dispensable` steps are slow creates, for which a rollback need not wait. If a step has failed and only
+        // those still run, `interrupt` ends the wait for them, and their calls stay open.
         if !results.errors.is_empty() && self.log.runs_only(&self.dispensable.borrow()) {
             self.interrupt();
         }

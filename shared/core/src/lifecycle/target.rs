@@ -1,7 +1,16 @@
 //! Defines [`Target`], the desired state of one resource together with the options for its calls.
 //!
-//! A deploy builds a target from the template, and a rollback from the state before the run. `create` and `update` take
-//! it, and derive from it both their requests and the state that they record afterwards.
+//! A deploy builds a target from the template (in `apply`), and the rollback of a failed run builds one from the state
+//! before that run (`from_state`). `create` and `update` take it, and derive from it both their requests and the state
+//! that they record afterwards.
+//!
+//! Two fields tell the kinds of rollback apart:
+//!
+//! | the target is for | `restores` | `goes_back` |
+//! |---|---|---|
+//! | a deploy of a new template | `None` | `false` |
+//! | a deploy that repeats the last successful one, or a rollback that the user starts | `None` | `true` |
+//! | the undoing of a failed run, or any other caller of `from_state` | `Some` | `true` |
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -54,15 +63,19 @@ pub(crate) struct Target<'a> {
     pub new_ids: Vec<PhysicalId>,
     /// See [`Request::wait`].
     pub wait: Wait,
-    /// Whether a provider may replace the resource only after a check, because other stacks may import an export that
-    /// names the resource, or because its data is protected.
+    /// Whether a provider has to refuse an update that would replace the resource, because other stacks may import an
+    /// export that names the resource, or because its data is protected. `apply` then makes its checks, and repeats the
+    /// update with this flag cleared.
     pub replacement_needs_consent: bool,
-    /// The recorded state from which `from_state` has built the target, as for a rollback. A target from a template has none.
+    /// The recorded state from which `from_state` has built the target, or `None` if the target comes from a template.
+    /// Test this field to treat a recorded state differently from a template, for example to keep its rank.
     pub restores: Option<&'a ResourceState>,
-    /// Whether a replaced resource stays in AWS, whatever the template says.
+    /// Whether the old resource of a replacement is retained, whatever `update_replace_policy` says. Only a rollback
+    /// that the user starts sets this.
     pub keeps_old: bool,
-    /// Whether the properties are those of an earlier deploy. That is so with `restores`, and also for the template of an earlier deploy.
-    /// A change that is [irreversible](stack_plan::rollback::irreversible) may then stay.
+    /// Whether the desired properties have been deployed before, no matter if they come from a recorded state or from
+    /// an earlier template. Test this field to tell whether the user asks for something new. If not, a change that is
+    /// [irreversible](stack_plan::rollback::irreversible) may stay.
     pub goes_back: bool,
     /// See [`Request::used_attributes`].
     pub used_attributes: Vec<UsedAttribute>,
@@ -118,7 +131,7 @@ impl<'a> Target<'a> {
         &self.schema.type_name
     }
 
-    /// Returns the policy that is given for the old resource of a replacement.
+    /// Returns the `UpdateReplacePolicy`, or `Retain` if `keeps_old` overrides it.
     pub(crate) const fn policy_for_old(&self) -> Option<DeletionPolicy> {
         if self.keeps_old { Some(DeletionPolicy::Retain) } else { self.update_replace_policy }
     }
@@ -133,7 +146,7 @@ impl<'a> Target<'a> {
         stack_plan::comparable(state, &self.desired_node()).into_owned()
     }
 
-    /// Decides what has to be done with a resource on record.
+    /// Decides whether a resource on record fits the target already, or needs an update or a replacement.
     pub(crate) fn required_change(&self, state: &ResourceState) -> RequiredChange {
         let type_name = self.type_name();
         let desired = &self.desired;
@@ -172,12 +185,16 @@ impl<'a> Target<'a> {
     pub fn state_after(&self, before: &ResourceState) -> ResourceState {
         let mut state = self.state_with_new_policies(before);
         state.clear_deviations();
-        // A handler that has never answered an earlier update may still carry it out, so that note stays.
+        // If the update of a custom resource has timed out, its handler may still apply it after this return to earlier
+        // properties. The state keeps the properties of that update, so that the next deploy sends the right ones
+        // again.
         if self.goes_back {
             state.keep_unanswered_update(before);
         }
 
-        // This stores the properties, with notes on which parts of them are secrets.
+        // `set_marked` stores the desired properties, with notes on which parts of them are secrets. *Found values* are
+        // what AWS had for a property before a template set it. They are dropped for the properties that are no longer
+        // set.
         state.set_marked(&self.body, &self.placeholders);
         forget_found_values(&mut state, &self.desired);
 
@@ -191,8 +208,9 @@ impl<'a> Target<'a> {
         }
 
         if state.provisioned_by().is_none() {
-            // `provisioned_by` says which form the recorded physical id has, so later calls do not change it. An
-            // existing state without it was written by the command line tool before version 7.
+            // `provisioned_by` says which form the recorded physical id has, so later calls do not change it. A state
+            // without a physical id is that of a new resource. One that has an id but no `provisioned_by` was written
+            // by the command line tool before version 7.
             state.set_provisioned_by(if before.id().is_empty() {
                 ProvisionedBy::CloudControl
             } else {

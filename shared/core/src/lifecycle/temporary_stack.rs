@@ -1,8 +1,13 @@
 //! Lets CloudFormation make the updates and deletes that Cloud Control cannot make. cdkd imports the resource into a
 //! [temporary stack](crate::provider::temporary_stack), and changes it there.
 //!
-//! Every patch of `update` passes [`Engine::route_update`]. Depending on the changed properties, the temporary stack is
-//! the only way, the first choice, or the fallback after the patch was refused.
+//! Every patch of `update` passes [`Engine::route_update`]. `Route::choose` picks a route by the changed properties:
+//!
+//! | route | what happens |
+//! |---|---|
+//! | `Patch`, `PatchThenStack` | `patch_first` sends the patch; `falls_back` says whether a stack follows a refusal |
+//! | `StackThenPatch` | `update_in_stack` is tried first, and the patch only if the import is impossible |
+//! | `Stack` | only `update_in_stack` is tried, because the patch would succeed with a wrong result |
 
 use serde_json::Value;
 
@@ -42,6 +47,7 @@ struct TemplateProperties {
 
 /// What has become of an update that was meant for CloudFormation.
 enum Attempt {
+    /// The update was sent, or has needed only a change of the record.
     Sent(End),
     /// The resource could not be imported, for this reason.
     Impossible(String),
@@ -57,6 +63,8 @@ impl Engine<'_> {
 
         let before = target.comparable_properties(state);
         let is_unchanged = schema::changed(target.type_name(), &before, &target.desired).is_empty();
+        // A temporary stack is of no use if no property changes, or if the provider is neither Cloud Control nor a
+        // direct call, which are the two that `can_import`.
         if is_unchanged || !self.provider_for_patch(target, state, patch).can_import() {
             return self.send_patch(update, has_fallback).await;
         }
@@ -114,14 +122,16 @@ impl Engine<'_> {
         let has_fallback = update_route::may_be_imported(update.target.type_name());
         let address = update.target.address;
 
-        // `note_refused_patch` stores a refusal when the outcome of the patch is written. One is there already if this
-        // invocation has recovered a patch that an earlier one has sent.
+        // Whenever the outcome of a patch is written to the journal, `calls` passes it to `note_refused_patch`. That
+        // stores the error only if a temporary stack is to try next. If an error is stored already, this invocation has
+        // recovered the patch of an earlier one, and does not send it again.
         let refusal = if let Some(recovered_refusal) = self.take_refused_patch(address) {
             recovered_refusal
         } else {
             let end = self.send_patch(update, has_fallback).await;
             match (end, self.take_refused_patch(address)) {
                 (Err(error), Some(refusal)) if error.code() == refusal.code() => error,
+                // The patch has succeeded, is still running, or has failed with an error that allows no fallback.
                 (end, _) => return end,
             }
         };
@@ -241,6 +251,7 @@ impl Engine<'_> {
 
         let id = &ordinary_delete.address;
         let options = delete.options.join(", ");
+        // The ordinary delete ignores the options, so it is tried only if nothing can be lost without them.
         if !delete.has_fallback() {
             let message = format!(
                 "{}. The resource was not deleted. It sets {options}, so only CloudFormation can delete \

@@ -58,8 +58,9 @@ impl Target<'_> {
         patch
     }
 
-    /// Drops operations that only repeat an unchanged property with a secret that nobody but the handler of a custom resource
-    /// knows. The resource has it already (requirement S18).
+    /// Drops the operations that only repeat an unchanged property, if its value has a secret that the handler of a
+    /// custom resource has generated. cdkd may be unable to read that secret again, and the resource has it already
+    /// (requirement S18).
     fn drop_unknown_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
         let changed = schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired);
         patch.retain(|operation| {
@@ -89,7 +90,7 @@ fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
         return false;
     }
 
-    // Cloud Control sets lists as a whole. The other providers change only the items that differ from those on record.
+    // Cloud Control sets a list or the tags as a whole, so the patch has to include what others have added in AWS.
     stack_plan::changes_shared_list(target.type_name(), patch)
         || stack_plan::changes_tags(&target.schema, patch)
         || stack_plan::has_refused_echoes(target.type_name())
@@ -107,8 +108,8 @@ fn needs_handler(target: &Target<'_>, state: &ResourceState) -> bool {
         return !changed.is_empty();
     }
 
-    // Another handler or a longer time limit is no change of the resource. Some handlers would answer with another
-    // physical id, and then delete the resource that is still in use.
+    // A change of only `ServiceToken` or `ServiceTimeout` is recorded without a call. Some handlers would answer the
+    // call with another physical id, and then delete the resource that is still in use.
     changed.iter().any(|name| !["ServiceTimeout", "ServiceToken"].contains(&name.as_str()))
 }
 
@@ -141,6 +142,7 @@ impl Engine<'_> {
     /// Sends one patch, or several if AWS makes only some of the changes at once. Each goes on record, so that a rollback or the next
     /// run goes on from there.
     async fn send_patches(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
+        // If the update sets a property for the first time, its present value in AWS is recorded for a rollback.
         let mut state = self.note_found_values(target, state).await?;
 
         while let Some(rule) = target.intermediate_state_rule(&state) {
@@ -242,12 +244,14 @@ impl Engine<'_> {
             return self.change_record(vec![put(target.address, after)]).await;
         }
 
-        // An earlier run may have left the resource stabilizing. This call waits until AWS has finished it, so that note is removed.
+        // An earlier run may have marked the resource as stabilizing: usable, but AWS still works on it. This call ends
+        // only when AWS has finished, so the state after it does not have the mark.
         after.set_stabilizing(None);
         let request = self.patch_request(target, state, &patch, &[put(target.address, after)]);
         let request = Request { has_fallback: has_fallback && provider.patches_live_model(), ..request };
         match self.call_provider(provider, request.clone(), Some(state)).await {
-            // The direct call has failed, and is repeated through Cloud Control. This function starts over to fit the patch to the model.
+            // The role is not allowed to make the direct call, so `provider_for_patch` now chooses Cloud Control. This
+            // function starts over, because a patch for Cloud Control may have to be fitted to the model.
             Err(error) if self.goes_to_cloud_control(provider, &request, Some(state), &error) => {
                 Box::pin(self.send_patch(update, has_fallback)).await
             }
@@ -367,6 +371,8 @@ impl Engine<'_> {
             self.wait_for_permissions().await;
         }
 
+        // These are the `OldResourceProperties` of the event: what the last call has sent, even if it has failed,
+        // without the properties whose secrets can no longer be read.
         let old_properties = match before {
             Some(before) => Some(self.host.readable(custom::written(&before.last_sent())).await?),
             None => None,

@@ -6,8 +6,8 @@
 //! `before` is a state from before the run.
 //!
 //! `restore_where` plans one [`RollbackStep`] per logical id, and `carry_out` runs each. A *pending delete* is an old
-//! resource that the record lists beside the current one. A resource is *shared* if several entries of the record stand
-//! for it.
+//! resource that the record lists beside the current one; `Change::Later` adds one. A resource is *shared* if several
+//! entries of the record stand for it, and *doubtful* if it may be gone.
 //!
 //! | step | the failed run has | the rollback calls |
 //! |---|---|---|
@@ -46,7 +46,8 @@ impl Rollback<'_> {
         self.restore_where(|_| true).await
     }
 
-    /// Restores the resources that no open call may change.
+    /// Restores the resources that no open call may change. The rollback calls this while it waits for the calls that
+    /// the failed run has begun, and `restore_all` afterwards.
     pub(super) async fn restore_idle(&self) -> Result<End> {
         self.restore_where(|address| self.engine.is_idle(address)).await
     }
@@ -62,7 +63,8 @@ impl Rollback<'_> {
 
         // The failures of an earlier pass are forgotten, because this pass tries again.
         self.unrestored.take();
-        // This deletes nothing. It tells companions and API stages which resources are about to go.
+        // `to_delete` only lists the resources that the rollback is going to delete. The code for companions and API
+        // stages reads it, so that it hands no stage to such a resource, for example.
         engine.to_delete.replace(
             self.plan.applies.iter().filter_map(|step| self.created_resource_to_delete(step)).collect(),
         );
@@ -111,12 +113,15 @@ impl Rollback<'_> {
         let Some(current) = self.engine.resource(address) else { return state };
         let is_replaced_by_cdkd =
             current.type_name() != state.type_name() || current.generation() != state.generation();
+        // After a replacement, `current` is another resource than `before`, so none of its values apply.
         if is_replaced_by_cdkd {
             return state;
         }
         keep_cloudformation_stack(&mut state, &current);
 
         // An earlier invocation of the rollback may have restored the resource under another id, which has to stay.
+        // Either `recreate` has made it again, with the same generation but another `cdkd:token`. Or its handler has
+        // returned a new id, for which `restore_state` has put the nonce of this run into `undone_by`.
         let is_created_again = current.token() != state.token() && !schema::is_expanded(state.type_name());
         let has_new_id_from_handler = current.cdkd_metadata().undone_by.as_str() == Some(self.nonce());
         if is_created_again || has_new_id_from_handler { current } else { state }
@@ -161,11 +166,14 @@ impl Rollback<'_> {
                 self.roll_back_replacement(id, before, replacement).await?
             }
             RollbackStep::Note { before, .. } => self.restore_state(id, before).await?.into(),
+            // The clean-up makes the other deletes, and the code below handles a `Recreate`.
             RollbackStep::Delete { .. } | RollbackStep::Recreate { .. } => StepEnd::Unchanged,
         };
         return_if_unfinished!(end.end());
 
-        // The resource existed before the run, but was deleted to make room for its replacement.
+        // If the resource existed before the run and is not on record now, it was deleted to make room for its
+        // replacement. This covers a `Recreate`, and a `Return` whose old resource is gone. A doubtful resource may
+        // have been gone before the run, and is not created again.
         if let Some(before) = record_before.view(id)
             && !before.is_doubtful()
             && engine.resource(id).is_none()
@@ -329,7 +337,8 @@ impl Rollback<'_> {
     ) -> Result<StepEnd> {
         let is_shared = self.is_shared(&replacement);
         let RecordedResource { address: logical_id, mut state, .. } = replacement;
-        // As a *tainted* resource, the replacement is deleted before the old resource is created again.
+        // `Taint::Proven` marks the replacement as a remnant that cdkd has certainly created. A tainted entry does not
+        // count as a user of a shared resource, and `recreate` deletes it before it creates the old resource again.
         if is_shared || is_in_the_way {
             Taint::Proven.note(&mut state);
         }
@@ -354,7 +363,8 @@ impl Rollback<'_> {
     async fn restore(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
         let Some(current) = self.engine.resource(address) else { return Ok(StepEnd::Unchanged) };
         let before = &with_present_generator(before, &current);
-        // The resources in a nested stack have been rolled back by now, so its outputs are what they were.
+        // A nested stack needs no update, only its earlier state. Its resources have been rolled back by now, so its
+        // outputs are what they were.
         if before.type_name() != NESTED {
             let Some(current) =
                 self.engine.recheck_if_doubtful(&RecordedResource::live(address, &current)).await?
@@ -400,6 +410,7 @@ impl Rollback<'_> {
     async fn recreate(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
         for added in self.added_deletes(address) {
+            // `discard_replacement` has tainted the replacement. If its delete has failed already, it is not retried.
             if added.taint().is_some() && added.state.failed_delete().is_none() {
                 return_if_unfinished!(engine.discard(&added).await?.unwrap_or(End::Done));
             }
@@ -464,7 +475,8 @@ impl Rollback<'_> {
     }
 }
 
-/// Whether an old resource that is no pending delete has been deleted before the create of its replacement, or may have been.
+/// Whether the old resource was, or may have been, deleted before the create of its replacement. The caller has checked
+/// that the old resource is not a pending delete.
 fn was_deleted_to_make_room(before: &ResourceState, replacement: &ResourceState) -> bool {
     before.is_doubtful()
         || stack_plan::is_deleted_first(replacement.update_replace_policy(), before, replacement.type_name())

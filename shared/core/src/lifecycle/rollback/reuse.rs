@@ -6,8 +6,15 @@
 //! [rollback](crate::stack_plan::rollback::resources). It is reused only if it still exists, belongs to this stack, and
 //! can be updated to fit the template.
 //!
-//! `planned_reuse`, `reusable_pending_delete` and `retained_version` each look for a [`ReusableResource`], and `reuse`
-//! puts it on record. A *mark* is a tag that cdkd sets on a create.
+//! Three functions look for a [`ReusableResource`], and `reuse` puts it on record:
+//!
+//! | function | is called by | finds |
+//! |---|---|---|
+//! | `planned_reuse` | `apply` | the resource that the plan names for the step |
+//! | `reusable_pending_delete` | `create`, before its call | a pending delete of the same logical id |
+//! | `retained_version` | `create`, after its call has failed | a retained Lambda version |
+//!
+//! A *mark* is a tag that cdkd sets on a create.
 
 use serde_json::Value;
 
@@ -101,8 +108,9 @@ impl Deploy<'_> {
             return Ok(Some(reusable));
         };
 
-        // The earlier resource no longer fits the template, so the step goes on without it. But a rollback must not put
-        // an empty resource in the place of one with data.
+        // The earlier resource no longer fits the template. If it is one of `plan.reused`, or has no data, the step
+        // simply goes on without it. The remaining case is a rollback that would put an empty resource in the place of
+        // one with data, which fails or warns below.
         let is_rollback_of_data = retained.is_none() && holds_data(target.type_name());
         if !is_rollback_of_data {
             return Ok(None);
@@ -131,7 +139,8 @@ impl Deploy<'_> {
         refusal: &Error,
     ) -> Result<Option<ReusableResource>> {
         let Some(number) = equal_version(refusal.message()) else { return Ok(None) };
-        // Otherwise the rollback of this run would delete a version that it has not created.
+        // Only a version with the policy `Retain` is reused. With another policy, the rollback of this run would delete
+        // a version that the run has not created.
         if target.deletion_policy != Some(DeletionPolicy::Retain) {
             return Ok(None);
         }
@@ -173,13 +182,14 @@ impl Engine<'_> {
     }
 
     /// Returns a pending delete that a failed deploy has replaced, if an update can make it fit the template. It still
-    /// has its data, and may have the only name that the template allows. `is_outdated` excludes resources that no
-    /// update can help, such as old Lambda versions.
+    /// has its data, and may have the only name that the template allows. `is_unfit` excludes resources that no update
+    /// can help, such as old Lambda versions.
     pub(crate) async fn reusable_pending_delete(
         &self,
         target: &Target<'_>,
-        is_outdated: &dyn Fn(&ResourceState) -> bool,
+        is_unfit: &dyn Fn(&ResourceState) -> bool,
     ) -> Result<Option<ReusableResource>> {
+        // Only Cloud Control and direct calls can manage a resource that exists already (`can_import`).
         if !target.provider_of_type.can_import() || !Safeguard::Revive.is_on() {
             return Ok(None);
         }
@@ -188,7 +198,7 @@ impl Engine<'_> {
             let state = &earlier.state;
             let is_intact_pending_delete =
                 earlier.is_pending && earlier.taint().is_none() && !state.is_unfinished();
-            if !is_intact_pending_delete || state.type_name() != target.type_name() || is_outdated(state) {
+            if !is_intact_pending_delete || state.type_name() != target.type_name() || is_unfit(state) {
                 continue;
             }
 
@@ -240,6 +250,7 @@ impl Engine<'_> {
             self.host.recognize_secrets(retained).await;
             let Some(live) = self.read(retained, &part.type_name, &part.identifier).await? else { continue };
             let schema = schema::lookup(&part.type_name).unwrap_or_default();
+            // `deployed` lists the properties that the stack has set, but that have another value in AWS now.
             if !compare(&schema, &retained_part.properties, None, &live).deployed.is_empty() {
                 return Ok(false);
             }
@@ -262,7 +273,8 @@ impl Engine<'_> {
     }
 
     /// Reads a retained resource, and returns its state, in which the properties that have changed since are marked.
-    /// Returns `None` if it is gone.
+    /// Returns `None` if it is gone, and fails if it now belongs to somebody else. For a resource that cannot be read,
+    /// `None` means that another stack has it.
     async fn find_retained(
         &self,
         target: &Target<'_>,
@@ -277,8 +289,9 @@ impl Engine<'_> {
         };
 
         if !earlier.can_be_read() {
-            // The resource cannot be read, so all its parts are written again. If another stack has one of them, the
-            // create refuses that.
+            // The resource cannot be read, so all its parts are marked as stale, which makes the update write them
+            // again. If another stack has one of them, the resource is not reused, and the create that follows refuses
+            // to overwrite that part.
             for part in self.physical_resources(target.address, retained) {
                 state.set_stale(&part.identifier);
             }

@@ -3,8 +3,8 @@
 //! logical ids can *share* one attachment.
 //!
 //! As with CloudFormation, AWS has the properties of the logical id that wrote last. The record gives that one the
-//! highest [rank](ResourceState::rank). When it is deleted or rolled back, the one with the next rank writes its
-//! properties again.
+//! highest [rank](ResourceState::rank). For example, `A` and then `B` set the policy of one bucket, so `B` has the
+//! higher rank and AWS has its policy. When `B` is deleted or rolled back, the policy of `A` is written again.
 //!
 //! | entry point | is for |
 //! |---|---|
@@ -157,8 +157,8 @@ impl Engine<'_> {
         if is_shared || state.is_incomplete() { Some(wanted) } else { None }
     }
 
-    /// Gives a state a higher rank than all others that share these attachments, so that its properties win. A rollback
-    /// keeps the earlier rank.
+    /// Gives a state a higher rank than all others that share these attachments, so that its properties win. A target
+    /// that `restores` a recorded state is skipped, because `state_after` has given it the rank of that state.
     fn raise_rank<'t>(
         &self,
         target: &Target<'_>,
@@ -193,7 +193,7 @@ impl Engine<'_> {
             Some(identifier) => Some(identifier.clone()),
             None => self.find_existing(&wanted.type_name, &wanted.properties).await?,
         };
-        // The attachment is updated if it exists, and created otherwise.
+        // The attachment is updated if it exists and the record has an entry for it. Otherwise it is created below.
         if let Some(identifier) = identifier {
             let mut after = after.clone();
             if state.id().is_empty() {
@@ -253,6 +253,7 @@ impl Engine<'_> {
         next_state.set_incomplete(lacks_parts);
         next_state.copy_parts(state);
         self.raise_rank(target, &mut next_state, wanted.iter().map(|part| &part.physical.identity));
+        // The physical id follows the name of the policy when that is set or changed.
         if let Some(name) = target.desired["PolicyName"].as_str()
             && state.properties()["PolicyName"] != name
         {
@@ -315,7 +316,7 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
-    /// Updates a part, or creates it if it does not exist.
+    /// Updates a part, or creates it if it does not exist or the record has no entry for it.
     async fn write_part(
         &self,
         target: &Target<'_>,
@@ -370,8 +371,12 @@ impl Engine<'_> {
         Ok(self.read(&recorded.state, &physical.type_name, &physical.identifier).await?.is_none())
     }
 
-    /// Updates an attachment to the properties that win once `writer` has the state `after`, or is gone if that is
-    /// `None`. `request` has the changes of the record. Returns `None` if the attachment does not exist.
+    /// Updates an attachment to the properties of the state with the highest rank. `writer` takes part with the state
+    /// `after`, or not at all if that is `None` because it gives the attachment up. `request` has the changes of the
+    /// record.
+    ///
+    /// Returns `None`, without making those changes, if there is nothing to update: no state gives the attachment any
+    /// properties, the record has no entry for it yet, or it does not exist in AWS.
     async fn update_attachment(
         &self,
         writer: &RecordedResource,
@@ -508,7 +513,8 @@ impl Engine<'_> {
         (sent.body, sent.placeholders) = with_placeholders(&Node::Map(properties))?;
         sent.desired = sent.placeholders.stored(&sent.body);
 
-        // The record does not tell what the list has in AWS, neither now nor if the update fails.
+        // The merged list differs from the recorded one, so the record does not tell what AWS has, neither now nor if
+        // the update fails. A property in `changed_by_hand` is sent even if the template has not changed it.
         state.add_changed_by_hand([embedded.list]);
         self.change_record(vec![put(sent.address, state.clone())]).await.map(drop)
     }

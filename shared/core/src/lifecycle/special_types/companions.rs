@@ -16,17 +16,19 @@ use crate::stack_plan::{Operation, Step};
 use crate::state::ResourceState;
 
 impl Engine<'_> {
-    /// Notes the resources that a clean-up or a destroy deletes.
+    /// Sets `to_delete` to the resources that these steps delete in AWS, without those that they retain. `delete_all`
+    /// calls this before its first step, because the checks in this file read that list.
     pub(crate) fn expect_deletes(&self, deletes: &[Step]) {
-        self.expect_removals(deletes.iter().filter(|step| step.operation == Operation::Delete));
+        self.expect_to_leave_record(deletes.iter().filter(|step| step.operation == Operation::Delete));
     }
 
-    /// Notes the resources of these steps as about to leave the record.
-    pub(super) fn expect_removals<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
+    /// Sets `to_delete` to the resources of all these steps, also those that are retained. This is for a caller that
+    /// asks what leaves the stack, whereas `expect_deletes` is for one that asks what disappears from AWS.
+    pub(super) fn expect_to_leave_record<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
         self.to_delete.replace(steps.filter_map(RecordedResource::from_delete_step).collect());
     }
 
-    /// Whether this invocation is going to delete a resource.
+    /// Whether a resource is in `to_delete`. One of the two functions above, or a rollback, must have set that list.
     pub(super) fn is_about_to_be_deleted(&self, resource: &RecordedResource) -> bool {
         self.to_delete.borrow().iter().any(|doomed| doomed.is(resource))
     }
@@ -52,10 +54,12 @@ impl Engine<'_> {
             return self.must_deleted_target_stay(companion, &target).await;
         }
 
-        // The companion empties its target, which is right only if this stack is about to delete the target.
+        // The handler does not delete its target as a whole. So the delete may go ahead if the handler keeps the data
+        // (`KeepsData`), or deletes it because the app asks for that (`DeletesData`).
         if on_delete(state) != OnDelete::EmptiesForDelete {
             return Ok(false);
         }
+        // The handler empties its target, which is right only if this stack is about to delete the target.
         let target =
             self.to_delete.borrow().iter().find(|recorded| works_on(state, &recorded.state)).cloned();
         let Some(target) = target else { return Ok(true) };

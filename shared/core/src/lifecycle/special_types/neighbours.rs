@@ -2,8 +2,9 @@
 //! the same type that work on the same target. The `shared_setting` of a type in [`crate::resource_types`] names such a
 //! setting.
 //!
-//! Before the delete, the setting is marked as changed in each neighbour. After all deletes, the neighbours are updated
-//! to write it again.
+//! Before the delete, `delete` calls `note_shared_setting`. It lists the setting in `changed_by_hand` of each
+//! neighbour, which makes the next update send it although the template has not changed. After all deletes, the
+//! clean-up or the rollback calls `write_shared_settings`, which makes those updates.
 
 use crate::address::ResourceAddress;
 use crate::error::Result;
@@ -35,7 +36,8 @@ impl Engine<'_> {
             let is_neighbour = other != address
                 && state.type_name() == type_name
                 && companion.has_same_target(state.properties(), deleted.properties());
-            // Writing the mark would bring a neighbour back into the record that is being deleted at the same time.
+            // Deletes run concurrently, and `put` writes a whole state. It could bring a neighbour back into the record
+            // that has just been deleted, so the neighbours that are about to be deleted are skipped.
             if is_neighbour && !is_about_to_be_deleted(other) {
                 let mut state = state.clone();
                 state.add_changed_by_hand([setting]);
@@ -59,6 +61,8 @@ impl Engine<'_> {
             .collect();
 
         for id in ids {
+            // An earlier invocation may have begun the update. Its success removes the mark, so the state is read
+            // again.
             return_if_unfinished!(self.resume_calls(&id).await?);
             if let Some(state) = self.resource(&id).filter(has_lost_setting) {
                 return_if_unfinished!(self.update(&Target::from_state(&id, &state)?, &state).await?);

@@ -17,8 +17,8 @@ use crate::value::Secret;
 /// How often such a secret is read again. The pauses add up to 7.5 s.
 const RETRIES: u32 = 4;
 
-/// Whether a secret is an attribute of a custom resource. Each call of its handler writes these attributes to Secrets
-/// Manager.
+/// Whether a secret is an attribute of a custom resource: it refers to an attribute store (`is_kept`), or a custom
+/// resource has generated it (`minted`). Each call of the handler writes these attributes to Secrets Manager.
 fn is_custom_resource_attribute(secret: &Secret) -> bool {
     is_kept(secret) || secret.minted.as_ref().is_some_and(|minted| schema::is_custom(&minted.type_name))
 }
@@ -31,7 +31,8 @@ fn is_missing(error: &Error) -> bool {
 }
 
 impl Engine<'_> {
-    /// Reads the secrets that a call sends, and returns their versions.
+    /// Reads the secrets that a call sends, and returns their versions. The read is retried only if a secret may be
+    /// new: the resource uses another one that this run has created, or an attribute of a custom resource.
     pub(crate) async fn read_secrets_of_call(&self, request: &Request) -> Result<BTreeMap<String, String>> {
         let read = || self.host.read_secrets(request);
         let body = request.placeholders.node(&request.body);

@@ -3,7 +3,12 @@
 //! has a digest of the captured state, and cdkd replaces the snapshot when the digest is outdated.
 //!
 //! This file also has [`Engine::clean_up`], the delete phase of a deploy, because deleting a method makes an API
-//! deployment outdated.
+//! deployment outdated. For example, a template drops the method `GET /old`:
+//!
+//! 1. The apply phase creates a deployment while the method still exists, and marks it (`has_leftovers`).
+//! 2. The clean-up deletes the method.
+//! 3. `renew_snapshots` replaces the marked deployment, and points the stage at the new one.
+//! 4. A second round of deletes removes the marked deployment.
 
 use crate::address::ResourceAddress;
 use crate::direct_calls::lambda_version::names_other_version;
@@ -35,8 +40,9 @@ impl Deploy<'_> {
         }
     }
 
-    /// Stores the digests that the states of snapshots lack, before a step changes one of their sources. If the run dies after that
-    /// step, the next plan can then still tell that the snapshots are outdated.
+    /// Stores the digests that the states of snapshots lack, as after an adoption. A digest is computed from the
+    /// recorded sources, so this has to run before a step changes one of them. If the run dies after that step, the
+    /// next plan can then still tell that the snapshots are outdated.
     pub(crate) async fn complete_snapshots(&self) -> Result<()> {
         let changes = self.missing_digests();
         if !changes.is_empty() {
@@ -88,7 +94,8 @@ impl Deploy<'_> {
         pins.pin_for(address, state, &[]).is_some()
     }
 
-    /// Replaces a snapshot whose sources have changed, if the plan allows that. Returns `None` if there is no need.
+    /// Replaces a snapshot whose sources have changed, or whose replacement is forced. Returns `None` if it has done
+    /// nothing: the resource is no snapshot, the plan does not allow its replacement, or it is current or pinned.
     pub(crate) async fn renew_snapshot(
         &self,
         step: &Step,
@@ -174,7 +181,8 @@ impl Engine<'_> {
             return Ok(worked);
         }
 
-        // A snapshot that still shows a deleted source is made anew, and then the old one is deleted.
+        // A deployment that was created before the deletes above still serves the deleted methods. It is replaced,
+        // which makes it a pending delete, and so the deletes are planned and run once more.
         let shows_deleted_source = self.record().resource_states().any(|(_, state)| has_leftovers(state));
         if !shows_deleted_source {
             return Ok(worked);
@@ -185,7 +193,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Plans the deletes from the record as it is now, without what the plan or a rollback keeps.
+    /// Plans the deletes from the record as it is now. It keeps what the plan or a rollback keeps: the resources of
+    /// retired exports, the leftovers that this run does not try to delete, and what a rollback must not delete.
     fn clean_up_steps(
         &self,
         tree: &StackTree<'_>,

@@ -31,8 +31,8 @@ use crate::state::{Record, ResourceState};
 const DEPLOYMENT_ID: &str = "DeploymentId";
 /// The property with which a deployment names its stage.
 const STAGE_NAME: &str = "StageName";
-/// Marks a recorded deployment id that was copied from a predecessor. It is the id that the stage served before this
-/// stack first took it.
+/// The key of a found value that was copied from a predecessor. That value is the id of the deployment that the stage
+/// served before this stack first took it.
 const INHERITED: &str = "inherited";
 
 /// Returns the resource type and the identifier of the stage that a deployment takes, or `None` for any other resource.
@@ -81,6 +81,7 @@ impl Engine<'_> {
         let Some(served_deployment_id) = self.served_deployment(new_deployment).await? else { return Ok(()) };
 
         let mut states = all_recorded(&self.record()).into_iter().map(|recorded| recorded.state);
+        // The stage may serve a deployment of this stack, the predecessor. Its found value is then passed on.
         let predecessor = states.find(|state| {
             served_stage(state) == served_stage(new_deployment)
                 && self.deployment_id(state) == served_deployment_id
@@ -108,7 +109,7 @@ impl Engine<'_> {
         json!(schema::reference(state.type_name(), &self.identifier(state), &state.model()))
     }
 
-    /// Notes that a new deployment is the last one that has taken its stage.
+    /// Gives a new deployment a higher rank than the others of its stage, because it has taken the stage last.
     pub(crate) fn outrank_deployments(&self, new_deployment: &mut ResourceState) {
         let others = other_deployments_of_stage(&self.record(), new_deployment);
         if let Some(highest_rank) = others.iter().map(|other| other.state.rank()).max() {
@@ -119,8 +120,8 @@ impl Engine<'_> {
     /// Points the stages away from the deployments that a clean-up retains. A release or a destroy leaves such stages
     /// alone.
     pub(super) async fn take_stages_from_retained(&self, deletes: &[Step]) -> Result<End> {
-        // No deployment that leaves the stack may get a stage.
-        self.expect_removals(deletes.iter());
+        // `next_deployment` skips what this call lists, so no stage is handed to a deployment that leaves the stack.
+        self.expect_to_leave_record(deletes.iter());
         for step in deletes.iter().filter(|step| step.operation == stack_plan::Operation::Retain) {
             let Some(state) = &step.before else { continue };
             if served_stage(state).is_some() && !stack_plan::is_deleted(state) {
