@@ -3,8 +3,12 @@
 //! A scheduled *sweep* reads all state records, warns a day before a stack expires, and then starts a destroy. Nobody
 //! reviews the plan of that destroy, so the sweep never destroys a stack that another stack needs (requirement G14).
 //!
-//! The parameter `records` has an `Extract` of each state record: its key, with the part that lists exports and imports or with the
-//! error from reading it.
+//! The sweep (`scheduled/expiry.rs` of `save-state`) narrows the stacks down with [`ending`], [`is_over`] and
+//! [`unused`], and starts a [`destroy_of`] each group that remains. `cdkdctl` calls [`obstacle`] to explain why an
+//! expired stack still exists.
+//!
+//! The parameter `records` has an `Extract` of each state record. That is its key, together with either the part that
+//! has its expiry, exports and imports, or the error from reading it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -59,7 +63,8 @@ pub fn unused(expired: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSe
     for key in expired {
         let mut group = edges.dependents([key]);
 
-        // This is also true for the usual case, a stack without any dependents.
+        // `dependents` includes the indirect ones. The stack can be destroyed only if each of them has expired, and the
+        // stack depends on it in turn. That also holds in the usual case, a stack without any dependents.
         let all_dependents_are_in_expired_cycle =
             group.iter().all(|other| expired.contains(other) && edges.dependents([other]).contains(key));
         if !all_dependents_are_in_expired_cycle {
@@ -82,9 +87,9 @@ pub fn unused(expired: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSe
 /// Whether a stack outside `group` may import from `member`. The record of a consumer may name another producer than the one that has
 /// the export now, and only a scan finds such an import.
 fn may_be_imported_outside(member: &RecordKey, group: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> bool {
-    let only_exports = None;
+    let no_export_filter = None;
     // A scan that fails cannot exclude an importer.
-    let Ok(scanned) = scan::consumers(member, only_exports, records.iter().copied()) else { return true };
+    let Ok(scanned) = scan::consumers(member, no_export_filter, records.iter().copied()) else { return true };
     scanned.consumers.iter().any(|consumer| !group.contains(&root_stack_of(&consumer.key)))
 }
 
@@ -131,8 +136,8 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
 /// Returns the other stacks that depend on a stack or import from it. It fails if a record cannot be read.
 fn stacks_that_need(key: &RecordKey, records: &[Extract<'_>]) -> Result<BTreeSet<RecordKey>> {
     readers::check_complete(key, records)?;
-    let only_exports = None;
-    let scanned = scan::consumers(key, only_exports, records.iter().copied())?;
+    let no_export_filter = None;
+    let scanned = scan::consumers(key, no_export_filter, records.iter().copied())?;
 
     let mut dependents = Edges::on_record(records).dependents([key]);
     dependents.extend(scanned.consumers.iter().map(|consumer| root_stack_of(&consumer.key)));

@@ -28,7 +28,7 @@ use crate::state::{Deploy, Import, Record, ResourceLocation, ResourceState};
 
 impl StoredEntry {
     /// Whether a plan needs a history entry: it changes the revision of the stack, its resources, or the producers of
-    /// its imports.
+    /// its imports. It also needs one if it removes the stack, or finishes earlier moves or a staged deploy.
     ///
     /// Retrying the deletes that an earlier deploy left over needs no entry, because the entry of that deploy has
     /// them. Otherwise a rollback would undo only the retry.
@@ -42,18 +42,20 @@ impl StoredEntry {
 
         // A *staged* deploy has not finished monitoring its alarms.
         let finishes_earlier_work = stack.record.has_unfinished_moves() || stack.record.is_staged();
-        if finishes_earlier_work || stack.reason().leaves() {
+        let is_stack_removed = stack.reason().leaves();
+        if finishes_earlier_work || is_stack_removed {
             return Ok(true);
         }
 
         let new_revision = revision_to_deploy(stack, plan)?;
-        Ok(state_before(stack) != Before::Revision(new_revision))
+        Ok(stack_before_run(stack) != Before::Revision(new_revision))
     }
 
-    /// Returns the entry for the plan of a stack, if it [needs one](Self::is_needed). The *turn* of a stack is its part of the run.
+    /// Returns the history entry for the plan of a stack with its key, or `None` if the plan
+    /// [needs no entry](Self::is_needed).
     ///
     /// # Errors
-    /// Returns the errors of that function.
+    /// Returns the errors of `is_needed`, and fails if the run is no deploy.
     pub fn for_turn(
         config: &RunConfig,
         stack: &UnplannedStack,
@@ -103,7 +105,7 @@ impl StoredEntry {
         let key = EntryKey {
             at: stack.begun_at.as_millis(),
             occasion: kind,
-            before: state_before(stack),
+            before: stack_before_run(stack),
             run: config.run.name.clone(),
         };
         Ok(Some((key, stored)))
@@ -168,7 +170,7 @@ fn describe_move(stack: &UnplannedStack, address: &ResourceAddress) -> Option<Mo
 struct StepContext {
     /// Whether the resource is deleted together with its parent resource, even if the step retains it.
     is_deleted_with_parent: bool,
-    /// Whether the stack leaves the app.
+    /// Whether the stack is gone after the run.
     stack_leaves: bool,
 }
 
@@ -192,6 +194,7 @@ fn describe_removal(step: &Step, context: StepContext) -> Option<(String, Remova
     let state = step.before.as_ref()?;
     let is_retained = step.operation == Operation::Retain || step.retains();
 
+    // `destination` is set if the resource has moved to another stack.
     let removal = if let Some(to) = state.destination() {
         let kept_state = may_outlive_stack(state).then(|| Box::new(state.clone()));
         Removal::Moved { to, state: kept_state }
@@ -227,8 +230,9 @@ fn retries_failed_prune(stack: &UnplannedStack) -> bool {
 
     let record = &stack.record;
     // `is_dissolving` says that a run has already deployed the stack with an empty template, in order to remove it.
-    let was_pruned =
-        record.deploy().is_some_and(|deploy| deploy.is_dissolving) && state_before(stack) == Before::Other;
+    // `Before::Other` says that the stack still exists, but has no stored revision.
+    let was_pruned = record.deploy().is_some_and(|deploy| deploy.is_dissolving)
+        && stack_before_run(stack) == Before::Other;
     if !was_pruned || record.has_unfinished_moves() {
         return false;
     }
@@ -238,7 +242,7 @@ fn retries_failed_prune(stack: &UnplannedStack) -> bool {
 }
 
 /// Whether a resource with data could be found again after its stack is gone, without confusing it with a later
-/// resource of the same name.
+/// resource of the same name. That is so if its deletion policy retains it, or if its id was generated.
 fn may_outlive_stack(state: &ResourceState) -> bool {
     holds_data(state.type_name()) && (!is_deleted(state) || has_generated_id(state))
 }
@@ -258,6 +262,8 @@ fn gets_other_producer(stack: &UnplannedStack, plan: &Plan) -> bool {
     false
 }
 
+/// Returns the steps that are known to change a resource. A `Check` changes its resource only if something that it
+/// refers to changes, and a `Note` changes only the dependencies or policies in the record.
 fn changing_steps(plan: &Plan) -> impl Iterator<Item = &Step> {
     plan.steps().filter(|step| !matches!(step.operation, Operation::Check | Operation::Note))
 }
@@ -268,8 +274,9 @@ fn revision_to_deploy(stack: &UnplannedStack, plan: &Plan) -> Result<Digest> {
     Ok(stack.stack.revision(proxy)?.encode().digest)
 }
 
-/// Returns what the run has found: a stored revision, no stack, or a stack without a revision to go back to.
-fn state_before(stack: &UnplannedStack) -> Before {
+/// Returns what the stack was before the run. `Revision` is a stored revision, which a rollback can deploy again. `New`
+/// means that the stack did not exist. `Other` is a stack without a stored revision, such as one that is being adopted.
+fn stack_before_run(stack: &UnplannedStack) -> Before {
     match stack.record.deploy().and_then(|deploy| deploy.revision) {
         Some(digest) if stack.deployed.is_stored => Before::Revision(digest),
         None if stack.record.is_new() && stack.stack.inputs.config.adopted.is_none() => Before::New,
@@ -278,7 +285,8 @@ fn state_before(stack: &UnplannedStack) -> Before {
 }
 
 impl DeploySummary {
-    /// Returns the summary of a run, unless its plan changes nothing.
+    /// Returns the summary of a run, or `None` if no stack needs a history entry. Stacks that are in the run only
+    /// incidentally, such as followers, do not count and are not listed.
     ///
     /// # Errors
     /// Returns the errors of [`StoredEntry::for_turn`].

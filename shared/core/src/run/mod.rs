@@ -240,7 +240,8 @@ macro_rules! document {
 }
 pub(crate) use document;
 
-/// Parses a document that an earlier step wrote. `expected` is the digest that the writing step returned.
+/// Parses a document that an earlier step wrote. `expected` is the digest that the writing step returned. If it is
+/// `None`, the document is refused.
 ///
 /// # Errors
 /// Returns the errors of [`check`], and `InvalidState` if the document does not have the documented form.
@@ -258,7 +259,7 @@ pub(crate) fn unknown_stack(key: &RecordKey) -> Error {
     .hint("run the command again; if the error returns, report it as a bug of cdkd")
 }
 
-/// Checks that a document is still the one that an earlier step wrote.
+/// Checks that a document is still the one that an earlier step wrote. Without an `expected` digest, the check fails.
 ///
 /// # Errors
 /// Returns `RunDocumentChanged` if it was changed since.
@@ -272,7 +273,7 @@ pub fn check(key: &str, body: &[u8], expected: Option<&Digest>) -> Result<()> {
 }
 
 /// Parses a document that this step may have written in an earlier try. Returns `None` if another execution
-/// wrote it.
+/// wrote it. Unlike [`read`], it checks no digest, because a try that has failed has returned none.
 ///
 /// # Errors
 /// Returns `InvalidState` if the document does not have the documented form.

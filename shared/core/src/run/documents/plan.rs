@@ -41,15 +41,18 @@ pub struct PlanDocument {
     pub unchanged: usize,
     pub imports: Imported,
     pub lookups: LookupResults,
+    /// Whether outputs or exports differ from those on record, and have to be published.
     pub publishes: bool,
     /// The paths of the templates that the deployed revision already has: `stored_templates` in the plan.
     pub kept: Vec<StackPath>,
-    /// The removed exports that stay until the clean-up.
+    /// The removed exports that stay until the clean-up, because stacks that this run deploys later import them.
     pub held: Vec<ExportName>,
     /// [`Coordination::exports_of_replaced`] and [`Coordination::steps_replacing_held`] in one list.
     pub replaced: Vec<String>,
+    /// The values of exports that a consumer uses without knowing all resources that they name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untraced: Vec<UntracedValue>,
+    /// The resources that the recorded exports seem to come from, if the record does not say.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inferred: Provenances,
     #[serde(default, rename = "restoredResponses", skip_serializing_if = "BTreeMap::is_empty")]
@@ -58,6 +61,7 @@ pub struct PlanDocument {
     pub moved: Vec<ResourceAddress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<ProxyPlan>,
+    /// The exports that stay for their importers although the template no longer has them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
     #[serde(default, rename = "undoneCreates", skip_serializing_if = "BTreeMap::is_empty")]
@@ -68,13 +72,15 @@ pub struct PlanDocument {
     pub follows_permissions: bool,
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
-    /// The outputs that later stacks need as soon as possible, to create resources early.
+    /// The outputs that later stacks need as soon as possible, to create resources early. It is `None` if no stack
+    /// starts before this one has finished, and empty if some do but need none of its values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offers: Option<BTreeSet<String>>,
     /// For a stack that has created resources early, the time at which its ordinary deploy began.
     #[serde(default, rename = "earlyUntil", skip_serializing_if = "Option::is_none")]
     pub early_until: Option<Timestamp>,
-    /// The construct paths of the resources to delete, by their ids. The progress needs them, because the app no longer has them.
+    /// The construct paths of the resources to delete, by their ids. `cdkdctl` shows them in its progress, and cannot
+    /// get them from the app any more. `new` leaves the map empty, and `with_deleted_paths` fills it.
     #[serde(default, rename = "deletedPaths", skip_serializing_if = "BTreeMap::is_empty")]
     pub deleted_paths: BTreeMap<ResourceAddress, String>,
     pub counts: Counts,
@@ -140,6 +146,7 @@ impl PlanDocument {
         }
     }
 
+    /// Restores the plan. Its `change_likelihoods` are empty, because the document does not store them.
     pub fn into_plan(self) -> Plan {
         // `replaced` mixes two lists: a name is the id of a step if the plan has such a step, and otherwise an export.
         let (step_ids, export_names): (Vec<String>, Vec<String>) =

@@ -77,6 +77,8 @@ impl Progress {
     /// of each running step, both by step id. `ended` lists the steps that succeeded, and `failed` those that failed.
     ///
     /// A step id is an address, with a number if the step deletes an old resource (`Db#1`). Users see no number.
+    ///
+    /// The schedule does not know `deadline` and `awaits_service` of a running step. `lifecycle/step_log.rs` sets them.
     pub fn from_schedule(
         execution: &str,
         schedule: &Schedule,

@@ -64,7 +64,7 @@ impl Outcome {
     }
 }
 
-/// What happened to a stack, as the response reports it. It has at most 500 bytes, because one
+/// What happened to a stack, as the output of the execution reports it. It has at most 500 bytes, because one
 /// payload holds the summaries of all stacks.
 #[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +106,7 @@ pub struct Ended {
 
 document!(Ended, "ended.json", execution);
 
-/// The details that are too long for a summary. `result.json` has them, and the response of the execution does not.
+/// The details that are too long for a summary. `result.json` has them, and the output of the execution does not.
 #[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StackReport {
@@ -163,7 +163,7 @@ pub struct RunResult {
     pub warnings: Vec<String>,
     /// The key of the page that shows where the time went (`timeline`). Only runs that did anything have one.
     pub timeline: Option<String>,
-    /// Only in a dry run: the plans as text ([`crate::stack_plan::view`]).
+    /// Only in a dry run: the plans in the form that users see ([`crate::stack_plan::view`]).
     pub shown: Option<Vec<crate::stack_plan::view::StackView>>,
     /// Only in a dry run: the plans themselves.
     pub plans: Option<Vec<PlanDocument>>,
@@ -190,6 +190,7 @@ pub struct StackResult {
     /// See [`StackReport::settling`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settling: Vec<String>,
+    /// The steps of the stack's report. It is `None` if the stack has no report.
     pub steps: Option<Vec<DoneStep>>,
     /// The steps that failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

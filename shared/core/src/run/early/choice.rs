@@ -65,6 +65,7 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
                 }
             }
             // The stack is updated. That can change which resource a name refers to, so later stacks wait for it.
+            // It replaces the inherited barriers, because it finishes only after them.
             Some(_) => upstream.barriers = BTreeSet::from([stack.key()]),
             // The stack is unchanged. The stacks after it wait for all changing stacks before it.
             None => upstream.barriers.extend(upstream.stacks.iter().cloned()),
@@ -83,7 +84,7 @@ fn allows_early_starts(plan: &RunPlan<'_>) -> bool {
     if plan.watches_alarms() {
         return false;
     }
-    // A stack that gets resources from another stack is not new.
+    // A stack without a record may get existing resources by a move, so no stack starts early in a run with moves.
     plan.moves.decided.is_empty()
 }
 
@@ -124,6 +125,7 @@ fn inherited_upstream(stack: &StackOfLevel, upstreams: &BTreeMap<String, Upstrea
 
 /// Whether the stack has no record, and its plan only creates new resources.
 fn is_new_stack(Deployment { stack, planned }: &Deployment) -> bool {
+    // A create with `restores` is part of a rollback, and reuses a resource that still exists.
     let is_create = |step: &Step| step.operation == Operation::Create && step.restores.is_none();
     stack.before(&StackPath::ROOT).is_none() && planned.plan.steps().all(is_create)
 }
@@ -145,7 +147,7 @@ fn dependencies_without_values(
     dependencies.filter(|dependency| !producers_of_used_values.contains(*dependency)).cloned().collect()
 }
 
-/// Notes in `prepared` which outputs each producer has to offer for this early start.
+/// Records in `prepared` which outputs each producer has to offer for this early start.
 fn request_offers(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeMap<String, PreparedStack>) {
     // Even a producer that offers no value gets an empty list. That makes its rollback wait for the early creates,
     // which may refer to its resources by a literal name.
@@ -156,17 +158,17 @@ fn request_offers(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeM
     }
 }
 
-/// Returns the early start of a new stack, or `None` if it can create nothing early. `needs` are the changing stacks on
-/// which it depends directly.
+/// Returns the early start of a new stack, or `None` if it can create nothing early. `direct_producers` are the
+/// changing stacks on which it depends directly.
 fn early_start(
     deployment: &Deployment,
-    needs: BTreeSet<RecordKey>,
+    direct_producers: BTreeSet<RecordKey>,
     upstream: &Upstream,
 ) -> Result<Option<EarlyStart>> {
     let Deployment { stack, planned } = deployment;
 
-    // All dependencies have to finish first anyway.
-    if needs.is_subset(&upstream.barriers) {
+    // If all direct producers are barriers, the early creates could start no sooner than the ordinary deploy.
+    if direct_producers.is_subset(&upstream.barriers) {
         return Ok(None);
     }
     // A producer may write an SSM parameter on which a condition depends.
@@ -202,7 +204,13 @@ fn early_start(
             exports.insert(value_use.key);
         }
     }
-    Ok(Some(EarlyStart { creates, barriers: upstream.barriers.clone(), needs, exports, sources }))
+    Ok(Some(EarlyStart {
+        creates,
+        barriers: upstream.barriers.clone(),
+        needs: direct_producers,
+        exports,
+        sources,
+    }))
 }
 
 /// Returns the resources that can be created early, each with the values of other stacks that it needs: those that it
@@ -288,6 +296,7 @@ fn uses_of_upstream_values<'r>(
         }
     }
 
+    // A stack of another account is not part of this run, even if it has the name and the region of one that is.
     for (read, locations) in reads.outputs.iter().filter(|(read, _)| read.other_account(account).is_none()) {
         let key = OutputKey { producer: read.source.clone(), name: read.output.clone() };
         uses.push(UpstreamValueUse { key, is_export: false, locations });

@@ -4,8 +4,12 @@
 //! producers *offer* each output as soon as it exists. In each round, `resolve` plans the resources whose values are
 //! available, and `provision` creates them. *Barriers* are the stacks that have to finish before the first round.
 //!
-//! An [`EarlyStart`] is made once for each such stack. Its `creates` map each early resource to the outputs that it
-//! needs, its `needs` are the direct producers, and its `sources` are the stacks whose values the templates use.
+//! For example, the new stack `Api` imports the id of a VPC from `Network`. Round 0 creates the IAM role of `Api`. When
+//! `Network` offers the id, round 1 creates the security group. When `Network` is deployed, the turn creates the rest.
+//!
+//! The step `prepare` has made one [`EarlyStart`] for `Api`. Its `creates` map the role to no output, and the group to
+//! the VPC id. Its `needs` are the direct producers, and its `sources` are the changing stacks whose values the
+//! templates use, which may also be nested stacks or indirect producers. Here, both have only `Network`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +76,8 @@ impl Producers {
 pub enum NextStep {
     /// Another round follows, because the values of more resources are available.
     Round,
-    /// The stack waits for its turn, which may have come already, or may never come.
+    /// No further round follows, and the stack waits for its turn. The turn comes once all producers have succeeded,
+    /// and never comes if one has failed.
     Turn,
 }
 
@@ -98,7 +103,7 @@ impl EarlyStart {
         producers.have_all_succeeded(&self.needs) && producers.have_all_succeeded(&self.barriers)
     }
 
-    /// Returns the ids of the resources that have all their values.
+    /// Returns the early creates whose values are all available. There are none until all barriers have succeeded.
     pub fn ready(&self, producers: &Producers) -> BTreeSet<ResourceAddress> {
         if !producers.have_all_succeeded(&self.barriers) {
             return BTreeSet::new();
@@ -137,8 +142,9 @@ impl EarlyStart {
         planned.parts.retain(|path, _| path.is_empty());
         for part in planned.parts.values_mut() {
             part.difference = Difference::default();
-            // The record has no import from some producers yet. So all dependencies are recorded explicitly: if the
-            // run dies, a destroy still has to know the order of the stacks.
+            // A record normally lists only the dependencies that no import shows, which `unread` selects. But some
+            // imports are not recorded yet, and if the run dies, a destroy still has to know the order of the stacks.
+            // Given no imports, `unread` returns all dependencies.
             let no_imports = Imported::default();
             part.reads.depends_on = no_imports.unread(&stack.stack.inputs.config.depends_on);
         }
@@ -170,12 +176,13 @@ impl EarlyPlan {
         (0..MAX_ROUNDS).take_while(|round| stack.documents.contains_key(&Self::name(*round))).count()
     }
 
-    /// Whether no later round could create anything more.
+    /// Whether no round follows this one, because the limit is reached or all early creates are ready.
     pub fn is_last(&self) -> bool {
         self.round + 1 >= MAX_ROUNDS || self.ready.len() == self.start.creates.len()
     }
 
-    /// Returns what follows this round, or `None` if the producers have made no progress that ends it.
+    /// Returns what follows this round, or `None` if the round goes on. `provision` calls this at each poll of the
+    /// producers. The last round goes on until the early start is over.
     pub fn next_step(&self, producers: &Producers) -> Option<NextStep> {
         if self.start.is_over(producers) {
             return Some(NextStep::Turn);

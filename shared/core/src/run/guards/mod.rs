@@ -26,7 +26,7 @@ pub struct Guards {
     /// Whether the run also stops for everything that `cdkdctl` would ask a user at a terminal to confirm.
     pub stops_to_ask: bool,
     pub data: DataGuard,
-    /// The plan that the input names.
+    /// The plan that the input names with `planId`, if it names one.
     pub approved: Option<ApprovedPlan>,
     /// The rules of the installation, if any of them concerns a stack of the run.
     pub rules: Rules,
@@ -37,6 +37,7 @@ pub struct Guards {
 /// What the input says about the loss of data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataGuard {
+    /// Whether a plan that loses data is refused. Naming any resource in `allowed` also turns this on.
     pub refuses_loss: bool,
     /// The names of the resources whose data may be lost anyway.
     pub allowed: Vec<String>,
@@ -52,7 +53,7 @@ pub enum ApprovedPlan {
 }
 
 impl Guards {
-    /// Returns the guards that the input of a deploy asks for.
+    /// Returns the guards that the options of a deploy ask for. It leaves `approved`, `rules` and `triggers` empty.
     pub fn from_input(input: &DeployInput) -> Self {
         let allowed = input.allow_data_loss.clone();
         let refuses_loss = input.options.on_data_loss == OnDataLoss::Refuse || !allowed.is_empty();
@@ -64,6 +65,7 @@ impl Guards {
         }
     }
 
+    /// Returns the guards of a destroy. Its input refuses a loss of data only if it names the losses that it allows.
     pub fn for_destroy(conditions: &DestroyConditions, rules: &Rules) -> Self {
         let allowed = conditions.allow_data_loss.clone();
         Self {

@@ -41,6 +41,7 @@ struct StepOutline {
     operation: Operation,
     /// The digest of the resource and of the properties from which the step starts.
     start: Digest,
+    /// This is `None` unless the step deletes, retains or replaces an existing resource, or may replace it.
     removal: Option<Removal>,
 }
 
@@ -54,6 +55,7 @@ struct Removal {
 }
 
 impl PlanOutline {
+    /// Outlines the plan of a stack. `open_calls` are the logical ids whose calls have no recorded outcome.
     pub fn new(record: &Record, open_calls: &BTreeSet<ResourceAddress>, plan: &Plan) -> Self {
         let mut known_resources = BTreeSet::new();
         for (address, state) in record.resource_states().chain(record.pending_resources()) {
@@ -75,7 +77,7 @@ impl PlanOutline {
         self.revision == current.revision
     }
 
-    /// Whether this approved plan allows all steps of the plan after the recovery.
+    /// Whether this approved plan allows all steps of `current`, which was planned after the open calls were finished.
     pub(super) fn covers(&self, current: &Self) -> bool {
         current.steps.iter().all(|step| self.allows_operation(step) && self.allows_removal(step))
     }
@@ -95,6 +97,7 @@ impl PlanOutline {
             Check | Note | Delete | Retain => true,
             Update => self.has_open_call(step) || self.was_approved_as(step, &[Update, Check, Replace]),
             Create => self.was_approved_as(step, &[Create, Replace]),
+            // `allows_removal` still has to allow the loss of the old resource.
             Replace => self.was_approved_as(step, &[Replace, Create, Update, Check]),
             Adopt => self.was_approved_as(step, &[Adopt]),
         }

@@ -59,6 +59,8 @@ impl Rules {
         matches_any(&self.saved_plans, key)
     }
 
+    /// Whether the stack may lose data only in the resources that `--allow-data-loss` names. This asks only the rules;
+    /// `Guards::guards_data` also considers the input of the run.
     pub fn guards_data(&self, key: &RecordKey) -> bool {
         matches_any(&self.named_losses, key)
     }
@@ -78,7 +80,8 @@ impl Rules {
             || keys.iter().any(|key| self.needs_saved_plan(key) || self.guards_data(key))
     }
 
-    /// Returns the refusal of a run that changes these stacks without a saved plan. `hint` says how to get one.
+    /// Returns the refusal of a run that changes these stacks without a saved plan, or `None` if no rule demands one
+    /// for them. `hint` says how to get one.
     pub(crate) fn refuse_unsaved(&self, changed: &[RecordKey], hint: &str) -> Option<Error> {
         let names: Vec<_> =
             changed.iter().filter(|key| self.needs_saved_plan(key)).map(ToString::to_string).collect();

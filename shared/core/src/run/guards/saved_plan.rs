@@ -60,12 +60,14 @@ pub struct Basis {
     /// of earlier versions of cdkd lack this field.
     #[serde(default, rename = "losingReaders", skip_serializing_if = "Option::is_none")]
     pub losing_readers: Option<BTreeSet<String>>,
-    /// The outline is compared instead of `record` and `steps` if the deploy first had to finish the calls of a stopped run.
+    /// The outline is compared instead of `record` and `steps` if both the saved and the current basis have one. A
+    /// deploy of a saved plan always makes one. A dry run makes one if a stack of the run has open calls of a stopped
+    /// run, because finishing those changes the record and the steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outline: Option<PlanOutline>,
 }
 
-/// Returns the id of the plan that an input wants deployed.
+/// Returns the id of the saved plan that an input wants deployed, or `None` if the input has no `planId`.
 ///
 /// # Errors
 /// Returns `InvalidInput` if the input also has a field that could change the plan.
@@ -98,8 +100,8 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
 fn first_forbidden_field(request: DeployRequest) -> Option<String> {
     let Options { dry_run, publish_only, .. } = request.start.options;
 
-    // Whatever decides the changes is forbidden, and so are `dryRun` and `publishOnly`.
-    let mut forbidden = planned_part(request);
+    // Whatever decides the changes is forbidden. So are `dryRun` and `publishOnly`, which the next call resets.
+    let mut forbidden = without_execution_settings(request);
     forbidden.start.options.dry_run = dry_run;
     forbidden.start.options.publish_only = publish_only;
 
@@ -116,7 +118,7 @@ fn first_field_name(object: &Value) -> Option<String> {
 }
 
 /// Removes the fields of an input that only affect how a plan is carried out, not what it changes.
-fn planned_part(request: DeployRequest) -> DeployRequest {
+fn without_execution_settings(request: DeployRequest) -> DeployRequest {
     let options = request.start.options.split().planning;
     let start = StartDeploy { options, plan_id: None, started_by: String::new(), ..request.start };
     DeployRequest { import_existing_resources: request.import_existing_resources, ..start.into() }
@@ -126,7 +128,12 @@ impl SavedPlan {
     /// Begins the document with the input of a dry run, and with the upload that it has read.
     pub fn new(input: &Value, upload: UploadVersion) -> Result<Self> {
         let (request, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
-        Ok(Self { input: json!(planned_part(request)), upload, stacks: BTreeMap::new(), expanded_by: None })
+        Ok(Self {
+            input: json!(without_execution_settings(request)),
+            upload,
+            stacks: BTreeMap::new(),
+            expanded_by: None,
+        })
     }
 
     /// Returns the key of the document in the runs bucket. No execution can have a name with `~`.
@@ -212,12 +219,12 @@ pub(crate) fn outdated(why: &str) -> Error {
 /// them would plan something else.
 const MAKE_NEW_PLAN: &str = "make a new plan from the version of the app that you want to deploy";
 
-/// Notes in a `PlanOutdated` that another run has changed a stack.
+/// Adds to a `PlanOutdated` error the stack whose record has changed since the plan was made.
 pub(crate) fn with_changed_stack(error: Error, key: &RecordKey) -> Error {
     error.detail("changedStack", json!(key))
 }
 
-/// Returns the first stack that `with_changed_stack` has noted in an error, or in one of its parts.
+/// Returns the first stack that `with_changed_stack` has added to an error, or in one of its parts.
 pub fn changed_stack(error: &Error) -> Option<RecordKey> {
     let details = error.details();
     if let Some(stack) = details.get("changedStack") {
@@ -269,6 +276,7 @@ fn without_doubts(mut record: Value) -> Value {
 
 impl Basis {
     /// `record` is the digest of the stack's records, and `settings` has its templates and other settings.
+    /// `losing_readers` and `outline` stay `None` until `bases` in `run/plan/refusals/readers.rs` sets them.
     pub fn new(record: Digest, settings: Value, plan: &Plan, stacks_of_run: &[RecordKey]) -> Self {
         let steps = plan.steps().map(|step| json!([step.id, step.operation, step.may_replace]));
         Self {

@@ -8,6 +8,10 @@
 //!    them. From this write on, the resource belongs to its new stack.
 //! 3. The deploy of the stacks finishes the moves. Moves that are undone after an alarm end with [`returns`] instead.
 //!
+//! `save-state` saves these changes, and the planner first tries them on copies of the records. For example, `Queue`
+//! moves from `A` to `B`. After step 1, `A` has it only as a pending delete, its *departure*. After step 2, `B` has it
+//! as a resource, with an *arrival* that says where it came from.
+//!
 //! [`Change::Later`] adds a pending delete to a record, and [`Change::Forget`] removes one.
 
 use std::collections::BTreeSet;
@@ -45,6 +49,7 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     let mut insertions = Vec::new();
     for (address, recorded) in record.resource_states() {
         if is_displaced(key, moves, address, recorded) {
+            // `displacements` has already turned it into a pending delete.
             continue;
         }
 
@@ -206,7 +211,9 @@ pub fn arrivals(
     // Maps each resource of the stack to the arriving resources that it refers to.
     let mut arrivals_by_user = IndexMap::<&ResourceAddress, Vec<ResourceAddress>>::new();
     for (moved, state) in in_transit {
-        if !moved.enters(key) || record.view(moved.to.address()).is_some() {
+        // An earlier call may have added the resource already.
+        let is_destination_occupied = record.view(moved.to.address()).is_some();
+        if !moved.enters(key) || is_destination_occupied {
             continue;
         }
 
@@ -278,7 +285,7 @@ pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Chang
 }
 
 /// Returns the changes that remove the nested stacks that were recorded only for the moves, and are empty after
-/// [`returns`].
+/// [`returns`]. `begun` says which nested stacks existed when the run began.
 pub fn abandoned_stacks(record: &Record, begun: &Begun) -> Vec<Change> {
     let is_new_nested_stack = |stack: &ResourceAddress| {
         record.view(stack).is_some() && begun.nested().all(|earlier| earlier.address() != stack)

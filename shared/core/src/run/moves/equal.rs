@@ -4,6 +4,10 @@
 //! The planner evaluates the stacks ([`Mover::evaluate`]) and calls [`Mover::move_equal`] until nothing moves any
 //! more. Each removed resource is paired with each added one, the pairs are ranked by likeness, and unambiguous pairs
 //! move. A *snapshot* (a resource that captures others, such as a Lambda version) can be judged only with the plans.
+//!
+//! For example, a construct is renamed, so that the template has the queue `Jobs` in place of an equal queue `Tasks`.
+//! With `--moves auto`, `Tasks` moves to `Jobs`. If two equal queues are renamed at once, neither moves: that is an
+//! [`Ambiguity`]. The loop that calls this file is `move_equal_in_rounds` in the `resolve` function.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -64,6 +68,7 @@ pub struct Ambiguity {
     pub type_name: ResourceType,
     pub from: Vec<ResourceLocation>,
     pub to: Vec<ResourceLocation>,
+    /// The stack of the first resource in `from`.
     #[serde(skip)]
     pub key: RecordKey,
 }
@@ -105,11 +110,14 @@ enum Likeness {
     SameName,
     /// Both are equal, and have the same logical id in a nested stack with the same path.
     SameNestedId,
+    /// Both are equal, and have the same logical id.
     SameId,
     SameNestedIdButForTags,
     SameIdButForTags,
+    /// Both are equal, but have different logical ids.
     Equal,
-    /// CDK writes construct paths into tags, and stacks have tags of their own.
+    /// Only the tags and the logical ids differ. A move often changes tags, because CDK writes construct paths into
+    /// them, and stacks have tags of their own.
     EqualButForTags,
     /// Both are companions (custom resources that empty another resource on delete) of the same resource.
     SameTarget,
@@ -185,13 +193,13 @@ impl Mover {
     /// rollback would run the create first.
     fn moves_back_in_rollback(&self, type_name: &ResourceType) -> bool {
         // An attachment is a setting of another resource, such as a bucket policy. An expanded type is deployed as several parts,
-        // such as an `AWS::IAM::Policy` with one part for each role.
+        // such as an `AWS::IAM::Policy` with one part for each role. For a type with an existence check, cdkd asks AWS
+        // before a create whether the resource exists already.
         let is_setting = facts(type_name).identity.is_attachment
             || schema::is_expanded(type_name)
             || has_existence_check(type_name);
-        is_setting
-            && !holds_data(type_name)
-            && self.stacks.iter().any(|stack| stack.earlier_resources.is_some())
+        let is_rollback = self.stacks.iter().any(|stack| stack.earlier_resources.is_some());
+        is_setting && !holds_data(type_name) && is_rollback
     }
 
     fn removed_types(&self) -> BTreeSet<ResourceType> {
@@ -234,7 +242,8 @@ impl Mover {
     }
 
     /// Moves each removed resource that matches exactly one of the `newcomers`, unless that newcomer has another
-    /// match. Returns whether anything moved, in which case the stacks have to be evaluated again.
+    /// match. Returns whether anything moved. If so, the stacks have to be evaluated again: a `Ref` to a moved resource
+    /// now has a known value, which can make further resources equal.
     pub fn move_equal(&mut self, newcomers: &[Newcomer]) -> bool {
         let pairs = self
             .candidate_pairs(newcomers, |removed, added, likeness| self.may_move(removed, added, likeness));
@@ -276,8 +285,8 @@ impl Mover {
         let RemovedResource { id, state, .. } = removed;
         let AddedResource { target, newcomer } = added;
 
-        // If the record does not say what the snapshot has captured, its new logical id may stand for new content. It is
-        // then compared only if other resources have moved, which would also explain the new id.
+        // If the record does not say what the snapshot has captured, its new logical id may stand for new content. So
+        // the snapshot does not move, unless other resources have moved, which would also explain the new id.
         if !snapshots::knows_sources(state) && self.moves.is_empty() {
             return false;
         }
@@ -295,7 +304,8 @@ impl Mover {
             // The source may change. The deploy then replaces the snapshot, which its old stack would not expect,
             // so it moves only within a stack.
             Some(Freshness::Doubtful(_)) => {
-                has_hashed_id(&newcomer.id, state.type_name()) && target.record.view(id).is_some()
+                let is_old_id_in_target = target.record.view(id).is_some();
+                has_hashed_id(&newcomer.id, state.type_name()) && is_old_id_in_target
             }
             Some(Freshness::Outdated(_)) | None => false,
         }
@@ -305,7 +315,8 @@ impl Mover {
     fn may_move(&self, removed: RemovedResource<'_>, added: AddedResource<'_>, likeness: Likeness) -> bool {
         let RemovedResource { source, id, state } = removed;
         let AddedResource { target, newcomer } = added;
-        // A hashed id is that of a snapshot whose logical id ends with a hash of CDK or SAM. It is left to `move_snapshots`.
+        // All resources of a renamed stack move, except the snapshots whose logical ids end with a hash of CDK or SAM.
+        // Those are left to `move_snapshots`.
         if likeness == Likeness::InRenamedStack {
             return !has_hashed_id(id, state.type_name());
         }
@@ -541,7 +552,7 @@ fn likeness_of_properties(
     let RemovedResource { id, state, .. } = removed;
     let type_name = state.type_name();
 
-    // Each stack has its own copy of a handler, and another handler is no change of a custom resource.
+    // Each stack has its own copy of a handler, so the `ServiceToken` of a custom resource is not compared.
     let mut differing = changed(type_name, before, &newcomer.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
     let has_same_id = id.logical_id() == newcomer.id.logical_id();
