@@ -182,7 +182,7 @@ impl EarlyPlan {
     }
 
     /// Returns what follows this round, or `None` if the round goes on. `provision` calls this at each poll of the
-    /// producers. The last round goes on until the early start is over.
+    /// producers. After the creates of the last round, it chooses `Turn` itself.
     pub fn next_step(&self, producers: &Producers) -> Option<NextStep> {
         if self.start.is_over(producers) {
             return Some(NextStep::Turn);
