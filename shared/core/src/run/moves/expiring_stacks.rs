@@ -11,7 +11,8 @@ use crate::run::stack::{UnplannedStack, note_deploy};
 use crate::state::{Deploy, Record};
 use crate::timestamp::Timestamp;
 
-/// Gives each new stack the expiry of the stacks from which its resources come.
+/// Gives each new stack the expiry of the stacks from which its resources come. `resolve` calls this once the moves are
+/// decided, and before it plans the stacks.
 pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
     if moves.is_empty() {
         return;
@@ -22,14 +23,16 @@ pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
     for (stack, expiry) in stacks.iter_mut().zip(expiries) {
         let Some(expires_at) = expiry else { continue };
         stack.inherited_expiry = expiry;
+        // The expiry belongs in the section `deploy`, which the record of a new stack lacks until `note_deploy` adds
+        // it.
         let was_stored = false;
         note_deploy(&mut stack.record, was_stored, &stack.stack.pseudo.stack_id);
         note_inherited(&mut stack.record, &stack.stack.inputs.config, expires_at);
     }
 }
 
-/// Writes an inherited expiry into a record. The app is written too, because an expiry applies only to the app that
-/// set it.
+/// Writes an inherited expiry into the section `deploy` of a record, and does nothing without that section. The app is
+/// written too, because an expiry applies only to the app that set it.
 pub fn note_inherited(record: &mut Record, config: &StackConfig, expires_at: Timestamp) {
     if let Some(deploy) = record.deploy() {
         record.set_deploy(&Deploy {
@@ -41,10 +44,11 @@ pub fn note_inherited(record: &mut Record, config: &StackConfig, expires_at: Tim
 }
 
 /// Returns the expiry that a new stack inherits, if all resources that move into it come from expiring stacks of its
-/// app.
+/// app. The latest of their expiries counts. `None` means that the stack inherits no expiry.
 fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[Move]) -> Option<Timestamp> {
     let config = &stack.stack.inputs.config;
-    if stack.on_record || !stack.existing.is_empty() {
+    let imports_existing_resources = !stack.existing.is_empty();
+    if stack.on_record || imports_existing_resources {
         return None;
     }
 
@@ -55,7 +59,8 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
 
         let is_same_app =
             deploy.app.as_ref().map(|app| &app.name) == config.app.as_ref().map(|app| &app.name);
-        // If the old stack stays in the app, the user may be moving the resource out to save it from the expiry.
+        // If the old stack stays in the app and the input says nothing about an expiry, the user may be moving the
+        // resource out to save it from the expiry.
         let is_meant_to_expire = source.reason().leaves() || config.expiry.is_some();
         if !is_same_app || !is_meant_to_expire {
             return None;
@@ -63,7 +68,8 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
         latest_source_expiry = latest_source_expiry.max(Some(deploy.expiry()?));
     }
 
-    // If the input sets an expiry too, treat the stack as an existing one, whose expiry can only be extended or removed.
+    // If the input sets an expiry too, the stack counts as an existing one, whose expiry can only be extended or
+    // removed.
     let is_new = false;
     match config.expiry {
         Some(request) => request.lifetime.applied(latest_source_expiry, is_new, request.requested_at),

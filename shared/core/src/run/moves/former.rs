@@ -19,8 +19,9 @@ use crate::state::{Record, ResourceState};
 /// How many resources a refusal names.
 const MAX_LISTED: usize = 10;
 
-/// Whether the former stack `name` is needed to finish or roll back a move with the `selected` stack. If not, it is
-/// left alone, because it may belong to another app by now.
+/// Whether the former stack `name`, whose record is `record`, is needed to finish or reverse a move with the `selected`
+/// stack. The selection of stacks asks this if the mapping files give no reason to add the former stack. If the answer
+/// is no, the stack stays out of the run, because it may belong to another app by now.
 pub fn is_needed(
     name: &StackName,
     record: &Record,
@@ -52,9 +53,12 @@ impl Mover {
         let deploy = stack.record.deploy().unwrap_or_default();
         let departures = stack.record.departures();
         let mut remaining: Vec<_> = stack.record.resource_states().collect();
+        // The moves are already made in this record, so the empty template would delete all that it still has. Nested
+        // stacks and snapshots (such as Lambda versions) are no reason to refuse.
         remaining.retain(|(_, state)| state.type_name() != NESTED && snapshot(state.type_name()).is_none());
 
-        // `is_dissolving` says that an earlier run has already deployed the stack with the empty template.
+        // Each case words the refusal, which is made only if `remaining` is not empty afterwards. The first and the
+        // last case allow the delete of resources without data.
         let (why, hint) = match &stack.renamed_to {
             None if !stack.record.was_deployed() && departures.is_empty() => {
                 keep_only_protected_data(&mut remaining, stack, allowed_data_losses);
@@ -75,6 +79,8 @@ impl Mover {
                 );
                 (why, hint)
             }
+            // No resource has left for the new stack, and no earlier run has deployed the old one with the empty
+            // template (`is_dissolving`).
             Some(new_name) if departures.is_empty() && !deploy.is_dissolving => (
                 format!("the mapping file renames it to `{new_name}`, which has none of its resources"),
                 format!(

@@ -118,8 +118,8 @@ impl Mapping {
         pairs.into_iter().collect()
     }
 
-    /// Whether a stack that the app no longer has still has moves to make or to finish. `record` includes the
-    /// resources of its nested stacks.
+    /// Whether a stack that the app no longer has still has work to do: an entry has yet to move something out of it,
+    /// or an earlier run has begun to empty it. `record` includes the resources of its nested stacks.
     pub fn concerns(&self, stack: &StackName, record: &Record) -> bool {
         // A dissolving stack was deployed with an empty template, and its record is deleted once it is empty.
         record.deploy().is_some_and(|deploy| deploy.is_dissolving)

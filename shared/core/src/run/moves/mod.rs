@@ -9,11 +9,15 @@
 //! The function `resolve` decides the moves, `save-state` writes them to the real records with [`changes`], and
 //! `lifecycle::between_stacks::moves` protects the resources in between. `former` handles renamed stacks.
 //!
-//! The order of calls is: [`Mover::new`], [`Mover::take_input`], [`Mover::add_partner`] for each partner,
-//! [`Mover::move_listed`], the rounds of `equal`, and at last [`Mover::account_for_entries`] and [`Mover::refusals`].
+//! `resolve` calls these in order: [`Mover::new`], [`Mover::take_input`], [`Mover::add_partner`] for each *partner* (a
+//! stack outside of the run that takes part in a move), [`Mover::move_listed`], the rounds of `equal`, and at last
+//! [`Mover::account_for_entries`] and [`Mover::refusals`].
 //!
-//! Until a move between stacks is finished, the old record has a *departure* (a pending delete that names the
-//! destination), and the state in the new record has an *arrival* (which names the origin).
+//! A move between stacks changes two records, and a run can die in between. For example, when `Api.Table` moves to
+//! `Data.Table`, the record of `Api` first turns the table into a *departure*: a pending delete that names the
+//! destination. The table has now left, but has not arrived. Then the record of `Data` gets the table, with an
+//! *arrival* that names the origin and stays until a deploy of `Data` succeeds. The move is *unfinished* as long as
+//! either mark is on record.
 
 pub mod changes;
 mod equal;
@@ -75,10 +79,12 @@ pub struct Move {
 }
 
 impl Move {
+    /// Whether the move begins in the stack `key`. For a rename within that stack, `enters` is true as well.
     pub fn leaves(&self, key: &RecordKey) -> bool {
         self.region == key.region && self.from.stack == key.stack
     }
 
+    /// Whether the move ends in the stack `key`.
     pub fn enters(&self, key: &RecordKey) -> bool {
         self.region == key.region && self.to.stack == key.stack
     }
@@ -185,7 +191,7 @@ pub struct Moves {
 }
 
 impl Moves {
-    /// Whether a resource leaves a stack or enters it.
+    /// Whether a decided move begins or ends in the stack `key`. A rename within the stack counts too.
     pub fn involve(&self, key: &RecordKey) -> bool {
         self.decided.iter().any(|moved| moved.leaves(key) || moved.enters(key))
     }
@@ -195,7 +201,7 @@ impl Moves {
         self.unmade.notes.get(key).cloned().unwrap_or_default()
     }
 
-    /// Returns all refusals, once the stacks are planned.
+    /// Returns all refusals of the moves: those that depend on the `plans` of the stacks, followed by `self.refusals`.
     pub(crate) fn refusals_of<'p>(&self, plans: impl Iterator<Item = &'p Plan> + Clone) -> Vec<Error> {
         let mut errors = Vec::new();
         for plan in plans.clone() {
@@ -214,7 +220,8 @@ impl Moves {
 struct MovingStack {
     key: RecordKey,
     reason: StackReason,
-    /// The CDK stage of the stack. It is `None` if the stack is deployed with the template of its last deploy.
+    /// The CDK stage of the stack, within which `--moves auto` may move resources. It is `None` if the stack does not
+    /// get its templates from the app, but is deployed again from a stored revision.
     stage: Option<String>,
     /// The new name of a stack that a mapping file renames as a whole.
     renamed_to: Option<StackName>,
@@ -224,7 +231,7 @@ struct MovingStack {
     /// The types of the resources that the templates have, by their ids.
     template_types: IndexMap<ResourceAddress, ResourceType>,
     /// The `AWS::StackId` of each nested stack, by its path.
-    nested: IndexMap<StackPath, String>,
+    nested_stack_ids: IndexMap<StackPath, String>,
     /// The resources whose move to another stack was interrupted before they arrived, by their old ids. The
     /// templates no longer have these ids.
     not_arrived: Vec<(ResourceAddress, ResourceState)>,
@@ -260,7 +267,8 @@ impl MovingStack {
 
         // The assembly does not know the stage of a stack that has left the app.
         let stage = config.app.as_ref().map_or(&config.stage, |app| &app.stage);
-        let nested = tree.stacks().map(|(path, stack)| (path.to_owned(), stack.pseudo.stack_id.clone()));
+        let nested_stack_ids =
+            tree.stacks().map(|(path, stack)| (path.to_owned(), stack.pseudo.stack_id.clone()));
 
         Ok(Self {
             key: stack.key().clone(),
@@ -270,7 +278,7 @@ impl MovingStack {
             pinned,
             record: stack.record.clone(),
             template_types,
-            nested: nested.collect(),
+            nested_stack_ids: nested_stack_ids.collect(),
             not_arrived: Vec::new(),
             earlier_resources: stack.rollback_resources().map(|rollback| rollback.resources.clone()),
         })
@@ -291,7 +299,8 @@ impl MovingStack {
         })
     }
 
-    /// Returns the recorded resources that the templates no longer have. Each is deleted unless it moves.
+    /// Returns the resources that the templates no longer have, and that have not moved so far: those on record,
+    /// followed by those in `not_arrived`.
     fn removed_resources(&self) -> impl Iterator<Item = (&ResourceAddress, ResourceState)> {
         let gone = self.record.addresses().filter(|id| !self.template_types.contains_key(*id));
         let not_arrived = self.not_arrived.iter().map(|(id, state)| (id, state.clone()));
@@ -314,9 +323,9 @@ struct BlockedMove {
 
 impl BlockedMove {
     /// Returns an error if the deploy would lose data without this move.
-    fn refusal(&self, allowed: &[String]) -> Option<Error> {
+    fn refusal(&self, allowed_data_losses: &[String]) -> Option<Error> {
         let Move { from, to, type_name, .. } = &self.candidate;
-        if !has_protected_data(type_name, from, allowed) {
+        if !has_protected_data(type_name, from, allowed_data_losses) {
             return None;
         }
         let hint = format!("first deploy the app without this move, {}", allow_loss_hint(from));
@@ -462,14 +471,16 @@ impl Mover {
     }
 
     /// Returns an error for each resource with data that should move but cannot, because the deploy would delete it
-    /// or leave it without an owner. `allowed` names the resources whose data may be lost.
-    pub fn refusals(&self, allowed: &[String]) -> Vec<Error> {
+    /// or leave it without an owner. `allowed_data_losses` names the resources whose data may be lost.
+    pub fn refusals(&self, allowed_data_losses: &[String]) -> Vec<Error> {
         let mut errors: Vec<Error> =
-            self.ambiguities.iter().filter_map(|ambiguity| ambiguity.refusal(allowed)).collect();
-        errors.extend(self.blocked.iter().filter_map(|blocked| blocked.refusal(allowed)));
-        errors.extend(self.stacks.iter().flat_map(|stack| refusals_of_interrupted_moves(stack, allowed)));
+            self.ambiguities.iter().filter_map(|ambiguity| ambiguity.refusal(allowed_data_losses)).collect();
+        errors.extend(self.blocked.iter().filter_map(|blocked| blocked.refusal(allowed_data_losses)));
+        errors.extend(
+            self.stacks.iter().flat_map(|stack| refusals_of_interrupted_moves(stack, allowed_data_losses)),
+        );
         errors.extend(self.rollback_refusals.iter().cloned());
-        errors.extend(self.refusals_of_former_stacks(allowed));
+        errors.extend(self.refusals_of_former_stacks(allowed_data_losses));
         errors.extend(self.stacks.iter().flat_map(|stack| self.refusals_of_old_ids(stack)));
         errors
     }
@@ -477,7 +488,8 @@ impl Mover {
     /// Refuses a template that reuses the logical id of a resource whose move to another stack is not finished,
     /// unless that resource moves back.
     fn refusals_of_old_ids(&self, stack: &MovingStack) -> Vec<Error> {
-        if stack.reason.leaves() || stack.stage.is_none() {
+        let repeats_revision = stack.stage.is_none();
+        if stack.reason.leaves() || repeats_revision {
             return Vec::new();
         }
 
@@ -488,6 +500,7 @@ impl Mover {
             if !is_id_reused || !self.has_arrived(&departure.state, &to, &stack.key.region) {
                 continue;
             }
+            // A rollback may use the id if the deploy to which it returns did not have the departed resource there.
             let is_displaced_in_rollback =
                 stack.in_rollback().is_some_and(|restored| restored.is_displaced(old_id, &departure.state));
             if !is_displaced_in_rollback {
@@ -506,7 +519,7 @@ impl Mover {
     fn moves_to_resume(&self) -> Vec<Move> {
         let mut moves = Vec::new();
         for stack in &self.stacks {
-            // A move is reversed if the templates no longer have the new id.
+            // A resource that has arrived goes back to its origin if the templates no longer have its new id.
             for (id, state) in stack.removed_resources() {
                 if let Some(origin) = self.origin_of_unfinished_move(&state, &stack.key.region) {
                     self.add_resumed_move(&mut moves, stack, id, &state, &origin);
@@ -565,7 +578,7 @@ impl Mover {
         self.stacks.iter().find(|stack| stack.key.region == *region && stack.key.stack == location.stack)
     }
 
-    /// Returns the reason why a resource cannot move from `source` to `target`, if there is one.
+    /// Returns the reason why a resource cannot move from `source` to `target`, or `None` if it can move.
     fn obstacle(
         &self,
         source: &MovingStack,
@@ -601,7 +614,8 @@ impl Mover {
             return Some(format!("`{other}` refers to the same physical resource"));
         }
 
-        // A resource cannot move on to a third stack while its previous move is unfinished.
+        // A resource cannot move on to a third stack while its previous stack still has its departure. Nothing stands
+        // in the way if it has no previous stack, or if the record of that stack was not read.
         let former = state.former_stack()?;
         let returns_to_former = former == target.key.stack;
         if returns_to_former || !self.record_of(&former, &source.key.region)?.has_departure_of(state) {
@@ -620,7 +634,8 @@ impl Mover {
         }
 
         self.moves.extend(moves);
-        // Passing the earlier moves again does no harm, because a move that is made yields no change.
+        // The first pass takes the resources out of their old records, and the second puts them into the new ones. Both
+        // get the earlier moves again, which does no harm, because a move that is made yields no change.
         for MovingStack { key, record, .. } in &mut self.stacks {
             for change in changes::departures(key, record, &self.moves) {
                 change.apply(record);
@@ -642,11 +657,11 @@ impl Mover {
 }
 
 /// Returns an error for each resource with data that has left `stack` in an earlier deploy, and has not arrived.
-fn refusals_of_interrupted_moves(stack: &MovingStack, allowed: &[String]) -> Vec<Error> {
+fn refusals_of_interrupted_moves(stack: &MovingStack, allowed_data_losses: &[String]) -> Vec<Error> {
     let mut errors = Vec::new();
     for (id, state) in &stack.not_arrived {
         let from = stack.location(id);
-        if !has_protected_data(state.type_name(), &from, allowed) {
+        if !has_protected_data(state.type_name(), &from, allowed_data_losses) {
             continue;
         }
         let Some(to) = state.destination() else { continue };
@@ -664,9 +679,13 @@ fn refusals_of_interrupted_moves(stack: &MovingStack, allowed: &[String]) -> Vec
     errors
 }
 
-/// Whether a resource holds data, and `--allow-data-loss` (`allowed`) does not name it.
-fn has_protected_data(type_name: &ResourceType, location: &ResourceLocation, allowed: &[String]) -> bool {
-    holds_data(type_name) && !allowed.contains(&location.to_string())
+/// Whether a resource holds data, and `--allow-data-loss` (`allowed_data_losses`) does not name it.
+fn has_protected_data(
+    type_name: &ResourceType,
+    location: &ResourceLocation,
+    allowed_data_losses: &[String],
+) -> bool {
+    holds_data(type_name) && !allowed_data_losses.contains(&location.to_string())
 }
 
 fn allow_loss_hint(from: &ResourceLocation) -> String {
@@ -679,7 +698,8 @@ fn excluded_from_moves(path: &StackPath, template: &Template) -> Vec<ResourceAdd
     marked.map(|(logical_id, _)| path.join(logical_id)).collect()
 }
 
-/// Whether the resource is known to exist as its state describes it.
+/// Whether the resource is known to exist as its state describes it: its create has ended, and no attempted delete of
+/// it or its parent may have removed it.
 fn is_confirmed(state: &ResourceState) -> bool {
     !state.is_unfinished() && !state.is_doubtful()
 }
@@ -695,7 +715,7 @@ fn build_move(
     let mut nested = IndexMap::new();
     for ancestor in to.ancestors() {
         let path = ancestor.nested_stack();
-        if let Some(stack_id) = target.nested.get(&path) {
+        if let Some(stack_id) = target.nested_stack_ids.get(&path) {
             nested.insert(path, stack_id.clone());
         }
     }

@@ -12,7 +12,8 @@ use crate::resource_types::owner_through;
 use crate::stack_plan::{Plan, Step};
 
 impl Mover {
-    /// Makes the postponed moves of the resources that keep their owners in `plans`. Returns whether there were any.
+    /// Makes the moves that `move_equal` has postponed, if their resources keep their owners in `plans`, and discards
+    /// the others. Returns whether anything moved.
     pub(super) fn move_with_owners(&mut self, plans: &[Plan]) -> bool {
         let mut moves = std::mem::take(&mut self.postponed);
         moves.retain(|candidate| self.keeps_owner(candidate, plans));
@@ -30,8 +31,8 @@ impl Mover {
         owners.is_empty() || users.all(|step| step_keeps_owner(&candidate.type_name, step, plan, &owners))
     }
 
-    /// Returns the recorded owners of the resource that would move. The resources that link it to an owner may have
-    /// moved already, so all stacks are searched.
+    /// Returns a key for each recorded owner of the resource that would move, such as the id of the load balancer of a
+    /// target group. The resources that link it to an owner may have moved already, so all stacks are searched.
     fn owners(&self, candidate: &Move) -> BTreeSet<String> {
         let id = candidate.from.address();
         let source = self.stack(&candidate.region, &candidate.from);
@@ -46,9 +47,10 @@ impl Mover {
     }
 }
 
-/// Whether a step links a resource of the type `exclusive` to no other owner than its present `owners`.
-fn step_keeps_owner(exclusive: &str, step: &Step, plan: &Plan, owners: &BTreeSet<String>) -> bool {
-    let Some(owner) = owner_through(exclusive, &step.type_name, &step.desired) else { return true };
+/// Whether a step links a resource of the type `owned_type` to no other owner than its present `owners`.
+fn step_keeps_owner(owned_type: &str, step: &Step, plan: &Plan, owners: &BTreeSet<String>) -> bool {
+    // `None` means that the type of the step does not link such a resource to an owner.
+    let Some(owner) = owner_through(owned_type, &step.type_name, &step.desired) else { return true };
     if owners.contains(&owner) {
         return true;
     }
@@ -56,6 +58,6 @@ fn step_keeps_owner(exclusive: &str, step: &Step, plan: &Plan, owners: &BTreeSet
     // A rule of a new load balancer listener gets its owner from that listener.
     let dependencies = plan.applies.iter().filter(|other| step.needs.contains(&other.id));
     let mut indirect_owners = dependencies
-        .filter_map(|dependency| owner_through(exclusive, &dependency.type_name, &dependency.desired));
+        .filter_map(|dependency| owner_through(owned_type, &dependency.type_name, &dependency.desired));
     indirect_owners.any(|owner| owners.contains(&owner))
 }

@@ -16,7 +16,8 @@ use crate::name::RecordKey;
 /// The stacks that are on record, each with the construct paths of its last deploy.
 pub type DeployedPaths = BTreeMap<RecordKey, BTreeMap<ResourceAddress, String>>;
 
-/// Returns the stacks whose last deploys may have the construct paths of the entries.
+/// Returns the stacks whose last deploys may have the construct paths of the entries. The caller reads the paths of
+/// these stacks, and passes them to `resolve` as `deployed`.
 pub fn stacks_to_read(moves: &MoveResources, app: &Selection) -> BTreeSet<RecordKey> {
     let mut stacks = BTreeSet::new();
     for (from, to) in moves.environments.iter().flat_map(|environment| &environment.resources) {
@@ -46,6 +47,7 @@ pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPa
     }
 }
 
+/// Whether one side of an entry is a construct path. The alternatives are `Stack.LogicalId` and a stack name.
 fn is_path(location: &str) -> bool {
     location.contains('/')
 }
@@ -72,7 +74,8 @@ fn candidate_stacks(path: &str, app: &Selection) -> Vec<RecordKey> {
         return enclosing_stacks.into_iter().map(|(key, _)| key.clone()).collect();
     }
 
-    // A stack may have kept its name under another path, or have left the app.
+    // No stack of the app encloses the path. Its stack may have kept its name under another path, so all selected
+    // stacks qualify. It may also have left the app, so each prefix of the path is tried as a default stack name.
     let mut candidate_stacks: Vec<RecordKey> = app.stacks.iter().map(SelectedStack::key).collect();
     let regions: BTreeSet<&str> = app.stacks.iter().map(|stack| stack.region.as_str()).collect();
     let parts: Vec<&str> = path.split('/').collect();
@@ -96,6 +99,8 @@ struct Resolver<'r> {
 impl Resolver<'_> {
     /// Returns both sides of an entry as `Stack.LogicalId`, or as stack names if the entry renames a whole stack.
     fn resolve_entry(&self, from: &str, to: &str, final_destination: &str) -> (String, String) {
+        // The old path is expected in the last deploy, and the new one in the app. The other place is tried too,
+        // because an entry may be reversed, or be one link in a chain of moves.
         let resolved_from = self.in_last_deploy(from).or_else(|| self.in_app(from));
         let resolved_to = self.in_app(to).or_else(|| self.in_last_deploy(to));
 
@@ -134,7 +139,8 @@ impl Resolver<'_> {
         }
     }
 
-    /// Returns `Stack.LogicalId` for a construct path in the templates of the run.
+    /// Returns `Stack.LogicalId` for a construct path in the templates of the run. The result is `None` if `path` is no
+    /// construct path, or matches no resource. A final `/Resource` or `/Default` is ignored.
     fn in_app(&self, path: &str) -> Option<String> {
         if !is_path(path) {
             return None;
@@ -149,7 +155,7 @@ impl Resolver<'_> {
         None
     }
 
-    /// Returns `Stack.LogicalId` for a construct path in the deployed templates.
+    /// Does the same as `in_app`, but searches the deployed templates.
     fn in_last_deploy(&self, path: &str) -> Option<String> {
         if !is_path(path) {
             return None;

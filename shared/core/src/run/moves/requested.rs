@@ -45,6 +45,8 @@ impl Mover {
                 let to = self.destination(mapping, region, entry);
                 let Some(source) = self.stack(region, &entry.from) else { continue };
                 if entry.renames_stack() {
+                    // The rename of a stack makes no move here. `move_equal` later pairs the resources of the two
+                    // stacks, once `renamed_to` is set.
                     if source.reason.leaves() && self.stack(region, &to).is_some() {
                         renamed_stacks.push((source.key.clone(), to.stack));
                     }
@@ -84,7 +86,9 @@ impl Mover {
         is_whole_stack && !stack.template_types.is_empty()
     }
 
-    /// Returns the moves for the entry from `address` to `to`. `is_listed` says whether a resource has an entry of its own.
+    /// Returns the moves for the entry from `address` to `to`. There are none if the resource is not deployed, if the
+    /// templates still have its old id, or if only the plans can decide. `is_listed` says whether a resource has an
+    /// entry of its own.
     fn moves_for_entry(
         &self,
         source: &MovingStack,
@@ -95,7 +99,7 @@ impl Mover {
         let Some((_, state)) = source.removed_resources().find(|(removed, _)| *removed == address) else {
             return Ok(Vec::new());
         };
-        if needs_plan(address, &state, to) {
+        if is_decided_after_plans(address, &state, to) {
             return Ok(Vec::new());
         }
 
@@ -116,7 +120,7 @@ impl Mover {
     ) -> Result<Vec<Move>> {
         let Some(target) = self
             .stack(&source.key.region, to)
-            .filter(|stack| stack.nested.contains_key(to.address().as_str()))
+            .filter(|stack| stack.nested_stack_ids.contains_key(to.address().as_str()))
         else {
             return Err(refused(
                 &source.location(address),
@@ -137,7 +141,7 @@ impl Mover {
             let new_address = ResourceAddress::from(format!("{}{relative_address}", to.address()));
             let new_location = target.location(&new_address);
             if target.template_types.contains_key(&new_address)
-                && !needs_plan(old_address, &state, &new_location)
+                && !is_decided_after_plans(old_address, &state, &new_location)
             {
                 moves.push(self.checked_move(source, old_address, &state, &new_location)?);
             }
@@ -200,9 +204,10 @@ fn add_unless_conflicting(moves: &mut Vec<Move>, new_move: Move) -> Result<()> {
     Ok(())
 }
 
-/// Whether a listed resource is a snapshot (such as a Lambda version), which may move only if the plan shows that it
-/// is up to date.
-fn needs_plan(address: &ResourceAddress, state: &ResourceState, to: &ResourceLocation) -> bool {
+/// Whether a listed resource is a snapshot (such as a Lambda version) whose logical id changes or ends with a hash of
+/// CDK or SAM. Its entry alone does not move it: `move_after_plans` does so if the plans show that it still matches its
+/// sources.
+fn is_decided_after_plans(address: &ResourceAddress, state: &ResourceState, to: &ResourceLocation) -> bool {
     let type_name = state.type_name();
     let changes_logical_id = address.logical_id() != to.address().logical_id();
     has_hashed_id(address, type_name) || (snapshot(type_name).is_some() && changes_logical_id)

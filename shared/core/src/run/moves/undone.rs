@@ -21,7 +21,9 @@ pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>)
             let Some((_, new_record)) = stacks.iter().find(|(key, _)| **key == new) else { continue };
             let old_location =
                 ResourceLocation { stack: old.stack.clone(), logical_id: departure.address().to_string() };
-            let Some(from) = current_location(&departure, &old_location, &to, new_record) else { continue };
+            let Some(from) = source_of_move_back(&departure, &old_location, &to, new_record) else {
+                continue;
+            };
 
             // A retained resource stays in AWS, so it does not matter which stack has it.
             let is_retained = retained.all || retained.listed.iter().any(|id| is_name_of(id, &to));
@@ -58,9 +60,10 @@ fn is_name_of(name: &str, location: &ResourceLocation) -> bool {
     location.address() == name || location.address().logical_id() == name
 }
 
-/// Returns the location from which a departed resource moves back, or `None` if its new stack has been deployed with
-/// it.
-fn current_location(
+/// Returns the location from which a departed resource moves back. That is `old_location` itself if the resource has
+/// never arrived. `None` means that it stays in its new stack: that stack has been deployed with it, or no longer has
+/// it at `to`.
+fn source_of_move_back(
     departure: &PendingDelete,
     old_location: &ResourceLocation,
     to: &ResourceLocation,

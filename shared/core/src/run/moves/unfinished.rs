@@ -1,9 +1,9 @@
 //! Refuses to destroy only one of the two stacks of an unfinished move.
 //!
 //! A resource that moves to another stack is first marked as a *departure* in the record of the old stack, and as an
-//! *arrival* in that of the new one. The marks stay until both stacks are deployed. If that deploy was interrupted,
-//! the two stacks share the resource. The checks of a plan call these functions for each stack that is destroyed or
-//! pruned.
+//! *arrival* in that of the new one. The marks stay until both stacks are deployed. If that deploy was interrupted, the
+//! two stacks share the resource. `judge` calls the checks here with the records of stacks outside of the run: both
+//! checks for a stack that is destroyed, and only that of the source for a stack that a deploy removes.
 
 use std::collections::BTreeSet;
 
@@ -41,21 +41,21 @@ pub(crate) fn unfinished_move(
     Some(move_not_finished(key, &format!("`{address}` from {former}")))
 }
 
-/// Refuses to destroy the source stack of a move until the destination has been deployed. Until then, the moved resource may depend
-/// on resources of the source.
+/// Refuses to destroy the source stack of a move until the destination (`new`) has been deployed with the resource,
+/// which sets `published` in the arrival. Until then, the moved resource may depend on resources of the source.
 pub(crate) fn unfinished_departure(
     key: &RecordKey,
     record: &Record,
     new: &RecordKey,
     new_record: &Record,
 ) -> Option<Error> {
-    let is_waiting = |state: &ResourceState| {
+    let awaits_deploy_of_destination = |state: &ResourceState| {
         record.has_departure_of(state) && state.arrival().is_some_and(|arrival| !arrival.published)
     };
     if new.region != key.region {
         return None;
     }
-    let (id, _) = new_record.resource_states().find(|(_, state)| is_waiting(state))?;
+    let (id, _) = new_record.resource_states().find(|(_, state)| awaits_deploy_of_destination(state))?;
     Some(move_not_finished(key, &format!("`{id}` to {new}")))
 }
 

@@ -68,14 +68,15 @@ pub struct UnmadeEntries {
     /// The notes for the user, by the stack with which they are shown.
     pub notes: BTreeMap<RecordKey, Vec<String>>,
     /// The entries that are treated as done, although a resource is also deployed at the old location.
-    doubtful: Vec<(Region, Entry)>,
+    deployed_at_both_ends: Vec<(Region, Entry)>,
 }
 
 impl UnmadeEntries {
-    /// Refuses a plan that replaces a resource of a `doubtful` entry. The entry was probably meant to prevent that.
+    /// Refuses a plan that replaces a resource at either end of an entry in `deployed_at_both_ends`. Such an entry only
+    /// looks done, and was probably meant to prevent the replacement.
     pub fn check(&self, plan: &Plan) -> Vec<Error> {
         let mut errors = Vec::new();
-        for (region, entry) in &self.doubtful {
+        for (region, entry) in &self.deployed_at_both_ends {
             if *region == plan.key.region && (replaces(plan, &entry.from) || replaces(plan, &entry.to)) {
                 errors.push(both_in_use(entry));
             }
@@ -84,15 +85,15 @@ impl UnmadeEntries {
     }
 }
 
-/// The entries of the mapping files, sorted by what the run does with them.
+/// The entries of the mapping files, grouped by what the run does with them.
 #[derive(Default)]
-struct SortedEntries<'m> {
+struct ClassifiedEntries<'m> {
     /// The entries that name a stack of the run.
     for_run: Vec<&'m Entry>,
     /// The texts of the skipped entries, by the stack with which they are shown and by the reason.
     skipped: BTreeMap<(&'m RecordKey, SkipReason), Vec<String>>,
-    /// See [`UnmadeEntries::doubtful`].
-    doubtful: Vec<(Region, Entry)>,
+    /// See [`UnmadeEntries::deployed_at_both_ends`].
+    deployed_at_both_ends: Vec<(Region, Entry)>,
     /// The errors about the entries that look like mistakes.
     errors: Vec<Error>,
 }
@@ -119,14 +120,14 @@ impl Mover {
     pub fn account_for_entries(&self, account: &Account) -> Result<UnmadeEntries> {
         let Some(first_stack) = self.stacks.first() else { return Ok(UnmadeEntries::default()) };
 
-        let mut sorted = SortedEntries::default();
+        let mut classified = ClassifiedEntries::default();
         for (mapping, region) in &self.mappings {
             for listed_entry in &mapping.own {
-                self.sort_entry(&mut sorted, mapping, region, listed_entry);
+                self.classify_entry(&mut classified, mapping, region, listed_entry);
             }
-            sorted.errors.extend(self.refusals_of_foreign_entries(mapping, account, region));
+            classified.errors.extend(self.refusals_of_foreign_entries(mapping, account, region));
         }
-        let SortedEntries { for_run, mut skipped, doubtful, errors } = sorted;
+        let ClassifiedEntries { for_run, mut skipped, deployed_at_both_ends, errors } = classified;
         Error::all(errors)?;
 
         for entry in self.entries_for_other_stacks(&for_run) {
@@ -134,7 +135,7 @@ impl Mover {
         }
 
         // Write one note for each stack and reason.
-        let mut unmade = UnmadeEntries { notes: BTreeMap::new(), doubtful };
+        let mut unmade = UnmadeEntries { notes: BTreeMap::new(), deployed_at_both_ends };
         for ((key, reason), entries) in skipped {
             if self.is_worth_a_note(reason, &unmade) {
                 let note = format!("{}: {}", reason.explanation(), abridged(&entries, MAX_LISTED, ", "));
@@ -148,10 +149,10 @@ impl Mover {
         Ok(unmade)
     }
 
-    /// Finds out whether an entry is made, skipped or mistaken, and adds it to `sorted`.
-    fn sort_entry<'m>(
+    /// Finds out whether an entry is made, skipped or mistaken, and adds it to `classified`.
+    fn classify_entry<'m>(
         &'m self,
-        sorted: &mut SortedEntries<'m>,
+        classified: &mut ClassifiedEntries<'m>,
         mapping: &Mapping,
         region: &Region,
         listed_entry: &'m Entry,
@@ -161,23 +162,23 @@ impl Mover {
             Entry { from: listed_entry.from.clone(), to: self.destination(mapping, region, listed_entry) };
         let Some(stack) = self.stack(region, &entry.to).or(self.stack(region, &entry.from)) else {
             if self.lacks_stack_name(&entry) {
-                sorted.errors.push(malformed(entry.from.stack.as_str()));
+                classified.errors.push(malformed(entry.from.stack.as_str()));
             }
             return;
         };
 
-        sorted.for_run.push(listed_entry);
+        classified.for_run.push(listed_entry);
         match self.reason_to_skip(mapping, region, &entry) {
             Ok(Some(reason)) => {
-                sorted.skipped.entry((&stack.key, reason)).or_default().push(listed_entry.to_string());
+                classified.skipped.entry((&stack.key, reason)).or_default().push(listed_entry.to_string());
                 let is_source_still_deployed =
                     entry.from != entry.to && self.is_deployed(region, &entry.from);
                 if reason == SkipReason::Done && is_source_still_deployed {
-                    sorted.doubtful.push((region.clone(), entry));
+                    classified.deployed_at_both_ends.push((region.clone(), entry));
                 }
             }
             Ok(None) => {}
-            Err(error) => sorted.errors.push(error),
+            Err(error) => classified.errors.push(error),
         }
     }
 
@@ -217,7 +218,7 @@ impl Mover {
     /// Whether the entries that are skipped for a reason may explain something in this deploy.
     fn is_worth_a_note(&self, reason: SkipReason, unmade: &UnmadeEntries) -> bool {
         match reason {
-            SkipReason::Done => !unmade.doubtful.is_empty(),
+            SkipReason::Done => !unmade.deployed_at_both_ends.is_empty(),
             SkipReason::NotDeployed => self.loses_resources() || !self.moves.is_empty(),
             SkipReason::OutdatedSnapshot => true,
             SkipReason::OtherStacks => self.loses_resources(),
@@ -265,7 +266,8 @@ impl Mover {
         if is_in_app { InApp::Yes } else { InApp::No }
     }
 
-    /// Whether an entry would have moved a resource to a location at which the run now creates one.
+    /// Whether an entry would have moved a resource to a location at which the run now creates one. A snapshot does not
+    /// count.
     fn would_move(&self, region: &Region, Entry { from, to }: &Entry) -> bool {
         let Some(target) = self.stack(region, to) else { return false };
         if target.template_types.get(to.address()).is_some_and(|type_name| snapshot(type_name).is_some()) {
@@ -286,7 +288,8 @@ impl Mover {
         entry.renames_stack() && self.stack(region, from).is_some_and(|stack| stack.renamed_to.is_some())
     }
 
-    /// Returns why an entry needs no move, or `None` if the run makes it. Fails if the entry looks like a mistake.
+    /// Returns why an entry needs no move, or `None` if there is nothing to report: the run makes the move, or the
+    /// entry names a nested stack whose resources move one by one. Fails if the entry looks like a mistake.
     fn reason_to_skip(
         &self,
         mapping: &Mapping,
@@ -301,16 +304,16 @@ impl Mover {
             return Ok(Some(SkipReason::Done));
         }
 
-        let is_at_source = self.is_deployed(region, from);
+        let is_source_deployed = self.is_deployed(region, from);
         let source_in_app = self.in_app(region, from);
-        if entry.renames_stack() && (is_at_source || source_in_app == InApp::Yes) {
+        if entry.renames_stack() && (is_source_deployed || source_in_app == InApp::Yes) {
             return Err(refused(from, to, "the app still has the old stack")
                 .hint("in the mapping file, write the old stack name first, and the new one second"));
         }
 
-        // A listed resource that has left the template and has not moved is a snapshot, or a nested stack whose resources
-        // move one by one.
-        if is_at_source && source_in_app == InApp::No {
+        // `move_listed` has already run, and has moved or refused each listed resource that has left the template, with
+        // two exceptions. So this is a snapshot, or a nested stack whose resources move one by one.
+        if is_source_deployed && source_in_app == InApp::No {
             let state = self.stack(region, from).and_then(|stack| stack.record.view(from.address()));
             let is_snapshot = state.is_some_and(|state| snapshot(state.type_name()).is_some());
             return Ok(is_snapshot.then_some(SkipReason::OutdatedSnapshot));
@@ -322,8 +325,9 @@ impl Mover {
         if self.is_deployed(region, to) {
             return Ok(Some(SkipReason::Done));
         }
-        // Only a source in a stack outside of the run can still be deployed here.
-        if is_at_source {
+        // If the source is deployed, its stack is outside of the run. The checks above have dealt with each deployed
+        // source in a stack of the run.
+        if is_source_deployed {
             return Err(not_in_run(from, to, from, region));
         }
 
@@ -338,14 +342,15 @@ impl Mover {
     /// the id again, or if neither id is deployed.
     fn check_source_still_in_app(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> Result<()> {
         let Entry { from, to } = entry;
-        let is_at_source = self.is_deployed(region, from);
-        let is_at_destination = self.is_deployed(region, to);
-        if !is_at_source && !is_at_destination {
+        let is_source_deployed = self.is_deployed(region, from);
+        let is_destination_deployed = self.is_deployed(region, to);
+        if !is_source_deployed && !is_destination_deployed {
             return Ok(());
         }
 
         // Both resources are deployed, and another entry moves the second one away, as in a swap.
-        if is_at_source && is_at_destination && mapping.own.iter().any(|other| other.from == *to) {
+        if is_source_deployed && is_destination_deployed && mapping.own.iter().any(|other| other.from == *to)
+        {
             return Err(both_in_use(entry));
         }
 
@@ -357,7 +362,7 @@ impl Mover {
                      app, remove the move from the file",
                 ))
             }
-            InApp::Yes | InApp::Unknown if is_at_destination => Ok(()),
+            InApp::Yes | InApp::Unknown if is_destination_deployed => Ok(()),
             InApp::Yes => {
                 let why = "the template still has the old logical id, as well as the new one";
                 Err(refused(from, to, why).hint(

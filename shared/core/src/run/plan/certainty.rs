@@ -1,7 +1,11 @@
 //! Finds out whether the plan of a stack is *certain*: it stays the same, whatever the earlier stacks of the run do.
 //!
 //! All stacks are planned before any is deployed, so a plan may rely on an import or an SSM parameter that an earlier
-//! stack then changes. A run may skip a stack as unchanged only if its empty plan is certain.
+//! stack then changes. For example, `Api` imports the name of a table of `Data`. If an update of `Data` may replace the
+//! table, an empty plan of `Api` is not certain.
+//!
+//! The step `prepare` skips a stack as unchanged only if its empty plan is certain (`add`). `RunPlanner` asks the
+//! narrower question whether a stack needs a deploy to get new values (`is_current`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,38 +20,40 @@ pub struct Certainty {
     /// The stacks that the run deploys. The values of all other stacks are certain.
     stacks: Vec<RecordKey>,
     /// The names of the outputs and exports whose planned values are certain, by stack or nested stack.
-    values: BTreeMap<RecordKey, BTreeSet<String>>,
+    certain_names: BTreeMap<RecordKey, BTreeSet<String>>,
     /// Whether any stack that was added so far may change something.
-    has_changes: bool,
+    earlier_stack_may_change: bool,
 }
 
 impl Certainty {
     pub fn new(stacks: &[RecordKey]) -> Self {
-        Self { stacks: stacks.to_vec(), values: BTreeMap::new(), has_changes: false }
+        Self { stacks: stacks.to_vec(), certain_names: BTreeMap::new(), earlier_stack_may_change: false }
     }
 
     /// Adds the next stack, and returns whether it is certain to be unchanged. `is_idle` says that its plan would
     /// write nothing.
     pub fn add(&mut self, stack: &UnplannedStack, planned: &Planned, is_idle: bool) -> bool {
         let inputs_stay_valid = self.inputs_stay_valid(stack, planned);
-        let is_certain = inputs_stay_valid && !lacks_values(planned);
+        let is_certain = inputs_stay_valid && !awaits_unknown_imports(planned);
         if inputs_stay_valid {
             let rerouted = rerouted_exports(stack);
-            // There is a `part` for the stack and for each nested stack. `certain` has the values that none of the steps can change.
+            // There is a `part` for the stack and for each nested stack. `certain` has the names of the outputs and
+            // exports that none of the steps can change.
             for (path, part) in &planned.parts {
-                self.values.insert(path.record_key(stack.key()), &part.certain - &rerouted);
+                self.certain_names.insert(path.record_key(stack.key()), &part.certain - &rerouted);
             }
         }
         let is_unchanged = is_certain && is_idle;
-        self.has_changes |= !is_unchanged;
+        self.earlier_stack_may_change |= !is_unchanged;
         is_unchanged
     }
 
-    /// Whether a stack is certain to use no outdated value of another stack.
+    /// Whether a stack is certain to use no outdated value of another stack: its record already has the values that its
+    /// plan imports and reads, and no earlier stack of the run can change them.
     pub fn is_current(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
         Safeguard::SpareCurrentConsumers.is_on()
-            && !lacks_values(planned)
-            && self.keeps_imports(planned)
+            && !awaits_unknown_imports(planned)
+            && self.are_imports_certain(planned)
             && stack.holds_current_values(planned)
     }
 
@@ -60,15 +66,15 @@ impl Certainty {
     /// Whether the inputs of a plan will still be the same after the earlier stacks are deployed.
     fn inputs_stay_valid(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
         let lookups = &stack.stack.lookups;
-        // An earlier stack may create an SSM parameter that is still missing, or change the result of any lookup but that of the
-        // Availability Zones.
+        // An earlier stack may create an SSM parameter that is still missing, or change the result of any lookup but
+        // that of the Availability Zones.
         let may_read_changed_values =
-            lookups.lacks_parameters() || (self.has_changes && lookups.reads_resources());
-        !may_read_changed_values && self.keeps_imports(planned)
+            lookups.lacks_parameters() || (self.earlier_stack_may_change && lookups.reads_resources());
+        !may_read_changed_values && self.are_imports_certain(planned)
     }
 
     /// Whether the values that a plan reads from other stacks will be the same when its stack is deployed.
-    fn keeps_imports(&self, planned: &Planned) -> bool {
+    fn are_imports_certain(&self, planned: &Planned) -> bool {
         let imports = &planned.plan.imports;
         let exports = imports.exports.iter().map(|(name, found)| (&found.producer, name.as_str()));
         let outputs = imports.outputs.iter().map(|(read, found)| (&found.producer, read.output.as_str()));
@@ -78,7 +84,7 @@ impl Certainty {
     /// Whether the run leaves the export or output `name` of `producer` as it was planned.
     fn is_value_certain(&self, producer: &RecordKey, name: &str) -> bool {
         let is_deployed_by_run = self.stacks.contains(&root_stack_of(producer));
-        !is_deployed_by_run || self.values.get(producer).is_some_and(|names| names.contains(name))
+        !is_deployed_by_run || self.certain_names.get(producer).is_some_and(|names| names.contains(name))
     }
 }
 
@@ -99,7 +105,7 @@ fn rerouted_exports(stack: &UnplannedStack) -> BTreeSet<String> {
 }
 
 /// Whether a plan lacks values that other stacks have yet to publish.
-fn lacks_values(planned: &Planned) -> bool {
+fn awaits_unknown_imports(planned: &Planned) -> bool {
     let imports = &planned.plan.imports;
     !imports.later_exports.is_empty() || !imports.later_outputs.is_empty()
 }

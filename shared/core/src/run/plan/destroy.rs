@@ -45,6 +45,7 @@ impl<'c> RunPlan<'c> {
         let stacks = stacks.collect::<Result<Vec<StackPlan>>>()?;
         let records: Vec<_> = stacks.iter().map(|stack| (stack.key(), stack.record())).collect();
         let moves = Moves { decided: reversed_moves(&records, &retained), ..Moves::default() };
+        // If the rules of the installation do not apply to these stacks, an empty set of rules takes their place.
         let rules = if rules.apply_to(&config.stacks()) { rules } else { &Rules::default() };
         let guards = Guards::for_destroy(&task.conditions, rules);
         Ok(Self::new(config, guards, stacks, moves, &FormerProducers::new()))

@@ -14,6 +14,7 @@ use crate::template::Lookups;
 /// What earlier plans of a run have found out about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlanFeedback {
+    /// The values of the SSM parameters that one stack of the latest plan writes, and a later one looks up.
     parameters: WrittenParameters,
     /// The followers (stacks that are redeployed only to get new values) that take part in a move but cannot be
     /// deployed, each with its warning. The next plan leaves them out, so that their resources do not move.
@@ -21,7 +22,8 @@ pub struct PlanFeedback {
 }
 
 impl PlanFeedback {
-    /// Returns the lookups with which a stack is planned.
+    /// Returns the lookups with which a stack is planned. They already have the values of the SSM parameters that
+    /// earlier stacks of the run will write.
     pub fn lookups(&self, config: &RunConfig, key: &RecordKey) -> Lookups {
         let lookups = config.early_lookups(key);
         self.parameters.apply(key, &lookups);
@@ -42,6 +44,7 @@ impl PlanFeedback {
             }
         }
         self.parameters = WrittenParameters::from_plan(plan);
+        // The followers that earlier rounds have omitted were not planned at all, so the plan lacks their warnings.
         plan.left_alone.extend(self.omitted_followers.clone());
         *self != before
     }

@@ -15,6 +15,7 @@ use crate::stack_plan::removal::leftovers::needs_consent;
 use crate::state::tree::with_sources;
 
 /// Tells the stacks which of their resources are held by leftovers that the run does not delete.
+/// `mark_allowed_leftovers` must have run first, because it decides which leftovers may be deleted.
 pub fn mark_held_by_leftovers(stacks: &mut [UnplannedStack]) {
     let held: BTreeSet<String> = stacks.iter().flat_map(held_by_leftovers_of).collect();
     if held.is_empty() {
@@ -39,17 +40,18 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
     if leftovers.is_empty() {
         return Vec::new();
     }
-    let leftovers = with_sources(&stack.record, leftovers);
+    let leftovers_and_dependencies = with_sources(&stack.record, leftovers);
 
     let mut held = Vec::new();
     for (path, record) in stack.records() {
         // The detached address stands for leftovers elsewhere in the tree of nested stacks.
         let is_leftover = |user: &String| {
-            user == ResourceAddress::detached().as_str() || leftovers.contains(&path.join(user))
+            user == ResourceAddress::detached().as_str()
+                || leftovers_and_dependencies.contains(&path.join(user))
         };
 
-        // Each imported value lists the resources behind it, and the `users` in this stack. If the users are unknown, a
-        // leftover may be one.
+        // Each imported value lists the fingerprints of the resources behind it, and the `users` in this stack. If the
+        // users are unknown (`None`), a leftover may be one.
         for value in holds::on_record(record).into_values().flatten() {
             if value.users.is_none_or(|users| users.iter().any(is_leftover)) {
                 held.extend(value.resources.into_keys());
@@ -65,6 +67,8 @@ fn remaining_leftovers(stack: &UnplannedStack) -> Vec<ResourceAddress> {
     let mut leftovers = Vec::new();
     for (address, state) in stack.record.resource_states().chain(stack.record.pending_resources()) {
         let lacks_consent = needs_consent(state) && !stack.allowed_leftovers.contains(address);
+        // As in CloudFormation, a custom resource whose delete has failed protects neither its dependencies nor its
+        // imports.
         if lacks_consent && !state.is_custom_leftover() {
             leftovers.extend(state.depends_on().cloned());
             leftovers.push(address.clone());

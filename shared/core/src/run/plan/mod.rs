@@ -130,6 +130,9 @@ impl<'c> RunPlan<'c> {
             keys,
         };
 
+        // Both calls only set flags in the steps. The first marks a data store that stays in AWS unused while the app
+        // gets a new one. The second makes an update fail instead of losing data, if only AWS knows whether it needs a
+        // replacement.
         plan.mark_empty_successors(former_producers);
         plan.refuse_uncertain_replacements();
         plan
@@ -154,6 +157,7 @@ impl StackPlan {
         &self.plan().key
     }
 
+    /// Returns why the stack is in the run. For each stack of a destroy, that is `Leaving`.
     pub fn reason(&self) -> StackReason {
         self.deployment().map_or(StackReason::Leaving, |deployment| deployment.stack.reason())
     }

@@ -39,8 +39,8 @@ impl Names<'_> {
     }
 }
 
-/// Returns `names`, with each name that matches exactly one recorded resource replaced by `Stack.LogicalId`. `paths`
-/// has an element for each stack.
+/// Returns `names`, with each name that matches exactly one recorded resource replaced by `Stack.LogicalId`. Any other
+/// name stays as it is. `paths` has an element for each stack.
 pub fn qualified_names(names: &[String], stacks: &[UnplannedStack], paths: &[Paths]) -> Vec<String> {
     names.iter().map(|name| qualified_name(name, stacks, paths)).collect()
 }
@@ -60,8 +60,8 @@ fn qualified_name(name: &str, stacks: &[UnplannedStack], paths: &[Paths]) -> Str
     }
 }
 
-/// Marks the leftovers (resources that an earlier run failed to delete) whose delete the input allows. `paths` has an
-/// element for each stack.
+/// Marks the leftovers (resources that an earlier run failed to delete) whose delete the input allows. `allowed` has
+/// the names of `--allow-data-loss`, and `paths` has an element for each stack.
 pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack], paths: &[Paths]) {
     for name in allowed {
         let mut matches: BTreeSet<(usize, ResourceAddress)> = BTreeSet::new();
@@ -153,6 +153,8 @@ fn find_only_match<'c, 's>(name: &str, candidates: &'c [Candidate<'s>]) -> Resul
     }
 }
 
+/// Refuses a type for which a deploy cannot safely create a second resource with the same properties, and then delete
+/// the first.
 fn check_replaceable(name: &str, type_name: &ResourceType) -> Result<()> {
     let schema = provider::schema_of(type_name)?;
     let needs_name = schema.required.iter().any(|property| property == "Name");
@@ -160,8 +162,9 @@ fn check_replaceable(name: &str, type_name: &ResourceType) -> Result<()> {
         return Err(refusal(name, "the new resource would need the same name as the existing one")
             .hint("give the resource another `Name` in the app, which replaces it"));
     }
-    // Both resources could be the same physical one. The delete of the old resource would then remove the new one
-    // too.
+    // The new resource could be the same physical one as the old, if it is only a setting of another resource (an
+    // attachment, such as a policy), or has no schema, as a custom resource. The delete of the old resource would then
+    // remove the new one too.
     if facts(type_name).identity.is_attachment || !provider::choose(Subject::Type(type_name)).has_schema() {
         let why = format!(
             "a new {type_name} may be the same physical resource as the old one, and deleting the old one \

@@ -48,7 +48,8 @@ impl WrittenParameters {
         for (lookup, value) in self.by_reader.get(key).into_iter().flatten() {
             match value {
                 Some(value) => lookups.extend([(lookup.clone(), value.clone())]),
-                // The plan then treats the value as unknown.
+                // The value is not known yet. Lookups that were made for planning ahead of other stacks treat a missing
+                // parameter as an unknown value.
                 None => {
                     lookups.note_missing(lookup);
                 }
@@ -58,7 +59,8 @@ impl WrittenParameters {
 }
 
 impl RunPlan<'_> {
-    /// Refuses to delete a parameter that a later stack looks up, because that stack would fail when the parameter is gone already.
+    /// Refuses to delete a parameter that a later stack looks up, because that stack would fail once the parameter is
+    /// gone. A parameter is not lost if a step of the run creates or updates one with its name in the same region.
     pub(super) fn lost_parameters(&self) -> Vec<Error> {
         let mut desired_parameters = BTreeSet::new();
         for stack in &self.stacks {
@@ -133,7 +135,8 @@ fn deleted_name(step: &Step) -> Option<&str> {
     before.properties()[name_property].as_str()
 }
 
-/// Returns the name of the parameter that a step creates or changes, with its new value if that is certain.
+/// Returns the name and the new value of the parameter that a step creates or changes, or `None` if the step writes no
+/// new value. The inner `None` stands for a value that may still change, or has a secret.
 fn written_value<'s>(stack: &StackPlan, step: &'s Step) -> Option<(&'s str, Option<LookupResult>)> {
     let name = desired_name(step)?;
     let before = if step.operation == Operation::Replace { None } else { step.before.as_ref() };

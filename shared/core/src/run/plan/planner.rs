@@ -1,7 +1,7 @@
 //! Builds the plan of a deploy from the plans of its stacks.
 //!
 //! The `resolve` function plans the stacks in deploy order, and passes each to [`RunPlanner::add`], so that later
-//! stacks can use the planned outputs of earlier ones. The planner also drops the *followers* that need no deploy:
+//! stacks can use the planned outputs of earlier ones. The planner also skips the *followers* that need no deploy:
 //! stacks that are in the run only because they use values of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,9 +28,11 @@ pub struct RunPlanner<'c> {
     moves: Moves,
     /// The outputs and exports that the stacks added so far will have.
     pub planned_stacks: PlannedStacks,
-    /// The exports that stacks of the run take away.
+    /// The exports that stacks of the run take away, so that other stacks of the run may use the names. The `retired`
+    /// ones are not among them.
     pub dropped: DroppedExports,
-    /// The records of the stacks that [`Self::keys_of_former_producers`] names.
+    /// The records of the stacks that [`Self::keys_of_former_producers`] names. The caller reads them and sets this
+    /// field, after the last `add` and before `finish`.
     pub former_producers: FormerProducers,
     /// The exports that stay for their importers, although their templates no longer have them.
     retired: DroppedExports,
@@ -38,9 +40,9 @@ pub struct RunPlanner<'c> {
     certainty: Certainty,
     /// Whether the run removes an export or a resource that other stacks may use.
     removes_exports_or_resources: bool,
-    /// The plan or the error of each stack that was added and not dropped.
+    /// The plan or the error of each stack that was added, except for the skipped followers.
     deployments: Vec<Result<Deployment>>,
-    /// The dropped followers, each with a warning if it keeps an old value.
+    /// The skipped followers, each with a warning if it keeps an old value.
     left_alone: BTreeMap<RecordKey, Option<String>>,
 }
 
@@ -67,7 +69,8 @@ impl<'c> RunPlanner<'c> {
         }
     }
 
-    /// Notes in the imports of a stack which exports of its region the run retires.
+    /// Adds the exports that the run retires in the region of a stack to `imported.retired`, before that stack is
+    /// planned. Only the existing importers of such an export may use it.
     pub fn note_retired(&self, key: &RecordKey, imported: &mut Imported) {
         let in_region = self.retired.iter().filter(|(owner, _)| owner.region == key.region);
         imported.retired.extend(in_region.map(|(_, name)| name.clone()));
@@ -81,7 +84,7 @@ impl<'c> RunPlanner<'c> {
 
         match &planned {
             Ok(planned) if may_stay_out && self.certainty.is_current(&stack, planned) => {
-                self.leave_alone(key, None);
+                self.skip_follower(key, None);
                 return;
             }
             // `Fn::GetStackOutput` does not protect an output. So a follower whose output is gone gets a
@@ -92,10 +95,10 @@ impl<'c> RunPlanner<'c> {
                      old values. Correct its `Fn::GetStackOutput`, and deploy it. Details: {}",
                     error.message()
                 );
-                self.leave_alone(key, Some(warning));
+                self.skip_follower(key, Some(warning));
                 return;
             }
-            Ok(planned) => self.note_plan(&stack, planned),
+            Ok(planned) => self.pass_on_to_later_stacks(&stack, planned),
             Err(_) => self.planned_stacks.fail(&key),
         }
         // An error is kept for `finish`, so that one run reports the errors of all stacks.
@@ -109,8 +112,8 @@ impl<'c> RunPlanner<'c> {
         has_to_drop_imports || self.moves.involve(follower.key()) || !follower.recreate.is_empty()
     }
 
-    /// Notes what the plan of a stack means for the stacks that are planned next, such as its planned outputs.
-    fn note_plan(&mut self, stack: &UnplannedStack, planned: &Planned) {
+    /// Keeps what the plan of a stack means for the stacks that are planned next, such as its planned outputs.
+    fn pass_on_to_later_stacks(&mut self, stack: &UnplannedStack, planned: &Planned) {
         self.removes_exports_or_resources |= !planned.deleted.is_empty();
         let is_idle = !planned.plan.has_steps();
         self.certainty.add(stack, planned, is_idle);
@@ -131,14 +134,14 @@ impl<'c> RunPlanner<'c> {
         keys
     }
 
-    /// Drops a follower from the run.
-    fn leave_alone(&mut self, key: RecordKey, warning: Option<String>) {
+    /// Takes a follower out of the run.
+    fn skip_follower(&mut self, key: RecordKey, warning: Option<String>) {
         self.certainty.leave_out(&key);
         self.left_alone.insert(key, warning);
     }
 
-    /// Returns the plan of the run. `record_digests` has the digests of the records before any move, if the plan is saved or
-    /// compared with a saved one.
+    /// Returns the plan of the run. `record_digests` has the digests of the records before any move, if the plan is
+    /// saved or compared with a saved one. Otherwise it is empty, and the stacks get no `basis`.
     ///
     /// # Errors
     /// Returns the planning errors of all stacks, combined.

@@ -45,10 +45,10 @@ pub struct PreparedStack {
     /// The IAM permissions that the approved plan widens, if wider ones need an approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permissions: Option<ReviewedPermissions>,
-    /// See [`crate::stack_plan::Coordination::follows_permissions`].
+    /// Whether a stack before this one may just have changed permissions (requirement P25).
     #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
     pub follows_permissions: bool,
-    /// See [`crate::stack_plan::Coordination::awaits_dependents`].
+    /// Whether the deletes wait for the stacks that read from this one or depend on it (requirement G13).
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
     /// The resources of later stacks that refer to resources which this stack deletes.
@@ -60,7 +60,8 @@ pub struct PreparedStack {
     /// What the stack may create while the stacks that it depends on are still deploying.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub early: Option<EarlyStart>,
-    /// See [`crate::stack_plan::Coordination::offers`].
+    /// The outputs and exports that later stacks need as soon as possible, because they start to create resources
+    /// before this stack has finished. It is `None` if no stack does so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offers: Option<BTreeSet<String>>,
     /// Whether the stack is unchanged and skips all later steps. The other stacks treat it as outside of the run.
