@@ -69,6 +69,7 @@ impl AssetStorage {
             return Ok(());
         }
 
+        // The region has a marker already. That is no conflict if it names the same storage.
         let existing_marker = self.read_marker(region).await?;
         if existing_marker.is_some_and(|existing| existing.storage == marker.storage) {
             return Ok(());

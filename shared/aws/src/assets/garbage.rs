@@ -1,8 +1,8 @@
 //! The S3 requests of the garbage collection of assets. [`cdkd_core::garbage`] makes the decisions.
 //!
-//! An asset is in use if its hash appears in a *document*: a state record, a saved template, a journal, or a file of a running deploy.
-//! An unused asset gets a *mark*, and is deleted a day later. The collection reads the documents and sets the marks, and deploys remove
-//! the marks of the assets that they need.
+//! An asset is in use if its hash appears in a *document*: a state record, a saved template, a journal, or a file of a
+//! running deploy. An unused asset gets a *mark*, and is deleted a day later. `collect-garbage` reads the documents and
+//! sets the marks, and `publish-assets` removes the marks of the assets that a deploy needs.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -51,7 +51,7 @@ enum LockHolder {
     Gone,
     /// A run that may need assets.
     Run(Run),
-    /// The lock has expired, or its run needs no assets.
+    /// The run only examines the stack and so needs no assets, or the lock is another tool's and has expired.
     Irrelevant,
 }
 
@@ -108,7 +108,8 @@ impl GarbageStore {
     ///
     /// Fails if a document cannot be read or parsed, and with `StackLocked` if another tool is running.
     pub async fn used_hashes(&self, margin: Duration) -> Result<Option<BTreeSet<ShortHash>>> {
-        // The listing is repeated if a run ends in the meantime.
+        // A run that ends after the listing may have written records that the listing lacks, or shows with an old
+        // `ETag`. Its assets could then be missed, so the listing is repeated until every listed lock is still there.
         let (listed, run_folders) = loop {
             let listed = self.aws.store.list(&self.settings.state_bucket, "").await?;
             if let Some(run_folders) = self.folders_of_active_runs(&listed).await? {
@@ -140,21 +141,21 @@ impl GarbageStore {
         let mut cache = stored_cache.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
 
         let mut document_keys = BTreeSet::new();
-        let mut unread = Vec::new();
+        let mut to_read = Vec::new();
         for object in listed {
             if StateObject::from_key(&object.key) != Some(StateObject::Document) {
                 continue;
             }
             document_keys.insert(object.key.as_str());
             if !cache.has(&object.key, &object.etag) {
-                unread.push(object);
+                to_read.push(object);
             }
         }
         cache.retain(&document_keys);
 
         // The cache is saved even after an error, so that the progress is not lost.
-        let read_result = self.read_documents(bucket, &unread, &mut cache, margin).await;
-        if !unread.is_empty() {
+        let read_result = self.read_documents(bucket, &to_read, &mut cache, margin).await;
+        if !to_read.is_empty() {
             self.state.change_derived(cache_key, async |_| Ok(Some(cache.to_bytes()))).await?;
         }
         let has_read_all = read_result?;
@@ -164,15 +165,15 @@ impl GarbageStore {
     /// Returns the hashes in the documents of a run in progress, or `None` if the time runs out. They are not cached.
     async fn hashes_in_run(&self, run: &RunFolder, margin: Duration) -> Result<Option<BTreeSet<ShortHash>>> {
         let listed = self.aws.store.list(&run.bucket, &run.folder).await?;
-        let unread: Vec<&Listed> = listed.iter().collect();
+        let to_read: Vec<&Listed> = listed.iter().collect();
         let mut documents_of_run = ReadDocuments::default();
-        let has_read_all = self.read_documents(&run.bucket, &unread, &mut documents_of_run, margin).await?;
+        let has_read_all = self.read_documents(&run.bucket, &to_read, &mut documents_of_run, margin).await?;
         Ok(has_read_all.then(|| documents_of_run.hashes()))
     }
 
     /// Returns the folders with the documents of the runs that hold a lock or wait for one.
     ///
-    /// Returns `None` if a run has ended since the listing, because its records may then have changed too.
+    /// Returns `None` if a listed lock is gone. Its run has then ended, and the listing may be out of date.
     async fn folders_of_active_runs(&self, listed: &[Listed]) -> Result<Option<BTreeSet<RunFolder>>> {
         let mut locks = Vec::new();
         let mut runs = Vec::new();
@@ -200,7 +201,8 @@ impl GarbageStore {
         Ok(Some(folders.collect()))
     }
 
-    /// Reads a listed lock, and says who holds it.
+    /// Reads a listed lock, and says who holds it. Fails with `StackLocked` if another tool holds it and it has not
+    /// expired, because the assets that such a tool needs are unknown.
     async fn lock_holder(&self, object_key: &str, key: &RecordKey) -> Result<LockHolder> {
         let Some(object) = self.aws.store.get(&self.settings.state_bucket, object_key).await? else {
             return Ok(LockHolder::Gone);

@@ -45,10 +45,14 @@ pub struct ImageToBuild<'a> {
     pub input: &'a BuildInput,
 }
 
+/// A build of the CodeBuild project, as it was when it was last read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Build {
     pub id: String,
+    /// The full name of the image that the build makes. It is empty if the build lacks the environment variable for it.
     pub reference: String,
+    /// The ARN of the execution that has started the build. It is empty if the build lacks the environment variable for
+    /// it.
     pub execution: String,
     pub status: BuildStatus,
     /// Log group and log stream, which exist after a while.

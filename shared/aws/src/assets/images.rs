@@ -96,7 +96,8 @@ impl ImageRegistry {
         }
     }
 
-    /// Returns the manifests that the repository has under these tags or digests. Missing ones are left out.
+    /// Returns the manifests that the repository has under these tags or digests. Missing ones are left out. The keys
+    /// of the result are the digest of each manifest, and also its tag if ECR returns one.
     pub async fn manifests(
         &self,
         repository: &str,
@@ -166,7 +167,8 @@ impl ImageRegistry {
     }
 
     /// Lets a repository share a layer of another one, so that no bytes are copied. Returns false if the registry does
-    /// not allow this, or if the repositories are encrypted in different ways.
+    /// not allow this, or if the repositories are encrypted in different ways. The caller then has to copy the layer.
+    /// Once it has returned false, it does so for all later layers without asking the registry.
     pub async fn share_layer(&self, from: &str, to: &str, digest: &str) -> Result<bool> {
         if !self.shares_layers.get() {
             return Ok(false);
@@ -183,12 +185,14 @@ impl ImageRegistry {
             body: String::new(),
         };
         match http::send(&self.config, None, request, registry_error).await {
+            // `201 Created` means that the repository has the layer now.
             Ok(response) if response.status == 201 => Ok(true),
             Err(failure) if !matches!(failure.status, Some(400..=404)) => {
                 Err(refusal(failure, "ecr:InitiateLayerUpload", "share a layer with", to))
             }
-            // Either the registry has begun an ordinary upload instead, which expires unused. Or it has refused, for lack of a
-            // permission on the source. In both cases the caller can still copy the bytes.
+            // Either the registry has begun an ordinary upload instead, which expires unused. Or it has refused with a
+            // status from 400 to 404, as it does without a permission on the source. In both cases the caller can still
+            // copy the bytes.
             _ => {
                 self.shares_layers.set(false);
                 Ok(false)
@@ -342,10 +346,11 @@ impl LayerUpload<'_> {
             .send()
             .await;
         match completed.map_err(|error| Failure::from_sdk(&error)) {
-            // If the layer exists already, another publisher has uploaded it, or the response to an earlier attempt was lost.
             Err(failure) if failure.code != "LayerAlreadyExistsException" => {
                 Err(refusal(failure, "ecr:CompleteLayerUpload", "upload a layer to", self.repository))
             }
+            // A layer that exists already counts as uploaded: another publisher was faster, or the response to an
+            // earlier attempt was lost.
             _ => Ok(Published { digest, size: self.size }),
         }
     }
@@ -354,6 +359,7 @@ impl LayerUpload<'_> {
     async fn send_buffer(&mut self) -> Result<()> {
         self.wait_for_part().await?;
         let part = std::mem::take(&mut self.buffer);
+        // `size` already counts the bytes of this part.
         let last_byte = i64::try_from(self.size).unwrap_or(i64::MAX) - 1;
         let first_byte = last_byte + 1 - i64::try_from(part.len()).unwrap_or(0);
         let request = self

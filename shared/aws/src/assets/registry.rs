@@ -77,15 +77,16 @@ impl<'a> Repository<'a> {
         Ok(found.is_some_and(|found| !found.repositories().is_empty()))
     }
 
-    /// Whether the repository has the tag that says that cdkd has created it.
+    /// Whether the repository has the resource tag that says that cdkd has created it. Returns false if it does not
+    /// exist.
     pub(crate) async fn is_tagged(&self) -> Result<bool> {
         let response = self.ecr.list_tags_for_resource().resource_arn(&self.arn).send().await;
         let tags = self.none_if_code(response, NOT_FOUND, "read the tags of")?.and_then(|found| found.tags);
         Ok(tags.iter().flatten().any(|tag| (tag.key(), tag.value()) == MADE_BY))
     }
 
-    /// Creates the repository unless it exists, and returns whether this call has created it. With `force`, the tags of an existing
-    /// repository are made immutable.
+    /// Creates the repository unless it exists, and returns whether this call has created it. A new repository has
+    /// immutable image tags. An existing one gets them only with `force`.
     ///
     /// Image tags can be immutable, because each is a hash of the image's source.
     pub async fn ensure(&self, force: bool) -> Result<bool> {
@@ -164,7 +165,7 @@ impl<'a> Repository<'a> {
         self.none_if_code(request.force(true).send().await, NOT_FOUND, "delete").map(drop)
     }
 
-    /// Lists all images. For a multi-platform image (an *index*), this includes the digests of the images that it lists.
+    /// Lists all images. A multi-platform image (an *index*) has the digests of the images that it lists in `parts`.
     pub async fn images(&self) -> Result<Vec<Image>> {
         let mut images = Vec::new();
         let mut index_digests = Vec::new();
@@ -195,7 +196,8 @@ impl<'a> Repository<'a> {
         Ok(images)
     }
 
-    /// Reads image indexes, and adds the digests of their parts to `parts_by_index`.
+    /// Reads image indexes, and adds the digests of their parts to `parts_by_index`. Fails if ECR does not return one
+    /// of the indexes, because its parts would then seem to belong to no index.
     async fn read_indexes(
         &self,
         digests: &[String],

@@ -56,7 +56,8 @@ impl<'a> UploadedZip<'a> {
     ) -> Result<Self> {
         let mut tail_offset = object.size.saturating_sub(TAIL);
         let directory_range = locate_end(&tail, object.size)?;
-        // A large directory may begin before the tail.
+        // The range reaches from the start of the directory to the end of the object. If a large directory begins
+        // before the tail, that range becomes the tail.
         if !directory_range.within(tail.len() as u64) {
             tail_offset = directory_range.offset;
             tail = read_range(invocation, bucket, &object, tail_offset, directory_range.len).await?;
@@ -65,7 +66,8 @@ impl<'a> UploadedZip<'a> {
         Ok(Self { invocation, bucket: bucket.to_owned(), object, directory, tail, tail_offset })
     }
 
-    /// Returns the content of a file, if the zip has it.
+    /// Returns the content of a template or a manifest, or `None` if the zip does not have it. Fails if the file is a
+    /// symbolic link or too large.
     pub async fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
         let Some(entry) = self.directory.document(path)? else { return Ok(None) };
         let (offset, length) = self.directory.entry_range(entry);

@@ -19,6 +19,7 @@ const AT_ONCE: usize = 3;
 const ALARM_TYPES: [&str; 2] = ["MetricAlarm", "CompositeAlarm"];
 
 /// Returns the first alarm that is missing, is in the state `ALARM`, or has entered that state after the time `since`.
+/// Without `since`, as when a run is planned, only the current states count.
 pub async fn first_problem(
     invocation: &Invocation,
     triggers: &RollbackTriggers,

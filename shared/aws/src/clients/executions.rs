@@ -44,7 +44,8 @@ impl Executions {
         Ok(self.describe(arn).await?.filter(|execution| is_final_status(&execution.status)))
     }
 
-    /// Returns what the input of an execution claims about who has started it, if the input can be read.
+    /// Returns who has started an execution and from which commit, as its input says. cdkd cannot verify this. Returns
+    /// `None` if the input cannot be read.
     pub async fn claims(&self, arn: &str) -> Option<Claims> {
         let Ok(Some(execution)) = self.describe(arn).await else { return None };
         let input = execution.input?.parse().ok()?;
@@ -83,7 +84,8 @@ impl Executions {
         }
     }
 
-    /// Describes an execution, which may also be running. Returns `None` if Step Functions does not know it or denies the request.
+    /// Describes an execution. Despite the name `EndedExecution`, it may still be running, so the caller has to check
+    /// `status`. Returns `None` if the ARN has no region, or if Step Functions does not know it or denies the request.
     async fn describe(&self, arn: &str) -> Result<Option<EndedExecution>> {
         let Some(region) = region_of(arn).and_then(|region| region.parse().ok()) else { return Ok(None) };
         let config = clients::retrying(&self.config, &region);

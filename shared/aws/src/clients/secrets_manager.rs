@@ -82,7 +82,7 @@ impl SecretsManager {
         self.call("GetSecretValue", &input).await
     }
 
-    /// Returns the ids of the versions that have a stage.
+    /// Returns the ids of the versions that have a stage, such as `AWSCURRENT` or `AWSPREVIOUS`.
     pub(crate) async fn staged_versions(&self, id: &str) -> Result<Vec<String>, Failure> {
         let found: Description = self.call("DescribeSecret", &json!({ "SecretId": id })).await?;
         Ok(found.version_ids_to_stages.into_iter().flatten().map(|(id, _)| id).collect())

@@ -66,7 +66,7 @@ impl ParameterStore {
         Ok(response.parameter)
     }
 
-    /// Returns the parameters on all pages of an action.
+    /// Sends an action whose response has a list `Parameters`, and returns the parameters of all its pages.
     pub async fn list(&self, action: &str, mut input: Value) -> Result<Vec<Parameter>, Failure> {
         let mut parameters = Vec::new();
         loop {

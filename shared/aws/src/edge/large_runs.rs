@@ -75,25 +75,30 @@ struct WavePayload {
     phase: Pass,
     /// How the stacks of the last wave have ended.
     results: Vec<StackEnd>,
-    /// Whether alarms have to be watched before the first clean-up.
+    /// Whether the run monitors alarms and has not begun the monitoring time yet, which comes before the first
+    /// clean-up.
     #[serde(default)]
     watch: bool,
-    /// Whether all deletes wait for the next run.
+    /// Whether a run that monitors alarms has failed. It may then delete nothing, and its deletes wait for the next
+    /// run.
     #[serde(default, rename = "holdsBack")]
-    holds_back: bool,
+    postpones_deletes: bool,
 }
 
-/// The action `wave`. Returns `{run, phase, items}`, where `items` are the stacks of the next wave, and `phase` is the pass over the
-/// stacks to which it belongs, such as the deploy or the clean-up. If the alarms have to be watched before the next pass, `items` is
-/// empty and `watch` is true.
+/// Handles the action `wave` of `save-state`: records how the last wave has ended, and chooses the next one.
+///
+/// It returns `{run, phase, items}`, where `items` are the stacks of the next wave, and `phase` is the pass over the
+/// stacks to which it belongs, such as the deploy or the clean-up. `items` is empty after the last wave. It is also
+/// empty if the alarms have to be watched before the next pass, and `watch` is then true.
 pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value> {
-    let WavePayload { run, phase, results, watch, holds_back } = parse_payload(payload, "save-state")?;
+    let WavePayload { run, phase, results, watch, postpones_deletes } = parse_payload(payload, "save-state")?;
     let mut queue: WaveQueue = invocation.runs.documents(&run).read_by_digest().await?;
     queue.note_ends(results)?;
 
     let stacks_per_wave = invocation.settings.stacks_per_wave;
 
-    // With `watch`, stay in the current phase, so that the alarms are watched before the next one begins.
+    // When a pass is finished, `next_wave` goes on to the one that follows, such as from the deploy to the clean-up.
+    // `next_wave_of` returns an empty wave instead, so that the alarms can be watched in between.
     let (phase, mut items) = if watch {
         (phase, queue.next_wave_of(phase, stacks_per_wave))
     } else {
@@ -105,8 +110,8 @@ pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value>
         return Ok(json!({ "run": run, "phase": phase, "items": [], "watch": true }));
     }
 
-    if holds_back {
-        // `cleaned` allows a stack to delete resources.
+    if postpones_deletes {
+        // Despite its name, `cleaned` says whether the stack may delete resources in the clean-up.
         for item in &mut items {
             item.cleaned = false;
         }
@@ -123,7 +128,8 @@ async fn read_queue(invocation: &Invocation, run: &Run) -> Result<Option<WaveQue
     invocation.runs.documents(run).read_by_digest().await.map(Some)
 }
 
-/// Stores a new version of the queue, and returns the run with the digest of that version.
+/// Stores a new version of the queue, and returns the run with the digest of that version. The caller has to pass that
+/// run on, because the digest is part of the object's name, and `read_by_digest` takes it from the run.
 async fn write_queue(invocation: &Invocation, run: Run, queue: &WaveQueue) -> Result<Run> {
     let part_name = Digest::compute(&queue.encode()).to_string();
     let digest = invocation.runs.documents(&run).write_part(&part_name, queue).await?;

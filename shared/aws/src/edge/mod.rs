@@ -56,7 +56,8 @@ impl From<&Error> for CaughtError {
 }
 
 impl CaughtError {
-    /// Returns the error with which a function has failed. Lambda may have wrapped it. Any other failure
+    /// Converts this back to the error with which a function has failed. `cause` is either the JSON of that error, or
+    /// Lambda's error object, which has that JSON as a string in `errorMessage`. Any other failure, such as a timeout,
     /// becomes an `InternalError`.
     pub fn explain(&self) -> Error {
         let cause: Value = serde_json::from_str(&self.cause).unwrap_or_default();

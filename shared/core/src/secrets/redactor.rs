@@ -4,13 +4,16 @@
 //! the template has a secret at the same path, the plaintext is replaced by that dynamic reference. Any other plaintext is masked
 //! (requirements S1, S7), in whatever form AWS repeats it (requirement S22).
 //!
-//! A JSON secret has several *fields*, and some are ordinary settings. `Sensitivity` says how serious a match is.
+//! For example, the template sets `Password` to `{{resolve:secretsmanager:db}}`, whose plaintext is `x7Kq2m`. If AWS
+//! returns `x7Kq2m` as `Password`, [`Redactor::value`] puts the dynamic reference back. If AWS returns it inside of
+//! another property, that method masks it. In an error message, [`Redactor::text`] replaces it by the dynamic
+//! reference. Both search with `find`.
 //!
-//! A [`Redactor`] is made from a list of plaintexts, and the *number* of a plaintext is its index in that list.
-//! [`Redactor::text`] then redacts messages, and [`Redactor::value`] redacts JSON. Both rest on `find`.
+//! The values in a JSON secret are its *fields*, and each is searched for by itself. Some fields are ordinary settings,
+//! such as a region, so `Sensitivity` says how serious a match is.
 //!
-//! A secret is *kept* (`is_kept`) if it is an attribute of a resource that cdkd itself has written to an *attribute store*, a
-//! secret in Secrets Manager. A text is *common* (`is_common`) if it is a plain word or number, such as `postgres` or `5432`.
+//! Most secrets are the user's. A *kept* secret (`is_kept`) is an attribute of a resource that cdkd itself has written
+//! to Secrets Manager. cdkd has made up its JSON key, so the rules for the user's keys do not apply to it.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -69,9 +72,11 @@ pub struct SecretFlow {
     pub given: Vec<Secret>,
     /// Whether it may have read further secrets itself, as a handler can.
     pub reads_secrets: bool,
-    /// The account, the region, identifiers, and whatever else is stored in plain text anyway.
+    /// The texts that are stored in plain text anyway, such as the account, the region and identifiers. A match that is
+    /// one of them is never masked.
     pub visible: KnownTexts,
-    /// The values that the app shows in its outputs already.
+    /// The values that the app shows in its outputs already. Unlike `visible`, they matter only with `reads_secrets`: a
+    /// field of a secret that is not in `given` stays unmasked if it is one of them and its key names no credential.
     pub shown: BTreeSet<String>,
 }
 
@@ -82,7 +87,8 @@ struct SearchedValue {
     forms: Forms,
     /// The index in the list from which the redactor was made. The fields of a JSON secret share the number of that secret.
     number: usize,
-    /// Whether the value says where a database is and who connects to it ([`CONNECTION_KEYS`]).
+    /// Whether the value says where a database is and who connects to it ([`CONNECTION_KEYS`]). `find` skips such a
+    /// value, so it is replaced only where the template has its dynamic reference.
     is_connection_field: bool,
     sensitivity: Sensitivity,
 }
@@ -122,13 +128,18 @@ impl SearchedValue {
             Sensitivity::OtherSetting | Sensitivity::OtherRandomField => {
                 self.sensitivity == Sensitivity::Credential && !is_common(self.forms.plain())
             }
-            // If the longer field is harmless, so is a field inside of it, unless the key of that field names a credential.
-            _ => is_kept(&self.secret) || json_key_of(&self.secret).is_none_or(names_credential),
+            // A field inside of a setting is taken for a part of that setting, unless its key names a credential. Kept
+            // secrets and whole secrets have no key to judge by, so they always count. A `Credential` cannot be raised
+            // further.
+            Sensitivity::Setting | Sensitivity::Credential => {
+                is_kept(&self.secret) || json_key_of(&self.secret).is_none_or(names_credential)
+            }
         }
     }
 
-    /// Whether the value is a credential, and can be neither a plain word, nor a setting among the `shown` outputs of the app, nor an
-    /// id that a handler has returned.
+    /// Whether the value is so clearly a credential that it is masked even in a resource to which it was never sent.
+    /// That is not so for a plain word or number, for a setting that the app shows in its outputs (`shown`), and for
+    /// what looks like an id that a handler has returned.
     fn is_clear_credential(&self, shown: &BTreeSet<String>) -> bool {
         let plain = self.forms.plain();
         if self.sensitivity != Sensitivity::Credential || is_common(plain) {
@@ -157,6 +168,9 @@ impl SearchedValue {
 }
 
 /// Returns the sensitivity of a field for a scrub. `is_referred_to` says whether a dynamic reference names it.
+///
+/// This is stricter than `SearchedValue::new` with a setting that the app refers to: it counts as a credential, unless
+/// it may occur by chance or its key says that it is the name of a resource.
 fn sensitivity_of_field(key: &str, plain: &str, is_referred_to: bool) -> Sensitivity {
     match (FieldKind::classify(key, plain), is_referred_to) {
         (FieldKind::Setting, false) => Sensitivity::OtherSetting,
@@ -238,15 +252,17 @@ impl Found<'_> {
 }
 
 impl Redactor {
+    /// Creates a redactor for messages, in which no match is harmless. The *number* of a plaintext is its index in
+    /// `secrets`.
     pub fn new<'a>(secrets: impl IntoIterator<Item = KnownSecret<'a>>) -> Self {
         let mut searched = Vec::new();
         for (number, KnownSecret { plain, secret }) in secrets.into_iter().enumerate() {
             if plain.is_empty() {
                 continue;
             }
-            for (secret, value) in fields(secret, plain) {
+            for (secret, value) in split_into_fields(secret, plain) {
                 searched.push(SearchedValue {
-                    // `fields` has already left out the connection fields.
+                    // `split_into_fields` has already left out the connection fields.
                     is_connection_field: false,
                     ..SearchedValue::new(secret, &value, number)
                 });
@@ -256,8 +272,8 @@ impl Redactor {
         Self { secrets: searched, visible: None }
     }
 
-    /// Creates the redactor for a scrub, which searches stored documents for leaks. `secrets` may include [fields](fields_beside)
-    /// that the app does not use. `referred_to` has those that it does use.
+    /// Creates the redactor for a scrub, which searches stored documents for leaks. `secrets` may include
+    /// [fields](fields_beside) that the app does not use. `referred_to` has those that it does use.
     pub fn for_scrub(secrets: &[KnownSecret<'_>], referred_to: &BTreeSet<Secret>) -> Self {
         let mut redactor = Self::new(secrets.iter().copied());
 
@@ -292,7 +308,9 @@ impl Redactor {
         Self { visible: Some(flow.visible.clone()), ..redactor }
     }
 
-    /// Whether a match in the properties of a resource reveals nothing about a secret.
+    /// Whether a match in the properties of a resource reveals nothing about a secret: the whole text is an ARN, the
+    /// match is stored in plain text anyway, or it is a plain word or number inside of another word. Only a redactor
+    /// from `for_resource` has `visible`, so for the others no match is harmless.
     fn is_harmless(&self, text: &str, range: &Range<usize>) -> bool {
         let Some(visible) = &self.visible else { return false };
         let part = text.get(range.clone()).unwrap_or_default();
@@ -481,12 +499,14 @@ impl Redactor {
     }
 }
 
-/// Whether the value of a field may be an id that a handler has returned.
+/// Whether the value of a field may be an id that a custom resource has returned, and from which the secret has got it:
+/// its key names no credential, and it consists of hexadecimal parts and plain words.
 pub(crate) fn may_be_returned_id(secret: &Secret, plain: &str) -> bool {
     !is_kept(secret) && json_key_of(secret).is_some_and(|key| may_be_id(key, plain))
 }
 
-/// Whether neither the key nor the value of a field says that it is a credential.
+/// Whether a field may be a setting or a public id, judged by both its key and its value. `may_be_setting` differs in
+/// that it goes by the key, and so also accepts a value that contains a password or a token.
 pub(crate) fn may_be_public(secret: &Secret, plain: &str) -> bool {
     !is_kept(secret)
         && json_key_of(secret).is_some_and(|key| FieldKind::classify(key, plain) != FieldKind::Credential)
@@ -497,7 +517,8 @@ pub(crate) fn may_be_setting(secret: &Secret, plain: &str) -> bool {
     !is_kept(secret) && json_key_of(secret).is_some_and(|key| !is_credential_by_key(key, plain))
 }
 
-/// Returns the key of a dynamic reference to one value in a secret.
+/// Returns the JSON key of a dynamic reference to one field. Returns `None` for a whole secret and for an SSM
+/// parameter.
 fn json_key_of(secret: &Secret) -> Option<&str> {
     match parse(find_all(&secret.token).first()?).ok()? {
         Reference::SecretsManager { key, .. } => key,
@@ -505,9 +526,10 @@ fn json_key_of(secret: &Secret) -> Option<&str> {
     }
 }
 
-/// Returns the values in a secret that is a JSON object, each with its own dynamic reference. AWS may repeat one of them
-/// alone (requirement S22).
-fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
+/// Returns the values in a secret that is a JSON object, each with its own dynamic reference, because AWS may repeat
+/// one of them alone (requirement S22). It leaves out the `CONNECTION_KEYS`, and returns nothing if `secret` already
+/// refers to a single field.
+fn split_into_fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
     let tokens = find_all(&secret.token);
     let reference_to_whole = tokens.first().and_then(|token| parse(token).ok());
     let Some(Reference::SecretsManager { id, key: None, stage, version }) = reference_to_whole else {
@@ -534,8 +556,9 @@ fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
     found
 }
 
-/// Given a reference to one field of a JSON secret, returns the fields of that secret that are not plain words. `whole_plaintext` is the
-/// text of the whole secret.
+/// Given a reference to one field of a JSON secret, returns the fields of that secret except for plain words, numbers
+/// and the connection fields of a database. The given field may be among them. `whole_plaintext` is the text of the
+/// whole secret.
 pub fn fields_beside(field: &Secret, whole_plaintext: &str) -> Vec<(Secret, Zeroizing<String>)> {
     if is_kept(field) {
         return Vec::new();
@@ -544,7 +567,7 @@ pub fn fields_beside(field: &Secret, whole_plaintext: &str) -> Vec<(Secret, Zero
     let reference = tokens.first().and_then(|token| parse(token).ok());
     let Some(Reference::SecretsManager { id, key: Some(_), .. }) = reference else { return Vec::new() };
 
-    let mut found = fields(
+    let mut found = split_into_fields(
         &Secret { token: format!("{{{{resolve:secretsmanager:{id}{TAIL}"), ..field.clone() },
         whole_plaintext,
     );

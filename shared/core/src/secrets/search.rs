@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 /// How many layers of escapes are removed. A history of Step Functions has a document in a string in a string, for example.
 const MAX_LAYERS: usize = 5;
 
-/// A shorter text in Base64 occurs by chance.
+/// A Base64 form with fewer characters is not searched for, because it would occur by chance.
 const MIN_BASE64_LENGTH: usize = 8;
 
 /// The entities with which HTML and XML write characters.
@@ -31,7 +31,8 @@ const ENTITIES: [(&str, u8); 9] = [
 struct Escaping {
     /// The byte with which each escape begins.
     marker: u8,
-    /// Appends what the escape at the beginning of some bytes stands for, and returns its length.
+    /// Appends what the escape at the beginning of some bytes stands for, and returns the length of the escape. It
+    /// returns `None` and appends nothing if the marker begins no escape there.
     decode: fn(&[u8], &mut Vec<u8>) -> Option<usize>,
 }
 
@@ -153,7 +154,10 @@ fn in_json(text: &str) -> String {
     quoted.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or_default().to_owned()
 }
 
-/// Returns the characters of Base64 that depend only on a text. They differ with the number of bytes that are encoded before it.
+/// Returns what a text looks like inside of a longer text in Base64.
+///
+/// Base64 encodes groups of three bytes, so the result depends on whether zero, one or two bytes of a group precede the
+/// text. A character at either end may also have bits of the neighboring bytes, and is then left out.
 fn in_base64(text: &str) -> Vec<String> {
     let mut forms = Vec::new();
     for bytes_before in 0..3_usize {
