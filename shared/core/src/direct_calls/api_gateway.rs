@@ -28,7 +28,7 @@ pub(super) const GONE: &[&str] = &["NotFoundException"];
 const LONGEST_DESCRIPTION: usize = 990;
 
 /// Whether API Gateway has refused a create because the resource exists. It uses the same code for concurrent changes
-/// of one API.
+/// of one API, so the message decides.
 pub(super) fn is_taken(refusal: &Refusal) -> bool {
     refusal.code == "ConflictException" && refusal.message.contains("already")
 }
@@ -40,7 +40,7 @@ pub(super) fn is_busy(refusal: &Refusal) -> bool {
 
 /// Sends a create for a place that was vacant, and returns the resource. If a repeat is refused, `find_own` looks for
 /// the resource of an earlier try. Somebody else may have taken the place meanwhile, so `find_own` has to check the
-/// resource's content.
+/// resource's content. This function does not check the vacancy: `lifecycle/create.rs` does so before the first try.
 pub(super) fn create_in_place(
     calls: &mut Calls<'_>,
     action: Action,
@@ -78,6 +78,9 @@ pub(super) struct MarkedType {
 
 impl MarkedType {
     /// Creates a resource unless an earlier try has done so, and returns its id.
+    ///
+    /// That takes at least one poll. The first pass creates the resource with the mark, and stops so that the journal
+    /// gets a checkpoint with the id. Each poll runs this function again, skips the create, and removes the mark.
     pub(super) fn create(
         &self,
         calls: &mut Calls<'_>,
@@ -124,7 +127,8 @@ impl MarkedType {
 
     /// Gives a new resource the description of its template. Returns false if the next poll has to try again.
     fn try_remove_mark(&self, calls: &mut Calls<'_>, properties: &Value, id: &str) -> OrStop<bool> {
-        // Until the checkpoint is stored, only the mark keeps the next invocation from making a second resource.
+        // Without a checkpoint, this is the first pass, and the journal lacks the id. The mark has to stay for now,
+        // because only it keeps a repeated create from making a second resource.
         if calls.task.checkpoint.is_none() {
             return Ok(false);
         }

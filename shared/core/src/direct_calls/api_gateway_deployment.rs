@@ -54,7 +54,8 @@ fn delete(calls: &mut Calls<'_>, identifier: &str) -> OrStop<()> {
     )
 }
 
-/// Updates a stage if only its `DeploymentId` changes.
+/// Points a stage at another deployment. If more than its `DeploymentId` changes, the update goes to Cloud Control.
+/// Returns the attributes that have changed, which are none.
 pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
     change.must_only_change(STAGE, "StageName", &["DeploymentId"])?;
     let deployment = text(change.desired, "DeploymentId");

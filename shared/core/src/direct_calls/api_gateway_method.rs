@@ -76,13 +76,15 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
     if !method["AuthorizationType"].is_string() {
         return Err(Stop::ByCloudControl);
     }
-    let mut input = request(method, method, TYPE.properties)?;
+    // `PutMethod` gets the method's own properties. The integration and the responses have requests of their own.
+    let mut input = parameters_of_part(method, method, TYPE.properties)?;
     input.shift_remove("integration");
     input.shift_remove("methodResponses");
     convert_flags(&mut input, "requestParameters")?;
     let requests_after_method = further_requests(method)?;
 
-    // If API Gateway is busy half way, the method stays, and a poll sends the further requests again.
+    // If API Gateway is busy half way, the method stays. Each poll then runs this function again, skips the first
+    // closure, and sends all further requests again.
     calls.begin_and_wait(
         BUSY,
         |calls| {
@@ -123,25 +125,26 @@ fn try_send_all(calls: &mut Calls<'_>, requests: Vec<(Action, Value)>) -> OrStop
 fn further_requests(method: &Value) -> OrStop<Vec<(Action, Value)>> {
     let mut requests = Vec::new();
     for response in items(method, "MethodResponses") {
-        let mut input = request_for_response(method, &response, METHOD_RESPONSE_PROPERTIES)?;
+        let mut input = parameters_of_response(method, &response, METHOD_RESPONSE_PROPERTIES)?;
         convert_flags(&mut input, "responseParameters")?;
         requests.push((ApiGateway.idempotent("PutMethodResponse"), input.into()));
     }
 
     let Some(integration) = method.get("Integration") else { return Ok(requests) };
-    let mut input = request(method, integration, INTEGRATION_PROPERTIES)?;
+    let mut input = parameters_of_part(method, integration, INTEGRATION_PROPERTIES)?;
     input.shift_remove("integrationResponses");
     requests.push((ApiGateway.idempotent("PutIntegration"), input.into()));
 
     for response in items(integration, "IntegrationResponses") {
-        let input = request_for_response(method, &response, INTEGRATION_RESPONSE_PROPERTIES)?;
+        let input = parameters_of_response(method, &response, INTEGRATION_RESPONSE_PROPERTIES)?;
         requests.push((ApiGateway.idempotent("PutIntegrationResponse"), input.into()));
     }
     Ok(requests)
 }
 
-/// Returns the parameters for a part of a method, if all of its properties are `supported`.
-fn request(method: &Value, part: &Value, supported: &[&str]) -> OrStop<Map<String, Value>> {
+/// Returns the parameters that name `method`, and those of `part`: the method itself, its integration or a response.
+/// If `part` has a property that is not `supported`, the create goes to Cloud Control.
+fn parameters_of_part(method: &Value, part: &Value, supported: &[&str]) -> OrStop<Map<String, Value>> {
     let properties = part.as_object().ok_or(Stop::ByCloudControl)?;
     if properties.keys().any(|name| !supported.contains(&name.as_str())) {
         return Err(Stop::ByCloudControl);
@@ -152,14 +155,18 @@ fn request(method: &Value, part: &Value, supported: &[&str]) -> OrStop<Map<Strin
     Ok(parameters(with_identifying_properties))
 }
 
-fn request_for_response(method: &Value, response: &Value, supported: &[&str]) -> OrStop<Map<String, Value>> {
-    let mut input = request(method, response, supported)?;
+fn parameters_of_response(
+    method: &Value,
+    response: &Value,
+    supported: &[&str],
+) -> OrStop<Map<String, Value>> {
+    let mut input = parameters_of_part(method, response, supported)?;
     let status = scalar(&response["StatusCode"]).ok_or(Stop::ByCloudControl)?;
     input.insert("statusCode".to_owned(), json!(status));
     Ok(input)
 }
 
-/// Converts the values of a map to booleans. A template may have them as texts.
+/// Converts the values of the map `input[name]` to booleans. A template may have them as texts.
 fn convert_flags(input: &mut Map<String, Value>, name: &str) -> OrStop<()> {
     let Some(flags) = input.get_mut(name) else { return Ok(()) };
     for flag in flags.as_object_mut().ok_or(Stop::ByCloudControl)?.values_mut() {

@@ -109,6 +109,7 @@ fn integration_parameters(integration: &Value) -> Value {
     input.into()
 }
 
+/// Returns the parameters that name the API of a route or an integration.
 fn api_parameters(properties: &Value) -> Value {
     json!({ "ApiId": properties["ApiId"] })
 }

@@ -3,6 +3,9 @@
 //! The code of a resource type stops at [`Calls::begin_and_wait`] while the condition does not hold. The journal stores
 //! a [`Checkpoint`] as the call's request token. Each poll runs the code again, and skips the requests before that
 //! checkpoint.
+//!
+//! For example, the create of an API deployment sends `CreateDeployment` and stops with the checkpoint number 0, whose
+//! note is the new id. The next poll does not send `CreateDeployment` again, and takes the id from the note.
 
 use crate::timestamp::Timestamp;
 use std::fmt;
@@ -25,12 +28,13 @@ pub struct Checkpoint {
     pub since: Timestamp,
     /// How many waits of the task have come before it.
     pub number: u32,
-    /// What the calls before the wait have returned, such as the ARN of a new resource.
+    /// What the `begin` of this wait has returned, such as the ARN of a new resource. Polls do not run `begin` again,
+    /// so they get its result from here.
     pub note: String,
 }
 
 impl Checkpoint {
-    /// Returns `None` unless a request token is that of a task that waits.
+    /// Parses a request token from the journal. Returns `None` if the token is not a checkpoint.
     pub fn parse(request_token: &str) -> Option<Self> {
         let mut parts = request_token.strip_prefix(TOKEN_PREFIX)?.splitn(3, '|');
         let since = Timestamp::from_millis(parts.next()?.parse().ok()?);
@@ -62,6 +66,7 @@ pub struct Timeout {
 pub struct Waiting {
     /// See [`Checkpoint::number`].
     pub number: u32,
+    /// See [`Checkpoint::note`].
     pub note: String,
     pub timeout: Timeout,
 }
@@ -87,9 +92,11 @@ impl Calls<'_> {
     /// Runs `begin` once, and then `is_done` at each poll until it returns true. `begin` returns a note, such as an
     /// ARN, which is stored in the checkpoint and passed to `is_done`.
     ///
-    /// Returns the note, or an empty text if an earlier poll has already gone on to a later wait. So only the next wait's `begin`,
-    /// or the code after the last wait, may use it. A task that waits must make all of its calls through this function,
-    /// because each poll would send any other call again.
+    /// Each poll runs the code of the task again from its beginning. So a task that waits must make all of its calls
+    /// through this function, or each poll would send them again.
+    ///
+    /// Returns the note. The checkpoint keeps only the note of the current wait, so the result is empty once an earlier
+    /// poll has stopped at a later wait. Only the next wait's `begin`, or the code after the last wait, may use it.
     pub(super) fn begin_and_wait(
         &mut self,
         timeout: Timeout,
@@ -99,10 +106,12 @@ impl Calls<'_> {
         let number = self.waits;
         self.waits += 1;
 
-        // An earlier poll has either passed this wait, or stopped at it, or not reached it.
         let note = match self.task.checkpoint {
+            // An earlier poll has passed this wait.
             Some(checkpoint) if checkpoint.number > number => return Ok(NO_NOTE),
+            // An earlier poll has stopped at this wait.
             Some(checkpoint) if checkpoint.number == number => checkpoint.note.clone(),
+            // The task reaches this wait for the first time.
             _ => begin(self)?,
         };
 

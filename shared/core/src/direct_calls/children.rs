@@ -50,13 +50,15 @@ pub(crate) fn needs_vacancy(type_name: &str) -> bool {
     VACANCY_CHECKS.iter().any(|check| check.name == type_name)
 }
 
-/// Whether a child belongs to the resource with this physical id. The last part of the id is what `Ref` returns.
+/// Whether a child names the API or API resource with this physical id as its container. If that container is new, the
+/// child's place is vacant without a read. Of an id such as `api|resource`, the last part is what `Ref` returns.
 pub(crate) fn is_placed_in(properties: &Value, physical_id: &str) -> bool {
     let id = physical_id.rsplit('|').next().unwrap_or(physical_id);
     CONTAINERS.iter().any(|name| text(properties, name) == id)
 }
 
-/// Whether the create of a type removes its mark at the first poll. The journal must have the resource's id by then.
+/// Whether the create of a type removes its mark at the first poll. The journal must have the resource's id by then,
+/// because a repeated create could no longer find the resource.
 pub(crate) fn removes_mark(type_name: &str) -> bool {
     [api_gateway_deployment::TYPE.name, api_gateway_v2::INTEGRATION.name].contains(&type_name)
 }
@@ -75,7 +77,8 @@ pub(crate) fn without_mark<'m>(type_name: &str, model: &'m Value) -> Cow<'m, Val
     Cow::Owned(unmarked)
 }
 
-/// Whether API Gateway limits the creates of a type far below its other changes (Amazon API Gateway Developer Guide, "Quotas").
+/// Whether API Gateway limits the creates of a type far below its other changes (Amazon API Gateway Developer
+/// Guide, "Quotas"). Such a type gets its own rate limiter, while other types share that of their service.
 pub fn has_own_rate(type_name: &str) -> bool {
     [api_gateway_deployment::TYPE.name, api_gateway_resource::TYPE.name].contains(&type_name)
 }

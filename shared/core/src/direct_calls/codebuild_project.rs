@@ -98,7 +98,9 @@ fn create(calls: &mut Calls<'_>, project: &Value) -> OrStop<Value> {
     let name = text(project, "Name");
     let input = Value::Object(all_settings(project));
     // If the project exists already, its tags have to show that an earlier try of this create has made it.
-    if calls.try_call(CodeBuild.action("CreateProject"), input, &[ALREADY_EXISTS])?.is_none() {
+    let exists_already =
+        calls.try_call(CodeBuild.action("CreateProject"), input, &[ALREADY_EXISTS])?.is_none();
+    if exists_already {
         let existing = read(calls, name)?;
         calls.must_be_from_earlier_try(&tags_as_object(&existing))?;
     }
@@ -161,7 +163,8 @@ fn all_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Value> {
     Ok(Value::Array(tags))
 }
 
-/// Returns what takes the place of an optional setting that is gone from the template.
+/// Returns the value that resets an optional setting that is gone from the template. Returns `None` for a property
+/// that is required, or that other code resets: the tags, the visibility and the triggers.
 fn value_after_removal(property: &str) -> Option<Value> {
     Some(match property {
         "AutoRetryLimit" => json!(0),
@@ -183,12 +186,13 @@ fn value_after_removal(property: &str) -> Option<Value> {
     })
 }
 
-/// Returns all properties as parameters of `CreateProject` and `UpdateProject`.
+/// Like [`settings`], with every property wanted.
 fn all_settings(project: &Value) -> Map<String, Value> {
     settings(project, |_| true)
 }
 
-/// Returns the wanted properties as parameters of `CreateProject` and `UpdateProject`.
+/// Returns the wanted properties as parameters of `CreateProject` and `UpdateProject`. The visibility and the triggers
+/// are always left out, because other actions set them.
 fn settings(project: &Value, wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
     let has_own_action = |name: &str| VISIBILITY_PROPERTIES.contains(&name) || name == "Triggers";
     let names = TYPE.properties.iter().copied().filter(|name| !has_own_action(name) && wanted(name));
@@ -208,7 +212,7 @@ fn arn(calls: &Calls<'_>, name: &str) -> String {
 fn set_visibility(calls: &mut Calls<'_>, arn: &str, project: &Value) -> OrStop<()> {
     let visibility = project.get("Visibility").cloned().unwrap_or(json!("PRIVATE"));
     let mut input = json!({ "projectArn": arn, "projectVisibility": visibility });
-    // Without this parameter, the project has no such role any more.
+    // A request without `resourceAccessRole` removes the role from the project.
     if let Some(role) = project.get("ResourceAccessRole") {
         input["resourceAccessRole"] = role.clone();
     }
@@ -245,7 +249,7 @@ fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let desired = change.desired;
 
     if can_update_webhook_in_place(before, desired) {
-        // `UpdateWebhook` keeps what a request does not mention.
+        // `UpdateWebhook` keeps what a request does not mention, so the defaults have to be sent.
         let mut input = webhook_parameters(name, desired);
         input.entry("buildType").or_insert(json!("BUILD"));
         input.entry("filterGroups").or_insert(json!([]));

@@ -32,13 +32,14 @@ pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Val
     options_from_properties(properties, takes_snapshot).unwrap_or_default()
 }
 
-/// Returns the update that a resource needs before its service can delete it.
+/// Returns the patch that a resource needs before its service can delete it, or `None` if it needs no update.
 pub(crate) fn preparation(type_name: &str, properties: &Value) -> Option<Value> {
     facts(type_name).delete.before_delete?(properties)
 }
 
 /// For a security group rule whose id was not recorded, returns the identifier that [`begin`] needs:
-/// `{group}|{permission as JSON}`.
+/// `{group}|{permission as JSON}`. Returns `None` for any other type, for a physical id that does not begin with `sg-`,
+/// and for properties that cannot be converted.
 pub fn rule(type_name: &str, physical_id: &str, properties: &Value) -> Option<String> {
     if !is_deleted_as(type_name, ServiceDelete::Rule) || !physical_id.starts_with("sg-") {
         return None;
@@ -81,8 +82,8 @@ pub(crate) fn takes_snapshot(type_name: &str) -> bool {
         || delete_action(type_name).is_some_and(|delete| delete.snapshot.is_some())
 }
 
-/// Returns the identifiers of what has to be deleted of a resource without a single-resource stack. Returns `None` if cdkd cannot
-/// delete resources of this type.
+/// Returns the identifiers of what has to be deleted of a resource without a single-resource stack. An empty list means
+/// that the resource leaves nothing to delete in AWS. `None` means that cdkd cannot delete it in this way.
 pub fn identifiers(type_name: &str, physical_id: &str, properties: &Value) -> Option<Vec<String>> {
     let facts = facts(type_name);
     match (facts.delete.service_delete?, facts.delete.deleted_identifiers) {
@@ -178,7 +179,7 @@ pub fn poll_request(type_name: &str, identifier: &str, snapshot_id: &str) -> Opt
     Some(delete.service.idempotent(action).with(input))
 }
 
-/// Returns the request that deletes a volume after its snapshot.
+/// Returns the request that deletes a volume after its snapshot. Other types need no last request, and get `None`.
 pub fn end(type_name: &str, identifier: &str) -> Option<ServiceRequest> {
     if !is_deleted_as(type_name, ServiceDelete::Volume) {
         return None;
@@ -206,7 +207,8 @@ pub enum State {
 pub fn state(type_name: &str, response: &ServiceResult) -> State {
     let response = match response {
         Ok(response) => response,
-        // A missing snapshot does not mean that its volume may be deleted.
+        // A resource that is missing has been deleted. But the poll of a volume describes its snapshot, and a missing
+        // snapshot does not mean that the volume may be deleted.
         Err(refusal) if is_missing(&refusal.code) && !is_deleted_as(type_name, ServiceDelete::Volume) => {
             return State::Done;
         }

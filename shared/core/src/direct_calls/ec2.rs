@@ -24,7 +24,8 @@ pub(super) struct Kind {
     pub tagged_as: &'static str,
 }
 
-/// Creates a resource with the tags of `properties`, unless an earlier try has done so. Returns its description.
+/// Creates a resource with the tags of `properties`, unless an earlier try has done so. Those tags already include
+/// `cdkd:token`. Returns the resource as the response to `kind.create` or `kind.describe` has it.
 pub(super) fn create(
     calls: &mut Calls<'_>,
     kind: &Kind,

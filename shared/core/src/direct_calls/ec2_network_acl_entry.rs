@@ -64,7 +64,8 @@ fn create(calls: &mut Calls<'_>, entry: &Value) -> OrStop<Value> {
     let identifier = identifier(entry);
     let action = Ec2.action("CreateNetworkAclEntry");
     let created = calls.try_call(action, Value::Object(input.clone()), &["NetworkAclEntryAlreadyExists"])?;
-    if created.is_none() && !is_from_earlier_try(calls, &identifier, &input)? {
+    let exists_already = created.is_none();
+    if exists_already && !is_from_earlier_try(calls, &identifier, &input)? {
         return Err(made_by_others());
     }
     Ok(json!({ "Id": identifier }))

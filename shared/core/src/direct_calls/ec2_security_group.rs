@@ -38,6 +38,7 @@ const KIND: Kind = Kind {
 };
 
 fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
+    // An unsupported rule hands the create to Cloud Control, which is possible only before the first request.
     let ingress = permissions(&items(group, "SecurityGroupIngress"))?;
     let egress = permissions(&items(group, "SecurityGroupEgress"))?;
 
@@ -89,7 +90,8 @@ pub(crate) fn matches_no_traffic(rule: &Value) -> bool {
     rule["CidrIp"] == "255.255.255.255/32" && rule["IpProtocol"] == "icmp" && rule["FromPort"] == 252
 }
 
-/// Whether EC2 takes two rules for the same. It adds the owner of the other group to a rule.
+/// Whether EC2 takes two rules for the same. `SourceSecurityGroupOwnerId` is ignored, because EC2 adds it by itself to
+/// a rule that names another group.
 pub(crate) fn is_same_rule(one: &Value, other: &Value) -> bool {
     without_owner(normalized(one)) == without_owner(normalized(other))
 }
@@ -240,7 +242,8 @@ fn compare_rules(change: &Change<'_>, direction: &'static Direction) -> OrStop<R
     Ok(RuleChanges { direction, new_permissions, single_requests })
 }
 
-/// Whether a list has a rule, if both are [`normalized`].
+/// Whether a list has a rule, if both are [`normalized`]. Unlike [`is_same_rule`], it need not ignore the owner of a
+/// group, because `update` hands rules with an owner to Cloud Control.
 fn contains_rule(rules: &[Value], rule: &Value) -> bool {
     rules.iter().any(|other| normalized(other) == normalized(rule))
 }
@@ -287,7 +290,8 @@ fn add_rules(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions:
     if permissions.is_empty() {
         return Ok(());
     }
-    // EC2 adds all rules of a request or none, so only an earlier try may have added them.
+    // EC2 adds all rules of a request or none. So in a repeat, a duplicate can mean that an earlier try has added them
+    // all. In a first try it is a failure.
     let tolerated_codes: &[&str] = if calls.task.again { DUPLICATE_RULE_CODES } else { &[] };
     let input = json!({ "GroupId": id, "IpPermissions": permissions });
     calls.call_tolerating(Ec2.action(action), input, tolerated_codes)
@@ -330,7 +334,7 @@ pub(super) fn permission(rule: &Value) -> OrStop<Value> {
         }
     }
 
-    // Other properties name a group of another account, or by its name.
+    // If the rule has more properties than were converted, it names a group of another account, or a group by its name.
     if rule.as_object().map_or(0, serde_json::Map::len) == converted_count {
         Ok(Value::Object(permission))
     } else {

@@ -3,7 +3,13 @@
 //! A [`Resolver`] does no I/O. It looks each export name up in the region's [`Index`], which names the *producer*, the
 //! stack that exports it. The caller reads the records of the [`Resolver::producers`] and passes them to
 //! [`Resolver::verify`], because the index may be outdated (requirement E19). If names are still missing, the caller
-//! passes all records of the region to [`Resolver::scan`].
+//! passes all records of the region to [`Resolver::scan`]. That caller is in
+//! `shared/aws/src/references/mod.rs`.
+//!
+//! For example, `App` imports `VpcId`, and the index says that `Network` exports it. If the record of `Network` agrees,
+//! the value is found. If the export has moved to `Shared`, the scan finds it there, and the caller corrects the index.
+//!
+//! `Fn::GetStackOutput` names its stack, so it needs neither the index nor a `Resolver`. [`output`] looks it up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,11 +32,12 @@ pub struct FoundValue {
     pub producer: RecordKey,
     /// The value in stored form, as it is in the producer's record.
     pub value: Value,
-    /// The record's note that says which pieces of the value are secrets. There is none if its dynamic references alone show that.
+    /// The record's note that says which pieces of `value` are secrets. It is not the text of the value. It is `None`
+    /// if the dynamic references in `value` show that by themselves.
     pub text: Option<Value>,
     /// The resources from which the value was computed, if the record says so.
     pub provenance: Option<Provenance>,
-    /// Whether the index lacks this value and has to be corrected.
+    /// Whether the caller has to write this export to the index, because the index has not led to this value.
     pub needs_index_patch: bool,
     /// Whether AWS may still be creating or updating a resource of the producer. The importer then has to check the
     /// producer's record before it uses the value.
@@ -47,8 +54,8 @@ impl FoundValue {
         }
     }
 
-    /// Combines the value of the output `name` with the note that the producer's record has about it.
-    fn on_record(
+    /// Combines the value of the output or export `name` with what else the producer's record says about it.
+    fn from_record(
         producer: &RecordKey,
         record: &Record,
         name: &ExportName,
@@ -61,7 +68,7 @@ impl FoundValue {
         Self { producer: producer.clone(), value, text, provenance, needs_index_patch, may_be_stabilizing }
     }
 
-    /// Like [`Self::on_record`], for an export that the index lacked and a scan has found.
+    /// Like [`Self::from_record`], for an export that a scan has found.
     fn from_scan(producer: &RecordKey, record: &RecordReferences, name: &ExportName, value: &Value) -> Self {
         Self {
             producer: producer.clone(),
@@ -69,7 +76,7 @@ impl FoundValue {
             text: record.texts.get(name).cloned(),
             provenance: origins::find(&record.origins, name, value).cloned(),
             needs_index_patch: true,
-            // A scan does not read the resources of a record.
+            // A scan does not read the resources of a record, so it cannot rule this out.
             may_be_stabilizing: true,
         }
     }
@@ -149,13 +156,13 @@ impl FoundValue {
 pub struct Resolver {
     /// The importing stack.
     own: RecordKey,
-    /// The exports that stacks of this run take away.
+    /// The exports that stacks of this run remove, each with its stack. The search passes over them.
     dropped: DroppedExports,
     /// The imported names.
     names: IndexMap<ExportName, SearchState>,
     /// The names that other stacks of the region export. They are known after [`Resolver::scan`].
     exported_by_others: BTreeSet<ExportName>,
-    /// The names that a run of another stack is adding or changing, each with that stack.
+    /// The names that an unfinished run of another stack is adding, changing or removing, each with that stack.
     unpublished: BTreeMap<ExportName, RecordKey>,
     /// The names that the stack exports itself. It cannot import them.
     exported_by_importer: BTreeSet<ExportName>,
@@ -229,8 +236,8 @@ impl Resolver {
     ///
     /// Two more kinds of hits become misses, because the scan may find a better producer:
     ///
-    /// - The record is below format version 9, and so does not list which of its outputs are exports (`says_exports`). A stack that
-    ///   lists the name takes precedence (requirement E1).
+    /// - The record does not list which of its outputs are exports (`says_exports`), as below format version 9. A stack
+    ///   that lists the name takes precedence (requirement E1).
     /// - The export is held: it stays only until its consumers are deployed, and may have moved to another stack (requirement E29).
     pub fn verify(&mut self, key: &RecordKey, record: Option<&Record>) {
         let held_exports = record.and_then(Record::deploy).unwrap_or_default().held_exports;
@@ -251,15 +258,16 @@ impl Resolver {
                     self.retired.insert(name.clone());
                 }
                 let is_index_stale = value != *indexed;
-                *state = SearchState::Found(FoundValue::on_record(key, record, name, value, is_index_stale));
+                *state =
+                    SearchState::Found(FoundValue::from_record(key, record, name, value, is_index_stale));
             } else {
                 *state = SearchState::Miss;
             }
         }
     }
 
-    /// Returns the names to search for in the records of the region. A hit whose producer could not be read
-    /// is one of them.
+    /// Returns the names to search for in the records of the region. They include each hit that has not been
+    /// verified, so call [`Self::verify`] for all producers first.
     pub fn misses(&self) -> Vec<&ExportName> {
         let misses = self
             .names
@@ -359,7 +367,8 @@ impl Resolver {
         self.names.keys().filter_map(|name| Some((name, self.found(name)?)))
     }
 
-    /// Returns the names that no record of the region exports. CloudFormation may have them.
+    /// Returns the names that no record of the region exports. CloudFormation may have them. Only [`Self::scan`] finds
+    /// that out, so the list is empty before it has run.
     pub fn absent(&self) -> Vec<&ExportName> {
         let absent = self.names.iter().filter(|(_, state)| **state == SearchState::Absent);
         absent.map(|(name, _)| name).collect()
@@ -427,7 +436,8 @@ pub fn output(
     Ok(Some(output_of(source, name, record)?))
 }
 
-/// Finds an output in the record of a stack, which may be in any account.
+/// Finds an output in the record of a stack, which may be in any account. Unlike [`output`], it needs a record, and
+/// does not check whether the stack reads its own output.
 ///
 /// # Errors
 /// Returns [`Code::OutputNotFound`] if the record has no such output, or if a run is taking it away.
@@ -456,7 +466,7 @@ pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<Foun
         Some(value) => {
             // The index lists only exports, and an output is not looked up in it.
             let needs_index_patch = false;
-            Ok(FoundValue::on_record(source, record, &name.into(), value, needs_index_patch))
+            Ok(FoundValue::from_record(source, record, &name.into(), value, needs_index_patch))
         }
         None => Err(no_such_output(source, name, outputs.keys().map(String::as_str))),
     }

@@ -3,6 +3,10 @@
 //!
 //! The scan relies on the state records, never on the index of exports. It fails if a record cannot be read, or if
 //! another tool holds a lock, because either may hide a consumer.
+//!
+//! For example, `App` imports `VpcId` from `Network`, and a run destroys `Network`. [`consumers`] finds `App` in the
+//! records, and the caller checks the locks separately with [`check_locks`]. If the run destroys `App` too, the caller
+//! removes it with [`Scan::without`]. [`refuse`] then returns an error if a consumer is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,6 +69,7 @@ pub fn consumers<'r>(
         let is_in_same_region = key.region == producer.region;
 
         if is_in_same_region && is_within(key.stack.as_str(), &producer.stack) {
+            // This is the producer or a stack nested in it. Without a list, all of its exports count.
             if only_exports.is_none() {
                 producer_exports.extend(extract.exports.keys().chain(&extract.withdrawing).cloned());
             }
@@ -98,7 +103,8 @@ pub fn consumers<'r>(
     Ok(Scan { consumers: consumers.into_iter().collect(), cannot_say })
 }
 
-/// Whether an import names `producer` or a stack nested in it as its source. A hidden source may be any stack.
+/// Whether an import names `producer` or a stack nested in it as its source. A source whose name is redacted may
+/// be any stack.
 fn may_be_from_producer(import: &Import, producer: &RecordKey) -> bool {
     if !import.source_region.eq_ignore_ascii_case(producer.region.as_str()) {
         return false;
@@ -106,7 +112,8 @@ fn may_be_from_producer(import: &Import, producer: &RecordKey) -> bool {
     is_within(&import.source_stack, &producer.stack) || is_redacted(&import.source_stack)
 }
 
-/// Returns those of `only_exports` that an import may use. Without such a list, every import counts.
+/// Returns those of `only_exports` that an import may use. An import whose name is redacted may use all of them.
+/// If `only_exports` is `None`, every export counts, so the result is the imported name.
 fn matching_exports(import: &Import, only_exports: Option<&[ExportName]>) -> Vec<ExportName> {
     let imported_name = import.export();
     let Some(only_exports) = only_exports else { return vec![imported_name.clone()] };
@@ -193,6 +200,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     let import_descriptions = abridged(&import_descriptions, NAMED, "; ");
 
     let Intent::Withdraw(withdrawals) = intent else {
+        // The intent is `Destroy`.
         let message = format!(
             "{producer} cannot be destroyed while other stacks import from it: {import_descriptions}"
         );
@@ -302,8 +310,8 @@ pub(super) fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Err
 /// Combines the errors that refuse several stacks of a run into one.
 ///
 /// # Errors
-/// Returns the first error, with the messages of all. A retryable one is returned alone, because then
-/// everything is tried again.
+/// Fails unless `errors` is empty. The error has the code of the first one, and the messages of up to 20. A retryable
+/// error is returned alone, because then everything is tried again.
 pub fn combine_errors(mut errors: Vec<Error>) -> Result<()> {
     if let Some(retryable) = errors.iter().find(|error| error.kind() == Kind::Retryable) {
         return Err(retryable.clone());
@@ -353,7 +361,8 @@ fn commands_for_listed_consumers<'e>(errors: impl IntoIterator<Item = &'e Error>
     destroy_commands(keys.iter())
 }
 
-/// Checks the locks of all stacks. Another tool that is running may be about to record an import.
+/// Checks the locks of all stacks but `producer`. Another tool that is running may be about to record an import, which
+/// [`consumers`] would miss.
 ///
 /// # Errors
 /// Returns [`Code::StrongReferenceScanIncomplete`], which names a lock that another tool holds or that cannot
@@ -397,6 +406,7 @@ pub(crate) fn repair_hint(key: &RecordKey, cause: &Error) -> String {
     }
 }
 
+/// Returns the error that says that cdkd cannot tell whether the stack `key` is a consumer. The caller adds the hint.
 fn undetermined(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
     Error::new(
         Code::StrongReferenceScanIncomplete,

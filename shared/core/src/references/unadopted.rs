@@ -8,8 +8,12 @@
 //! A *single-resource stack* is the CloudFormation stack through which cdkd otherwise provisions such a resource. An
 //! unadopted resource is described by the same template, which is merged into the template of the proxy stack.
 //!
-//! To change the stack, read its `UnadoptedResources` with `from_template`, edit them with `insert` or `take_out`, and write them into
-//! the next template with `add_to`. The adoption gets the first set from `after_adoption`.
+//! For example, if `Db` stays in the stack `Shop`, its `Address` is `Shop#Db`. The template of `Shop` has `Db`, and has
+//! the outputs of its single-resource template under names that begin with `CdkdRemains` and a digest of `Db`.
+//!
+//! To change the stack, read its `UnadoptedResources` with `from_template`, edit them with `insert` or `take_out`,
+//! and write them into the next template with `add_to`. `shared/aws/src/providers/unadopted_resources.rs` does that.
+//! The adoption gets the first set from `after_adoption`.
 
 use serde_json::{Map, Value, json};
 
@@ -97,7 +101,8 @@ impl<'a> Address<'a> {
 /// CloudFormation does not resolve references to secrets for a custom resource. So a secret attribute of another
 /// resource is written as `Fn::GetAtt`, which works only if that resource is in the same stack.
 pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Option<Value> {
-    // A template cannot express a secret of another account or region, or one that has only a mask.
+    // A template can express only a plain dynamic reference in the stack's own account and region, which is what
+    // `Secret::own` builds. It cannot express a secret that has only a mask.
     if properties
         .secrets()
         .iter()
@@ -156,6 +161,7 @@ fn with_expressions(value: &Value, attributes: &[(Value, Value)]) -> Value {
     }
 }
 
+/// Returns the prefix that keeps the outputs of one resource apart from those of the others in the same stack.
 fn prefix_of_outputs(logical_id: &str) -> String {
     format!("{OUTPUT_PREFIX}{}", digest(&json!(logical_id)))
 }
@@ -173,6 +179,8 @@ pub struct UnadoptedResources {
 }
 
 impl UnadoptedResources {
+    /// Reads the resources from the template of a proxy stack. If [`Self::add_to_import`] has written it, they come
+    /// from the copy in its metadata, which has them as they were before macros ran.
     pub fn from_template(template: &Value) -> Self {
         let before_macros: Option<Value> =
             template["Metadata"][BEFORE_MACROS_KEY].as_str().and_then(|text| text.parse().ok());
@@ -291,8 +299,8 @@ impl UnadoptedResources {
         for (id, resource) in processed["Resources"].as_object().into_iter().flatten() {
             // Copy the unadopted resources and the nested stacks that macros have generated for them. The latter are recognized only
             // by a prefix of their logical id, so a resource that is being imported must be excluded.
-            let is_imported = template["Resources"].get(id).is_some() && !self.has(id);
-            if is_imported {
+            let is_being_imported = template["Resources"].get(id).is_some() && !self.has(id);
+            if is_being_imported {
                 continue;
             }
             if self.has(id) || self.is_generated_by_macro(id, resource) {
@@ -300,6 +308,7 @@ impl UnadoptedResources {
             }
         }
 
+        // The template now has the results of the macros. `from_template` needs their inputs for later updates.
         template["Metadata"][BEFORE_MACROS_KEY] = self.add_to(json!({})).to_string().into();
         if let Some(sections) = template.as_object_mut() {
             sections.shift_remove(TRANSFORM);
@@ -314,13 +323,13 @@ impl UnadoptedResources {
             .any(|owner| self.has_macro_for(owner) && macros::is_made_for(owner, id, resource))
     }
 
-    /// Adds or replaces a resource, given the template that its single-resource stack would have. `call` identifies the
-    /// update, for [`Self::is_written_by`].
-    pub fn insert(&mut self, logical_id: &str, template: &Value, call: &str) {
+    /// Adds or replaces a resource, given the template that its single-resource stack would have. `call_mark` is the
+    /// token that identifies this update. It is stored in the resource's metadata for [`Self::is_written_by`].
+    pub fn insert(&mut self, logical_id: &str, template: &Value, call_mark: &str) {
         self.remove(logical_id);
         for (name, resource) in template["Resources"].as_object().into_iter().flatten() {
             let mut resource = resource.clone();
-            resource["Metadata"] = json!({ OWNER_KEY: { "of": logical_id, "call": call } });
+            resource["Metadata"] = json!({ OWNER_KEY: { "of": logical_id, "call": call_mark } });
             if let Some(needed) = macros::needed_by(&resource, template) {
                 resource["Metadata"][OWNER_KEY]["macro"] = json!(needed);
             }
@@ -339,9 +348,12 @@ impl UnadoptedResources {
         }
     }
 
-    /// Whether this update has written a resource last. CloudFormation returns to the earlier template if an update fails.
-    pub fn is_written_by(&self, logical_id: &str, call: &str) -> bool {
-        self.resources.get(logical_id).is_some_and(|resource| resource["Metadata"][OWNER_KEY]["call"] == call)
+    /// Whether the update with `call_mark` was the last to write a resource. That is false after a rollback, because
+    /// CloudFormation returns to the earlier template if an update fails.
+    pub fn is_written_by(&self, logical_id: &str, call_mark: &str) -> bool {
+        self.resources
+            .get(logical_id)
+            .is_some_and(|resource| resource["Metadata"][OWNER_KEY]["call"] == call_mark)
     }
 
     /// Makes the next change towards removing a resource from the stack. CloudFormation applies the `DeletionPolicy` of
@@ -350,13 +362,14 @@ impl UnadoptedResources {
         match self.resources.get_mut(logical_id) {
             Some(resource) if resource["DeletionPolicy"] != deletion_policy => {
                 resource["DeletionPolicy"] = json!(deletion_policy);
-                // CloudFormation may ignore an update that changes only a policy.
+                // CloudFormation may ignore an update that changes only a policy, so the metadata changes too.
                 resource["Metadata"][OWNER_KEY]["call"] = json!(deletion_policy);
             }
             _ => self.remove(logical_id),
         }
     }
 
+    /// Removes a resource with its helpers and its outputs.
     fn remove(&mut self, logical_id: &str) {
         let prefix = prefix_of_outputs(logical_id);
         self.resources.retain(|_, resource| resource["Metadata"][OWNER_KEY]["of"] != logical_id);
