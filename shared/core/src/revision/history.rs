@@ -4,8 +4,8 @@
 //! The key of an entry, `{time}~{kind}~{revision}~{run}.json`, names the revision that the stack had *before* the run. So a listing
 //! shows which revision a stack had at any time, whether the runs have succeeded, failed or died.
 //!
-//! A run writes its entry before its first change. It rewrites the entry under the same key when it starts to deploy the stack, if
-//! resources were moved before that, and once more if it rolls the stack back.
+//! A run writes its entry before its first change. If that change is a move of resources, the run rewrites the entry
+//! under the same key when it starts to deploy the stack. It rewrites the entry once more if it rolls the stack back.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -166,16 +166,18 @@ impl History {
         self.entries.iter().any(|entry| entry.before != Before::New)
     }
 
-    /// Divides the entries into those to delete and those to keep. At most `max_revisions` revisions stay,
-    /// including `current`.
+    /// Divides the entries into those to delete and those to keep. At most `max_revisions` revisions stay, including
+    /// `current`, and at most `ENTRIES_PER_REVISION` times as many entries.
     pub fn split_expired(&self, current: &Digest, max_revisions: usize) -> (&[EntryKey], &[EntryKey]) {
-        // Walk from the newest entry to the oldest, and count a revision wherever an entry names another one than its successor.
+        // The loop goes from the newest entry to the oldest. If `current` is C and the entries name B, B and A in that
+        // order, it counts three revisions.
         let mut newer_revision = &Before::Revision(current.clone());
         let mut revisions_seen = 1;
         let mut entries_to_keep = 0;
 
         for entry in self.entries.iter().rev().take(max_revisions * ENTRIES_PER_REVISION) {
-            // A failed run leaves the revision as it was, and must not push an older one out.
+            // A failed run leaves the revision as it was, so its entry names the same revision as the next newer one.
+            // It is not counted again, and so does not push an older revision out.
             if matches!(entry.before, Before::Revision(_)) && entry.before != *newer_revision {
                 revisions_seen += 1;
             }

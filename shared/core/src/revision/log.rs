@@ -125,6 +125,7 @@ impl Confirmation {
             name: run_name.to_owned(),
             at: Timestamp::from_millis(at.parse().ok()?),
             kind: RunKind::Deploy,
+            // The key names no owner. `None` would mean that the run has no summary, but a confirmation is one.
             owner: Some(String::new()),
             object_key: object_key.to_owned(),
             changed: BTreeSet::new(),
@@ -183,8 +184,8 @@ impl LoggedRun {
         }
     }
 
-    /// Whether the run is a deploy or an adoption, and so can be the subject of a rollback. A rollback itself cannot, so that repeating
-    /// it changes nothing.
+    /// Whether the run is a deploy or an adoption, and so can be rolled back. A rollback cannot be rolled back, so a
+    /// second rollback command changes nothing.
     pub const fn is_deploy(&self) -> bool {
         self.kind.is_deploy()
     }
@@ -245,8 +246,9 @@ impl Log {
         runs
     }
 
-    /// Returns the keys of redundant confirmations. A confirmation matters only if some run has not completed since the previous
-    /// confirmation of the same stacks.
+    /// Returns the keys of redundant confirmations. A rollback reads a confirmation only to learn that the result of an
+    /// incomplete run was accepted as it is. So a confirmation matters only if a run without a completion marker has
+    /// begun since the previous confirmation of the same stacks.
     fn needless_confirmations(&self) -> Vec<&str> {
         let incomplete_run_times: BTreeSet<Timestamp> =
             self.runs.iter().filter(|run| !self.is_marked_complete(run)).map(|run| run.at).collect();
@@ -272,14 +274,17 @@ impl Log {
         self.completions.range(since_run).next().is_some()
     }
 
-    /// Returns the run that has written a history entry. A run without a summary that only redeployed consumers is not in the log.
+    /// Returns the run that has written a history entry. It returns `None` if the run has no summary and has only
+    /// `RunKind::Follow` entries, because such a run is not in `runs`.
     pub fn run_of(&self, entry: &EntryKey) -> Option<&LoggedRun> {
         // The comparison is reversed, because the newest run comes first.
         let position = self.runs.binary_search_by(|run| (entry.time(), &entry.run).cmp(&(run.at, &run.name)));
         self.runs.get(position.ok()?)
     }
 
-    /// Returns the *horizon* of each app with a trimmed history: the time since which its histories have all of its runs.
+    /// Returns the *horizon* of each app with a trimmed history: the time since which its histories have all of its
+    /// runs. If the trimmed histories of its two stacks begin in March and in May, the horizon is in May. Only the
+    /// stacks that `is_deployed` accepts count.
     pub(crate) fn horizons(&self, is_deployed: impl Fn(&RecordKey) -> bool) -> Horizons<'_> {
         let mut horizons = BTreeMap::new();
 
@@ -332,7 +337,8 @@ impl Log {
 
     /// Whether the last history entry of a stack without a record must stay.
     fn is_entry_needed(&self, entry: &EntryKey, targets: &RollbackTargets<'_>, now: Timestamp) -> bool {
-        // A first deploy writes its entry before its record.
+        // A first deploy writes its entry before its record, so a recent entry may belong to a stack that is just being
+        // created.
         if now.since(entry.time()) < DAY {
             return true;
         }
@@ -341,6 +347,8 @@ impl Log {
         if targets.contains(run) {
             return true;
         }
+        // An older target without an owner may belong to the same app, so the entry stays for as long as a summary
+        // would.
         now.since(run.at) < MIN_SUMMARY_RETENTION && targets.has_ownerless_target_before(run)
     }
 
@@ -356,6 +364,7 @@ impl Log {
             let has_summary = run.owner.is_some();
             // `changed` is filled from the history entries of the run, so it is empty once they are deleted.
             let is_in_a_history = !run.changed.is_empty();
+            // There is no summary to delete, or a history entry still belongs to it.
             if !has_summary || is_in_a_history {
                 continue;
             }
@@ -401,6 +410,7 @@ fn add_changed_stacks(runs: &mut RunsByTimeAndName, histories: &Histories, prefi
 /// The runs to which a rollback can go back. For each [owner](owner_of), these are its oldest run that has changed a stack which still
 /// exists, and all of its later runs.
 struct RollbackTargets<'l> {
+    /// The time of each owner's oldest target. The key `None` stands for all runs without a summary.
     oldest_by_owner: BTreeMap<&'l Option<String>, Timestamp>,
 }
 
@@ -426,6 +436,7 @@ impl<'l> RollbackTargets<'l> {
 }
 
 /// For each [owner](owner_of), the time before which its histories are incomplete, because old entries were deleted.
+/// The key `None` stands for all runs without a summary.
 pub(crate) struct Horizons<'l>(BTreeMap<&'l Option<String>, Timestamp>);
 
 impl Horizons<'_> {

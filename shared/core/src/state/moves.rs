@@ -5,7 +5,9 @@
 //! `New` gets the resource with an *arrival*. The record of `Old` keeps a *departure*: an entry in its list of pending deletes that
 //! retains the resource. `docs/reference/errors/CannotMove.md` describes the steps of a move.
 //!
-//! Both notes are in the resource's field `metadata.cdkd`, which `cdkd_metadata` reads and `change_cdkd_metadata` writes.
+//! `run/moves/changes.rs` makes both notes. They are in the resource's field `metadata.cdkd`, which `cdkd_metadata`
+//! reads and `change_cdkd_metadata` writes. The clean-up of `Old` removes the departure once `New` has published its
+//! outputs, and the commit of `New` removes the arrival. A rename within one stack has only an arrival.
 
 use std::fmt;
 
@@ -48,8 +50,11 @@ impl fmt::Display for ResourceLocation {
 /// The note on a moved resource at its destination. It stays until a deploy of that stack succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
+    /// The location that the resource has in the deployed template. After several moves without a deploy, this is where
+    /// the first one began.
     pub from: ResourceLocation,
-    /// Whether the stack has published its outputs since the move. Its record then lists what the resource imports.
+    /// Whether the stack has published its outputs since the move. Its record then lists what the resource imports, so
+    /// the former stack may drop its departure. A destroy that moves resources back sets this flag at once.
     pub published: bool,
 }
 
@@ -58,7 +63,8 @@ pub struct Arrival {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Departure {
     to: ResourceLocation,
-    /// The deletion policy that the resource has at its destination.
+    /// The resource's own deletion policy. The pending delete has `Retain` instead, so the policy is saved here for the
+    /// destination.
     #[serde(default)]
     deletion_policy: Field<DeletionPolicy>,
 }
@@ -79,7 +85,8 @@ impl ResourceState {
         self.cdkd_metadata().former_stack.get().cloned()
     }
 
-    /// Returns the outputs of the resource's former stacks that referred to it, each with the digests of its values.
+    /// Returns the outputs of the resource's former stacks that referred to it, each with the digests of its values. A
+    /// stack that has read one of these values with `Fn::GetStackOutput` still uses the resource.
     pub fn former_outputs(&self) -> ReadValues {
         self.cdkd_metadata().former_outputs.cloned().unwrap_or_default()
     }
@@ -113,7 +120,8 @@ impl ResourceState {
     /// Returns the resource state for the record of the destination.
     #[must_use]
     pub fn arrived(mut self, from: &ResourceLocation, to: &ResourceLocation) -> Self {
-        // After several renames without a deploy, the deployed template still has the first name.
+        // After the moves from `A` to `B` and from `B` to `C` without a deploy, the deployed template still has `A`, so
+        // the arrival keeps `A`. After a move back from `B` to `A`, the arrival names `B`.
         let deployed_location = match self.arrival() {
             Some(earlier_move) if earlier_move.from != *to => earlier_move.from,
             _ => from.clone(),
@@ -176,12 +184,14 @@ impl Record {
         self.arrived_resources().next().is_some() || !self.departures().is_empty()
     }
 
-    /// Whether the resource has left this stack, and the record still has its departure.
+    /// Whether the record has a departure for the physical resource of `state`, which may be an entry of another
+    /// record.
     pub fn has_departure_of(&self, state: &ResourceState) -> bool {
         self.departures().iter().any(|(departed, _)| departed.state.has_same_id(state))
     }
 
-    /// Whether the resource belongs to this stack. A pending delete belongs to it too, unless the resource has moved away.
+    /// Whether the physical resource of `state` belongs to this stack, under any logical id. A pending delete belongs
+    /// to it too, unless the resource has moved away.
     pub fn owns(&self, state: &ResourceState) -> bool {
         let current = self.resource_states().map(|(_, recorded)| recorded);
         let pending = self.pending_resources().map(|(_, recorded)| recorded);
@@ -190,7 +200,7 @@ impl Record {
         current.chain(staying).any(|recorded| recorded.has_same_id(state))
     }
 
-    /// Notes that the stack has published its outputs after its moves.
+    /// Sets `Arrival::published` in all arrivals. They stay in the record until `finish_arrivals` removes them.
     pub fn publish_arrivals(&mut self) {
         self.change_arrivals(|arrival| Some(Arrival { published: true, ..arrival }));
     }

@@ -1,8 +1,14 @@
 //! Records which physical resources are behind the values that a stack exports and imports (requirement E48).
 //!
-//! If `Data` exports the name of a table, and `Api` imports it and exports it again to `Web`, then `Web` depends on the table
-//! without importing from `Data`. The *provenance* of each value lets cdkd refuse to delete that table. A resource is identified by
-//! its *fingerprint*, a digest of its identity.
+//! If `Data` exports the name of a table, and `Api` imports it and exports it again to `Web`, then `Web` depends on the
+//! table without importing from `Data`. The *provenance* of each value lets cdkd refuse to delete that table. A
+//! resource is identified by its *fingerprint*, a digest of its identity.
+//!
+//! Three fields of a record take part. In the example, each has the fingerprint of the table:
+//!
+//! - `origins`, in `Data` and `Api`, has the resources behind the values that the stack exports.
+//! - `holds`, in `Api` and `Web`, has the resources behind the values that the stack imports.
+//! - `exposed`, in `Data`, has the stack's own resources that an export has ever referred to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +42,8 @@ pub struct Provenance {
 pub type Provenances = BTreeMap<String, Vec<Provenance>>;
 
 impl Provenance {
-    /// Returns a value whose resources are not known.
+    /// Returns the provenance of a value whose resources are not known. `value` is the digest of the value, or `None`
+    /// for any value that the export has had.
     pub fn unknown(value: Option<String>) -> Self {
         Self { value, is_partial: true, ..Self::default() }
     }
@@ -78,7 +85,7 @@ impl Record {
         self.exposed.items().cloned().collect()
     }
 
-    /// Notes that other stacks may use these resources from now on.
+    /// Adds resources to `exposed`, because other stacks may use them from now on.
     pub fn expose(&mut self, fingerprints: &BTreeSet<String>) {
         self.set_exposed(&self.exposed() | fingerprints);
     }

@@ -4,10 +4,14 @@
 //! A *root* is a stack that is not nested. A *revision* is the saved templates and settings of a deploy, and a deploy *publishes*
 //! when it makes its revision and outputs visible. A value in *stored form* has references instead of its secrets.
 //!
-//! A [`Record`] keeps the fields that it does not know, so that other tools can work on the same stacks. It is written back with
-//! the content that was read; only the order of fields may differ ([`super::field`]). For that, a `Field` is like an `Option` that
-//! writes back a value which it cannot read, unless `Field::strict` makes such a value an error. A `List` is a `Field` with a list of
-//! them, and `Verbatim` writes an object back as it was read.
+//! A [`Record`] keeps the fields that it does not know, so that other tools can work on the same stacks. It is written
+//! back with the content that was read; only the order of fields may differ. Three types of [`super::field`] serve that
+//! purpose:
+//!
+//! - A `Field` is like an `Option`, but writes back a value that it cannot read. With `Field::strict`, such a value is
+//!   an error instead.
+//! - A `List` is a `Field` with a list, whose elements are `Field`s too.
+//! - `Verbatim` writes an object back as it was read.
 //!
 //! The fields about other stacks are explained with their accessors: imports, exports and proxy stacks in `references.rs`, and
 //! `origins`, `exposed` and `holds` in `provenance.rs`.
@@ -206,7 +210,8 @@ impl Deploy {
         self.expires_at.map(Timestamp::from_millis)
     }
 
-    /// Whether the deploy of the revision has yet to delete a resource. See [`Self::left_over`].
+    /// Whether the published revision no longer has the resource at this address, and its deploy has yet to delete it.
+    /// The entries of [`Self::left_over`] for pending deletes, such as `Queue#`, do not match `Queue`.
     pub fn has_left_over(&self, address: &ResourceAddress) -> bool {
         self.left_over.iter().any(|left_over| left_over == address.as_str())
     }
@@ -229,7 +234,7 @@ pub struct Attempt {
 }
 
 impl Record {
-    /// See [`Deploy::is_staged`].
+    /// Whether a deploy has applied its changes, but ended while it was watching alarms, and so did not publish them.
     pub fn is_staged(&self) -> bool {
         self.deploy().is_some_and(|deploy| deploy.is_staged)
     }
@@ -239,6 +244,7 @@ impl Record {
         self.deploy.get()?.expiry()
     }
 
+    /// Sets when the stack expires. It does nothing if the record has no field `deploy`.
     pub fn set_expiry(&mut self, expires_at: Timestamp) {
         if let Some(deploy) = self.deploy() {
             self.set_deploy(&Deploy { expires_at: Some(expires_at.as_millis()), ..deploy });
@@ -310,19 +316,22 @@ impl Record {
     }
 
     fn parse_up_to(newest_version: u64, body: &[u8], key: &RecordKey) -> Result<Self> {
+        // A sound record is parsed only once.
         if let Ok(record) = serde_json::from_slice::<Self>(body)
             && record.is_usable(newest_version)
         {
             return Ok(record);
         }
 
-        // The rest finds out what is wrong. The version comes first, because a newer record may have another form.
+        // Otherwise the checks below find out what is wrong. The version comes first, because a newer record may have
+        // another form.
         let document = parse_object(body, key)?;
         check_version(&document, newest_version, key)?;
         check_field_types(&document, key)?;
         check_resources(&document, key)?;
 
-        // The first attempt also fails if a field occurs twice. `document` has only its last value, and so may be readable.
+        // A record can pass all checks because a field occurs twice. Serde refuses that in a struct, but `document` has
+        // only the last value, and so may be readable.
         convert(&Value::Object(document)).ok_or_else(|| damaged_error(key, "has a field of the wrong type"))
     }
 
@@ -332,8 +341,9 @@ impl Record {
         has_supported_version && has_resources_field && !self.deploy.is_unreadable()
     }
 
-    /// Extracts only the resource states from a record that a newer tool has written, if they still have the known form. The result
-    /// shows what that stack owns, and must never be stored.
+    /// Extracts only the resource states from a record that a newer tool has written, whatever its version is. It
+    /// returns `None` if they no longer have the known form. The result shows what that stack owns, and must never be
+    /// stored.
     pub fn resources_of_newer(body: &[u8], key: &RecordKey) -> Option<Self> {
         let newer_document: Value = serde_json::from_slice(body).ok()?;
         let reduced_document =
@@ -432,8 +442,9 @@ impl Record {
 
     /// Returns the outputs in stored form, without their duplicates under export names.
     ///
-    /// A record does not say which keys are output names. So an export is left out if its name is not a valid output name, or if an
-    /// output has the same value.
+    /// A record does not say which keys are output names, and an export may have the name of its own output. So an
+    /// export is left out only if its name is not a valid output name, or if a key that is not an export has the same
+    /// value.
     pub fn outputs_of_template(&self) -> Map<String, Value> {
         let outputs_and_exports = self.outputs();
         let exports = self.exported_names();
@@ -466,7 +477,7 @@ impl Record {
 
     /// Adds a physical resource that is to be deleted later, unless it is listed already.
     pub fn add_pending_delete(&mut self, pending: &PendingDelete) {
-        if !self.pending_deletes.items().any(|stored| stored.is(pending)) {
+        if !self.pending_deletes.items().any(|stored| stored.is_same_resource(pending)) {
             self.pending_deletes.change(|list| list.push(Field::Known(pending.into())));
         }
     }
@@ -474,7 +485,7 @@ impl Record {
     /// Removes a pending delete, because it is done or the resource is in use again.
     pub fn remove_pending_delete(&mut self, done: &PendingDelete) {
         let Some(list) = self.pending_deletes.get_mut() else { return };
-        list.retain(|stored| stored.get().is_some_and(|stored| !stored.is(done)));
+        list.retain(|stored| stored.get().is_some_and(|stored| !stored.is_same_resource(done)));
         if list.is_empty() {
             self.pending_deletes.set(None);
         }
@@ -498,8 +509,8 @@ impl Record {
         self.deploy.set(Some(deploy.into()));
     }
 
-    /// Whether a deploy has ever succeeded. This is true for a record without `deploy`, which another tool
-    /// wrote.
+    /// Whether a deploy has ever succeeded. A record without `deploy` counts as deployed, because another tool has
+    /// written it. Use `is_new` if the record may come from `Record::new`, which has no `deploy` either.
     pub fn was_deployed(&self) -> bool {
         self.deploy.get().is_none_or(|deploy| deploy.deployed)
     }
@@ -649,7 +660,7 @@ fn too_new_error(key: &RecordKey, version: u64, newest_version: u64) -> Error {
 }
 
 impl StoredDelete {
-    fn is(&self, pending: &PendingDelete) -> bool {
+    fn is_same_resource(&self, pending: &PendingDelete) -> bool {
         self.address == pending.logical_id && self.state.is_same_resource(&pending.state)
     }
 }
@@ -675,16 +686,19 @@ impl PendingDelete {
         self.logical_id == other.logical_id && self.state.is_same_resource(&other.state)
     }
 
-    /// Whether `state`, the current resource at `address`, uses the physical resource of this pending delete, so that no delete is needed.
+    /// Whether `state`, the current resource at `address`, uses the physical resource of this pending delete, so that
+    /// no delete is needed.
     pub fn is_held_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         if !crate::state::is_same(&self.state, state) {
             return false;
         }
-        // An attachment, such as a bucket policy, still has to be handed over to `state`.
+        // An attachment, such as a bucket policy, still needs its delete step, which hands the attachment over to
+        // `state`.
         if crate::resource_types::facts(state.type_name()).identity.is_attachment {
             return false;
         }
-        // A handler may give several custom resources the same physical id, and expects a delete for each.
+        // A handler may give several custom resources the same physical id, and expects a delete for each. So a custom
+        // resource counts as in use only at its own address.
         !schema::is_custom(state.type_name()) || self.address() == address
     }
 }

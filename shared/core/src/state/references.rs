@@ -264,8 +264,9 @@ impl Record {
         self.version() >= FIRST_VERSION_WITH_IMPORTS || self.imports.get().is_some()
     }
 
-    /// Whether the record lists which of its outputs are exports. In versions above 9, which only the npm tool `cdkd` writes, a
-    /// missing list means that the exports are unknown.
+    /// Whether the record tells which of its outputs are exports. A record below version 9 never does. In version 9, a
+    /// missing `exportNames` means that the stack has no exports. In versions above 9, which only the npm tool `cdkd`
+    /// writes, a missing list means that the exports are unknown.
     pub fn says_exports(&self) -> bool {
         if self.version() > FIRST_VERSION_WITH_EXPORTS {
             return self.export_names.get().is_some();
@@ -283,7 +284,8 @@ impl Record {
         self.export_names.set_items(names.iter().cloned());
     }
 
-    /// Sets the outputs. Only [`crate::references::export_state`] may call this.
+    /// Sets the field `outputs`, in which other stacks also find the values of the exports. Only
+    /// [`crate::references::export_state`] may call this.
     pub(crate) fn set_published(&mut self, outputs: Map<String, Value>) {
         self.outputs.set(Some(Object(outputs)));
     }
@@ -344,6 +346,7 @@ impl Record {
         self.proxy_stack.cloned().unwrap_or_default()
     }
 
+    /// Sets the purposes of the proxy stack. If these do not include the exports, it also removes the `proxy_outputs`.
     pub fn set_proxy(&mut self, settings: ProxySettings) {
         self.proxy_stack.set(settings.has_any().then(|| settings.into()));
         if !settings.exports {
@@ -369,11 +372,12 @@ impl Record {
         self.proxy_keeps_id.set(Some(true));
     }
 
-    /// Whether the value of an output contains a secret, or the mask `***` instead of one.
+    /// Whether the value of an output contains a secret, such as a dynamic reference, or the mask `***` instead of one.
     pub fn is_secret_output(&self, name: &str) -> bool {
         let Some(value) = self.outputs.get().and_then(|outputs| outputs.get(name)) else { return false };
 
-        // `lift` takes notes by JSON pointer, and the empty pointer stands for the whole value.
+        // `lift` parses the secrets in a stored value. It takes the notes of `output_texts` by JSON pointer, and the
+        // empty pointer stands for the whole value.
         let notes = self.output_texts.get().and_then(|texts| texts.get(name)).map(|note| json!({ "": note }));
         if !placeholders::lift(value, notes.as_ref()).secrets().is_empty() {
             return true;

@@ -37,7 +37,8 @@ impl ResourceState {
         self.cdkd_metadata().attribute_store.as_str()
     }
 
-    /// Sets the attributes. If they refer to an attribute store, records it as the store of this resource.
+    /// Like `set_attributes`, but if the attributes refer to an attribute store, also records it as the store of this
+    /// resource, which is deleted with the resource.
     pub(crate) fn set_own_attributes(&mut self, attributes: Map<String, Value>) {
         let store = attributes.values().flat_map(json::strings).find_map(attribute_store::named_in);
         if let Some(store) = store {
@@ -48,22 +49,24 @@ impl ResourceState {
 
     /// Returns the secrets in the properties that other resources have generated.
     pub fn generated_secrets(&self) -> Vec<GeneratedSecret> {
+        // Only the notes can say that a secret is generated, so without them the properties need not be parsed.
         if self.cdkd_metadata().texts.is_none() {
             return Vec::new();
         }
         self.lifted().secrets().iter().filter_map(|secret| secret.minted.clone()).collect()
     }
 
-    /// Returns the responses of custom resource handlers whose secrets the properties use. A [response](Self::response) is
-    /// identified by the call that returned it.
+    /// Returns the responses of custom resource handlers whose secrets the properties use. A [response](Self::response)
+    /// is identified by the client token of the call that returned it.
     pub fn used_responses(&self) -> BTreeSet<String> {
         let handler_secrets =
             self.generated_secrets().into_iter().filter(|secret| is_custom(&secret.type_name));
         handler_secrets.map(|secret| secret.identifier).collect()
     }
 
-    /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response. Both are given by
-    /// the client tokens of their calls.
+    /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response. Both
+    /// are given by the client tokens of their calls. A rollback needs this, because a custom resource that was rolled
+    /// back has a new response, while the state to restore still names the old one.
     pub fn use_response(&mut self, earlier: &str, present: &str) {
         let Some(notes) = &self.cdkd_metadata().texts else { return };
 
@@ -157,12 +160,17 @@ impl ResourceState {
         (state.properties() == earlier.properties()).then_some(state)
     }
 
-    /// Like `with_respelling_undone`, but rolls back only the properties that are plain text in `earlier`, without `***` or a dynamic reference.
-    /// The others stay respelled, and the resource may differ from `earlier` in further properties.
+    /// Like `with_respelling_undone`, but rolls back only the properties that are plain text in `earlier`, without
+    /// `***` or a dynamic reference. The others stay respelled, and the resource may differ from `earlier` in further
+    /// properties.
     ///
-    /// Returns `None` if none of the respelled properties was plain text.
+    /// A rollback begins with this, so that its calls send the earlier texts. A reference would be resolved again, and
+    /// its secret may have been rotated since.
+    ///
+    /// Returns `None` if none of the respelled properties was plain text, or if the resource was replaced since
+    /// `earlier`.
     pub(crate) fn with_plain_texts_from(&self, earlier: &Self, nonce: &str) -> Option<Self> {
-        let (plain_pointers, hidden_pointers): (Vec<String>, Vec<String>) =
+        let (plain_pointers, secret_pointers): (Vec<String>, Vec<String>) =
             self.respelled_by(nonce).into_iter().partition(|pointer| earlier.has_plain_text_at(pointer));
         if plain_pointers.is_empty() || !self.is_same_resource(earlier) {
             return None;
@@ -171,8 +179,8 @@ impl ResourceState {
         let mut state = self.clone();
         state.respell(&earlier.lifted(), &plain_pointers, nonce);
         state.change_cdkd_metadata(|metadata| {
-            metadata.respelled_by.set((!hidden_pointers.is_empty()).then(|| nonce.to_owned()));
-            metadata.respelled.set_items(hidden_pointers);
+            metadata.respelled_by.set((!secret_pointers.is_empty()).then(|| nonce.to_owned()));
+            metadata.respelled.set_items(secret_pointers);
         });
         Some(state)
     }

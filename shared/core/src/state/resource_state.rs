@@ -4,7 +4,9 @@
 //! in `metadata.cdkd` (see `metadata.rs`). A *nonce* identifies a run. An *expanded* resource is one that cdkd deploys as several
 //! Cloud Control resources, its *parts*: an `AWS::IAM::Policy` becomes one inline policy for each role.
 //!
-//! Four functions compare two entries:
+//! Four functions compare two entries. A replacement raises the *generation* of an entry, even if the physical id stays
+//! the same. So `is_same_resource` tells whether a replacement lies between two entries, and `is_same` tells whether
+//! both point to one thing in AWS.
 //!
 //! | function | true if |
 //! |---|---|
@@ -225,8 +227,9 @@ impl ResourceState {
         }
     }
 
-    /// If CloudFormation manages the resource, returns the name of the stack that cdkd has made for this one resource, or the
-    /// resource's [address](crate::references::unadopted::Address) in an adopted stack.
+    /// If CloudFormation manages the resource, returns the name of the stack that cdkd has made for this one resource,
+    /// or the resource's [address](crate::references::unadopted::Address) `Stack#LogicalId` in an adopted stack. It
+    /// returns `None` for all other resources, and never names the cdkd stack to which the record belongs.
     pub fn stack(&self) -> Option<&str> {
         self.cdkd_metadata().stack.as_str()
     }
@@ -271,7 +274,8 @@ impl ResourceState {
         properties.into_iter().flat_map(|fields| fields.iter()).map(|(name, value)| (name.as_str(), value))
     }
 
-    /// Returns the client token of the last call that has failed to update the resource, unless a later one has succeeded.
+    /// Returns the client token of the last call that has failed to update the resource. It returns `None` once a later
+    /// call has succeeded, even if `keep_unanswered_update` has kept the `attempted` properties.
     pub fn failed_call(&self) -> Option<&str> {
         self.cdkd_metadata().attempted.get()?.call.as_str()
     }
@@ -296,7 +300,8 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.failed_delete.set(nonce.map(str::to_owned)));
     }
 
-    /// Returns what AWS had for some properties before a template set them.
+    /// Returns, by property, the value that AWS had before a template set it, so that a rollback can restore that
+    /// value.
     pub fn found_values(&self) -> Map<String, Value> {
         self.cdkd_metadata().found_values.to_map()
     }
@@ -329,7 +334,8 @@ impl ResourceState {
         self.cdkd_metadata().parts.items().next().map(|part| &part.identifier)
     }
 
-    /// Returns properties and attributes as one object. Attributes take precedence, unless they are masked.
+    /// Returns properties and attributes as one object, like the resource model of Cloud Control. Attributes take
+    /// precedence, unless they contain the mask `***`.
     pub fn model(&self) -> Value {
         let mut model = self.properties().clone();
         if let Some(fields) = model.as_object_mut()
@@ -351,8 +357,9 @@ impl ResourceState {
         model
     }
 
-    /// Returns the value that [`Self::model`] uses for a masked attribute, or `None` to leave it out. Earlier versions of cdkd have
-    /// masked even identifiers, by which AWS would find nothing.
+    /// Returns the value that [`Self::model`] uses for a masked attribute, or `None` to leave it out. Earlier versions
+    /// of cdkd have masked even identifiers, by which AWS would find nothing. If the physical id matches the text, as
+    /// `app-prod` matches `app-***`, the id is used. Any other ARN stays as it is, with its mask.
     fn substitute_for_masked_attribute(&self, text: &str) -> Option<Value> {
         let is_partly_masked_id = text != MASK && Pattern::new(text).matches(self.id());
         if is_partly_masked_id {
@@ -399,7 +406,8 @@ impl ResourceState {
             self.attempted().map(|(name, value)| (name.to_owned(), value.clone())).collect();
         let changed = changed(self.type_name(), before, desired);
         if changed.is_empty() && self.failed_call().is_some() {
-            // The call was only to roll back the earlier one.
+            // This call had the recorded properties as its goal, so it was only to roll back the earlier failed call.
+            // The values and the token of that call stay on record.
             return;
         }
 
@@ -420,7 +428,8 @@ impl ResourceState {
         }
     }
 
-    /// Notes that the handler of the last failed update may still be at work.
+    /// Records that the handler of the last failed update has timed out, and may still be at work. `note_failed_update`
+    /// must have recorded that update first, or this does nothing.
     pub(crate) fn note_unanswered_update(&mut self) {
         self.change_cdkd_metadata(|cdkd| {
             if let Some(attempted) = cdkd.attempted.get_mut() {
@@ -433,6 +442,7 @@ impl ResourceState {
     /// sends the rolled-back values again.
     pub(crate) fn keep_unanswered_update(&mut self, before_rollback: &ResourceState) {
         let Some(attempted) = before_rollback.cdkd_metadata().attempted.get() else { return };
+        // A handler that has answered has ended its work, so nothing needs to be kept.
         if attempted.unanswered.is_absent() {
             return;
         }
@@ -445,6 +455,8 @@ impl ResourceState {
     /// Returns the state without the properties that [`Self::keep_unanswered_update`] has kept, or `None` if there are none. The plan
     /// of a rollback compares with this state, because the handler may still be at work, and leaves these properties to the next deploy.
     pub(crate) fn without_unanswered_update(&self) -> Option<Self> {
+        // Only `keep_unanswered_update` leaves attempted properties without a client token. With a token, they belong
+        // to an update that has yet to be rolled back.
         if self.attempted().next().is_none() || self.failed_call().is_some() {
             return None;
         }
@@ -463,7 +475,8 @@ impl ResourceState {
         });
     }
 
-    /// Notes that the resource matches its recorded properties again.
+    /// Records that the resource matches its recorded properties again. This forgets its drift, its failed update, a
+    /// partial write, and any Cloud Control request that cdkd has stopped waiting for.
     pub fn clear_deviations(&mut self) {
         self.change_cdkd_metadata(|cdkd| {
             cdkd.changed_by_hand.set(None);
@@ -484,7 +497,8 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.doubtful.set(is_doubtful.then_some(true)));
     }
 
-    /// If several resource states share a physical resource, the one with the highest rank has written it last.
+    /// If several resource states share an attachment (such as a bucket policy) or the stage of an API, the one with
+    /// the highest rank has written it last. A state without a rank has 0.
     pub fn rank(&self) -> u64 {
         self.cdkd_metadata().rank.get().copied().unwrap_or(0)
     }
@@ -564,7 +578,8 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.parts.set(Some(parts.into_iter().map(Field::Known).collect())));
     }
 
-    /// Adds a part that exists.
+    /// Adds a part that exists. An earlier entry with the same type and identifier is replaced, so the part is no
+    /// longer stale.
     pub fn set_part(&mut self, key: &str, type_name: &ResourceType, identifier: &PhysicalId) {
         let mut parts = self.parts();
         parts.retain(|part| !(part.identifier == identifier && part.type_name == type_name));
@@ -605,8 +620,8 @@ impl ResourceState {
         self.changed_by_hand().next().is_some() || self.cdkd_metadata().parts.items().any(is_this_part_stale)
     }
 
-    /// Whether two resource states of one logical id are versions of the same resource. An expanded resource stays
-    /// the same when its name changes.
+    /// Whether two resource states of one logical id are versions of the same resource, with no replacement between
+    /// them. An expanded resource stays the same when its name, and with it its physical id, changes.
     pub fn is_same_resource(&self, other: &ResourceState) -> bool {
         if self.type_name() != other.type_name() || self.generation() != other.generation() {
             return false;
@@ -621,7 +636,8 @@ impl ResourceState {
         !self.is_same_resource(later) || is_replaced_by_cloudformation
     }
 
-    /// Whether both have the same type and physical id.
+    /// Whether both have the same type and physical id. If CloudFormation manages both, their `stack` is compared
+    /// instead of the id.
     pub fn has_same_id(&self, other: &ResourceState) -> bool {
         let is_same_stack_or_id = match (self.stack(), other.stack()) {
             // CloudFormation may have replaced the resource in its stack.

@@ -62,7 +62,8 @@ impl StackRecords {
         self.stored(&StackPath::ROOT)?.deploy()?.revision
     }
 
-    /// Makes the records name this revision from their next write on.
+    /// Makes the record of the root name this revision from its next write on. The records count as intact again, so
+    /// `writes` renews their checksums.
     pub fn switch_to(&mut self, revision: Digest) {
         let deploy = self.record.deploy().unwrap_or_default();
         self.record.set_deploy(&Deploy { revision: Some(revision), ..deploy });
@@ -94,8 +95,8 @@ impl StackRecords {
         path.record_key(&self.root)
     }
 
-    /// Returns the records by path, that of the root first. The record of the root has the resource states of
-    /// the whole tree, and each of the others has those of its own stack.
+    /// Returns the records by path, that of the root first. The record of the root has the resource states of the whole
+    /// tree. Each of the others has those of its own stack, as of the last `sync`.
     pub fn all_records(&self) -> impl Iterator<Item = (&StackPath, &Record)> {
         let nested = self.nested.iter();
         std::iter::once((StackPath::root(), &self.record)).chain(nested)
@@ -125,7 +126,8 @@ impl StackRecords {
 
     /// Returns the writes and deletes that bring S3 up to date, in the order in which they must be made.
     ///
-    /// With `rewrite_all`, unchanged records are written too, so that a delayed write of an earlier lock owner fails.
+    /// With `rewrite_all`, unchanged records are written too. Each write is conditional on the `ETag` of the record, so
+    /// a delayed write of an earlier lock owner then fails.
     pub fn writes(&mut self, rewrite_all: bool) -> Vec<Write> {
         self.sync();
         let mut root_record = extract(&self.record, &StackPath::ROOT, self.record.clone());
@@ -179,11 +181,14 @@ impl StackRecords {
         if is_resource_of_parent || !self.stored.contains_key(path) {
             return false;
         }
-        // Only an empty record is deleted. The journal of an earlier version may retain a nested stack with its record.
+        // Only an empty record is deleted. An earlier version of cdkd may have journaled that a nested stack is
+        // retained, and the record of that stack then keeps its resources.
         self.nested.get(path).is_some_and(Record::is_empty)
     }
 
-    /// Like [`Self::writes`], for a stack that is destroyed. The record of the root is empty by then, and is deleted last.
+    /// Like [`Self::writes`], for a stack that is destroyed. The record of the root is empty by then, and is deleted
+    /// last. If S3 has records of nested stacks, the root is written before they are deleted, so that it never refers
+    /// to a missing record.
     pub fn deletes(&mut self) -> Vec<Write> {
         let has_nested = self.stored.keys().any(|path| !path.is_root());
         let rewrite_all = false;
@@ -196,7 +201,8 @@ impl StackRecords {
         writes
     }
 
-    /// Notes that a write has taken place. `record` is what was written, with the fields that a write adds.
+    /// Takes over the result of a write to S3. `record` is what was written, with the region and the time that a write
+    /// adds, or `None` if the record was deleted.
     pub fn note_written(&mut self, path: &StackPath, record: Option<Record>) {
         let Some(record) = record else {
             self.stored.remove(path);
@@ -214,7 +220,8 @@ impl StackRecords {
         }
     }
 
-    /// Forgets what is not part of the tree any more. All writes must have taken place.
+    /// Drops the unreachable nested stacks and their resource states from memory. All `writes` must have been made
+    /// before, because these records are never written or deleted afterwards.
     pub fn prune(&mut self) {
         prune(&mut self.record);
         let reachable: BTreeSet<StackPath> = paths(&self.record).into_iter().collect();

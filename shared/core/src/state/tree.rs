@@ -143,8 +143,9 @@ pub fn missing<'n>(
         .collect()
 }
 
-/// Returns the nested stacks that a run has begun and that contain nothing, the innermost first. Their resource states can be
-/// removed. `is_busy` says whether a stack has to stay all the same, for example because a call in it may be under way.
+/// Returns the nested stacks that were recorded as `unfinished` and that still contain nothing, the innermost first.
+/// Their resource states can be removed. `is_busy` says whether a stack has to stay all the same, for example because a
+/// call in it may be under way.
 pub(crate) fn empty_unfinished(
     record: &Record,
     is_busy: impl Fn(&ResourceAddress) -> bool,
@@ -154,8 +155,8 @@ pub(crate) fn empty_unfinished(
     })
 }
 
-/// Returns the nested stacks that `may_go` accepts and that contain nothing but such stacks, the innermost first.
-pub fn empty_stacks(record: &Record, may_go: impl Fn(&ResourceAddress) -> bool) -> Vec<ResourceAddress> {
+/// Returns the nested stacks that `may_remove` accepts and that contain nothing but such stacks, the innermost first.
+pub fn empty_stacks(record: &Record, may_remove: impl Fn(&ResourceAddress) -> bool) -> Vec<ResourceAddress> {
     let mut empty = Vec::new();
 
     for path in paths(record).into_iter().rev() {
@@ -164,7 +165,7 @@ pub fn empty_stacks(record: &Record, may_go: impl Fn(&ResourceAddress) -> bool) 
             record.addresses().any(|address| address.is_inside(&stack) && !empty.contains(address));
         let has_pending_deletes = record.pending_resources().any(|(address, _)| address.is_inside(&stack));
 
-        if !has_resources && !has_pending_deletes && may_go(&stack) {
+        if !has_resources && !has_pending_deletes && may_remove(&stack) {
             empty.push(stack);
         }
     }

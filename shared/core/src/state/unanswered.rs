@@ -1,7 +1,11 @@
 //! Remembers the calls to custom resource handlers that timed out, in the record's field `deploy.unansweredCalls`.
 //!
-//! A handler that did not answer a create may still have created something. The record has no resource for that, so later plans
-//! warn about it. Earlier versions of cdkd also noted updates in this field, with the token of the request as the value.
+//! A handler that did not answer a create may still have created something. The record has no resource for that, so
+//! later plans warn about it.
+//!
+//! An unanswered update is kept in the state of its resource (`note_unanswered_update`). Earlier versions of cdkd
+//! stored it in this field instead, and gave both kinds of entry the token of the request as their value. So an entry
+//! with a token counts as an update if the record has the resource, and as a create otherwise.
 
 use super::{Change, Record, ResourceState};
 use crate::address::ResourceAddress;
@@ -54,6 +58,7 @@ impl Record {
         let names = recorded.properties().as_object()?.keys().map(String::as_str);
 
         let mut state = recorded.clone();
+        // The next deploy sends the properties that count as changed by hand, even if the template is unchanged.
         state.add_changed_by_hand(names.filter(|name| *name != "ServiceToken"));
         Some(Change::Put { address: address.clone(), state })
     }
