@@ -4,9 +4,14 @@
 //! with 0 and have no gaps. Each is created with `If-None-Match: *`, so of two concurrent writers, one fails and stops before its
 //! next call. An object holds several [`Entry`]s.
 //!
-//! A call to AWS leaves three entries: its *intent* before it is sent, its request token, and its *outcome*. A call without an
-//! outcome is *open*. A *fence* says until when an invocation may work on the stack. A commit removes the journal, and so does an
-//! abort if no call is open.
+//! A call to AWS leaves up to three entries: its *intent* before it is sent, its request token once AWS has accepted
+//! it, and its *outcome*. A call without an outcome is *open*. If a function dies right after it has sent the create of
+//! a queue, for example, the next invocation finds an intent without an outcome, and `next_recovery_step` tells it to
+//! send the same request again.
+//!
+//! A *fence* is an entry that says until when an invocation may work on the stack. A commit removes the journal, and so
+//! does an abort if no call is open. This module only defines and interprets the entries. The machines in
+//! `protocol::fence` read and append the objects.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -68,7 +73,8 @@ pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c R
 pub enum Entry {
     /// A change of the state record.
     Change(Change),
-    /// An invocation works on the stack until its `End`, or until `deadline` at the latest.
+    /// An invocation works on the stack until its `End`, or until `deadline` at the latest. `stack_id` is the
+    /// `AWS::StackId`, or empty if the invocation does not know it.
     #[serde(untagged)]
     Fence {
         #[serde(rename = "fence")]
@@ -84,6 +90,7 @@ pub enum Entry {
         invocation: String,
         deadline: Timestamp,
     },
+    /// The invocation has stopped working on the stack, so nobody has to wait for the deadline of its fence.
     #[serde(untagged)]
     End {
         #[serde(rename = "end")]
@@ -92,6 +99,7 @@ pub enum Entry {
     /// The record in S3 has every change before this entry, so earlier entries need not be read again.
     #[serde(untagged)]
     Checkpoint(Checkpoint),
+    /// A call is about to be sent. `Accepted` and `Outcome` refer to it by its `id`.
     #[serde(untagged)]
     Intent(Intent),
     /// Cloud Control has accepted the call. `identifier` is stored if it is known by then.
@@ -235,8 +243,9 @@ impl Journal {
     pub fn apply(&mut self, entry: Entry) {
         match entry {
             Entry::Fence { invocation, deadline, stack_id, .. } => {
-                // Only the step `begin` knows the id. Another invocation writes the first fence if a commit died after
-                // it removed the journal and before it unlocked the stack.
+                // A fence without a stack id must not hide the id in a later one. Such a fence comes first if a commit
+                // died after it removed the journal and before it unlocked the stack, because the next invocation then
+                // begins a new journal, and only the step `begin` knows the id.
                 if !stack_id.is_empty() {
                     self.stack_id.get_or_insert(stack_id);
                 }
@@ -283,7 +292,8 @@ impl Journal {
         self.fences.retain(|(owner, _)| owner != invocation);
     }
 
-    /// Returns the latest deadline of invocations other than `own_invocation` that may still be running.
+    /// Returns the latest deadline of the invocations other than `own_invocation` that have written a fence but no
+    /// `End`. That time may have passed already. `None` means that there is no such invocation.
     pub fn busy_until(&self, own_invocation: &str) -> Option<Timestamp> {
         self.fences
             .iter()
@@ -317,8 +327,8 @@ pub(crate) enum RecoveryStep {
 pub(crate) fn next_recovery_step(open: &Open, now: Timestamp) -> RecoveryStep {
     match &open.request_token {
         Some(request_token) => RecoveryStep::Poll { request_token: request_token.clone() },
-        // The handler of a custom resource is asked again under the same id, unless it has answered. Nobody
-        // else knows the outcome.
+        // In the remaining cases, the journal does not say whether the call has arrived. Only the handler of a custom
+        // resource knows the outcome of its call, so it is asked again under the same id, unless it has answered.
         None if schema::is_custom(&open.intent.type_name) => RecoveryStep::SendAgain,
         None if open.intent.operation == Operation::Delete => RecoveryStep::FindRequest,
         None if now.since(open.intent.at) < TOKEN_LIFE => RecoveryStep::SendAgain,

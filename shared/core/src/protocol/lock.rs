@@ -20,7 +20,8 @@ use crate::timestamp::Timestamp;
 /// How often a lock that keeps changing hands is read.
 const MAX_READS: u32 = 8;
 
-/// Returns the execution or the tool that holds a lock.
+/// Returns the ARN of the execution that holds a lock. A lock of another tool, such as the npm tool `cdkd`, names no
+/// execution, so the owner that it states is returned.
 fn owner_of(lock: &Lock) -> &str {
     lock.execution().unwrap_or_else(|| lock.owner())
 }
@@ -28,8 +29,10 @@ fn owner_of(lock: &Lock) -> &str {
 /// A lock that was taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Taken {
+    /// The nonce in the stored lock. If an earlier try of this run has taken the lock, it is the nonce of that try.
     pub nonce: String,
-    /// Whether the lock was taken over, or existed already. Another invocation may then have worked on the stack.
+    /// Whether the stack was locked already, by an owner that is gone or by an earlier try of this run. Another
+    /// invocation may then have worked on the stack.
     pub over: bool,
 }
 
@@ -90,6 +93,7 @@ impl Acquire {
         let new_lock = Lock::new(&self.owner, now);
         match decide(lock.as_ref(), &self.owner, &self.key, now, execution_status) {
             Decision::Create => self.enter_state(Acquiring::Creating, Effect::CreateLock(new_lock)),
+            // An earlier try of this run has taken the lock, and its response was lost.
             Decision::Ours { nonce } => Next::End(Ok(Taken { nonce, over: true })),
             Decision::Ask { execution } => self.enter_state(
                 Acquiring::AskingAboutExecution(execution.clone()),
@@ -108,7 +112,8 @@ impl Machine for Acquire {
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         if self.state == Acquiring::Starting {
-            // Most stacks are not locked, and this write fails if one is.
+            // The lock is created without being read first, because most stacks are not locked. If this one is, the
+            // conditional write fails, and the lock is read then.
             let create = Effect::CreateLock(Lock::new(&self.owner, now));
             return self.enter_state(Acquiring::Creating, create);
         }
@@ -313,16 +318,17 @@ pub struct Broken {
     pub owner: Option<String>,
 }
 
-/// The machine that breaks a lock at the request of a user, if its owner is certainly dead. Its output is `None` if there was
-/// no lock.
+/// The machine that breaks a lock at the request of a user. Its output is `None` if there was no lock.
 ///
-/// Fails with `StackLocked` while the execution of the owner may still be running.
+/// Fails with `StackLocked` if the execution that holds the lock is running, or if its status is unknown and the lock
+/// has not expired.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ForceUnlock {
     key: RecordKey,
     /// The id of the invocation that breaks the lock. Its fence contains the id and the deadline.
     invocation: String,
     deadline: Timestamp,
+    /// The lock to break. It is `None` until the lock has been read.
     found: Option<FoundLock>,
     state: ForceUnlocking,
 }
@@ -351,7 +357,8 @@ impl ForceUnlock {
         Broken { owner: self.lock().map(|lock| owner_of(lock).to_owned()) }
     }
 
-    /// Asks whether the execution that holds the lock is still running. A lock that names no execution is broken without asking.
+    /// Asks whether the execution that holds the lock is still running. A lock that is unreadable or belongs to another
+    /// tool names no execution, and is broken without asking.
     fn ask_about_owner(self, now: Timestamp) -> Next<Self> {
         let Some(execution) = self.lock().and_then(Lock::execution) else { return self.fence_off(now) };
         let ask = Effect::AskExecution(execution.to_owned());
@@ -360,11 +367,13 @@ impl ForceUnlock {
 
     fn fence_off_if_owner_is_dead(self, now: Timestamp, liveness: Liveness) -> Next<Self> {
         let Some(lock) = self.lock() else { return Next::failed(out_of_step()) };
-        let is_owner_dead = liveness == Liveness::Ended || is_given_up(lock, liveness, now);
+        let is_unknown_and_expired = is_given_up(lock, liveness, now);
+        let is_owner_dead = liveness == Liveness::Ended || is_unknown_and_expired;
         if is_owner_dead { self.fence_off(now) } else { Next::failed(lock.refusal(&self.key)) }
     }
 
-    /// Appends a fence to the stack's journal. An invocation that still believes it has the lock then fails at its next journal write.
+    /// Appends a fence to the stack's journal. An invocation that still believes it has the lock then fails at its next
+    /// journal write, because the number of its next object is taken.
     fn fence_off(self, now: Timestamp) -> Next<Self> {
         let is_lock_of_run = self.lock().is_some_and(|lock| lock.execution().is_some());
         let fence = FenceOff::new(self.key.clone(), self.invocation.clone(), self.deadline, is_lock_of_run);

@@ -15,7 +15,8 @@ use crate::schema;
 use crate::state::{Change, ResourceState};
 use crate::value::Node;
 
-/// Returns the provider of a call that has no outcome yet. If the journal names none, infers it and stores it in the intent.
+/// Returns the provider of a call that has no outcome yet. If the journal names none, the provider is inferred and
+/// stored in `open.intent`. `state` is the recorded state of the resource, if there is one.
 pub(crate) fn provider_of_open_call(
     routing: &Routing,
     open: &mut Open,
@@ -28,23 +29,25 @@ pub(crate) fn provider_of_open_call(
 
     let type_name = &intent.type_name;
     let identifier = intent.target();
-    let is_stack = single_resource_stack::is_name(identifier);
+    let is_stack_name = single_resource_stack::is_name(identifier);
 
     let provider = if schema::is_custom(type_name) {
         ProviderKind::Custom
     } else if is_direct_delete(intent) {
-        // In current journals, this field marks a delete that goes directly to the service.
+        // Today, a delete goes to the service's own API if its body has an object in this field. An old intent may lack
+        // it.
         if !intent.body[WITH_OPTIONS].is_object() {
             intent.body[WITH_OPTIONS] = json!({});
         }
         ProviderKind::Service
-    } else if is_stack || is_in_single_resource_stack(type_name, &intent.then) {
+    } else if is_stack_name || is_in_single_resource_stack(type_name, &intent.then) {
         ProviderKind::SingleResourceStack
     } else if open.request_token.is_none()
         && let Ok(body) = &Node::from_document(&intent.body)
         && !direct_calls::was_left_to_cloud_control(type_name)
     {
-        // Without a request token, nothing shows that Cloud Control has got the call. So the usual choice is repeated.
+        // Without a request token, nothing shows that Cloud Control has got the call. Old versions did not send all
+        // calls for this type to Cloud Control either, so the provider is chosen as for a new call.
         let call = ProviderCall { operation: intent.operation, type_name, identifier, body, state };
         choose(Subject::Call(routing, call))
     } else {
@@ -62,7 +65,8 @@ fn is_direct_delete(intent: &Intent) -> bool {
 
     let identifier = intent.target();
     let takes_final_snapshot = intent.body[WITH_SNAPSHOT] == true;
-    if takes_final_snapshot || deletes::is_rule(&intent.type_name, identifier) {
+    let is_security_group_rule = deletes::is_rule(&intent.type_name, identifier);
+    if takes_final_snapshot || is_security_group_rule {
         return true;
     }
 

@@ -12,6 +12,7 @@ use crate::state::{Change, Record, ResourceState};
 pub(crate) struct RecordedResource {
     pub address: ResourceAddress,
     pub state: ResourceState,
+    /// Whether the resource is a pending delete. Otherwise it is the live resource at `address`.
     pub is_pending: bool,
 }
 
@@ -34,7 +35,8 @@ impl RecordedResource {
     /// Returns the changes that replace the entry with another version of its state.
     pub(crate) fn changes_to_store(&self, state: ResourceState) -> Vec<Change> {
         if self.is_pending {
-            // A pending delete is removed, and then added again with the new state.
+            // No change edits a pending delete. So `Change::Forget` removes it, and `Change::Later` adds it with the
+            // new state.
             let mut changes = self.changes_to_remove();
             changes.push(Change::Later(pending(&self.address, &state)));
             changes

@@ -70,7 +70,9 @@ pub enum Stabilization {
     No,
     /// AWS has refused the status request, for example because a permission is missing.
     Unknown,
+    /// The create has succeeded, or is so old that Cloud Control has forgotten it.
     Yes,
+    /// The create has failed after the run stopped waiting for it.
     Failed,
 }
 

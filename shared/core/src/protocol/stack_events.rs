@@ -58,7 +58,8 @@ impl StackEvent {
     fn starts(&self, operation: StackOperation) -> bool {
         let starts_operation = match self.resource_status.as_str() {
             "CREATE_IN_PROGRESS" | "UPDATE_IN_PROGRESS" | "IMPORT_IN_PROGRESS" => true,
-            // With `OnFailure: DELETE`, a delete is the end of a failed create.
+            // CloudFormation also deletes a stack whose create has failed (`OnFailure: DELETE`). That delete belongs to
+            // the create, so this status starts an operation only if the caller has asked for a delete.
             "DELETE_IN_PROGRESS" => operation == StackOperation::Delete,
             _ => false,
         };
@@ -83,7 +84,9 @@ impl StackEvent {
         }
     }
 
-    /// Whether the event gives the reason for the stack as a whole. If a macro fails, no resource has an event, so this is the only reason.
+    /// Whether the event gives the reason why the stack as a whole has failed. If a macro fails, no resource has an
+    /// event, so this is the only reason. `UPDATE_ROLLBACK_FAILED` does not count, because its reason is about the
+    /// rollback.
     fn is_failed_stack(&self) -> bool {
         if !self.is_about_stack() || self.resource_status_reason.is_empty() {
             return false;

@@ -54,7 +54,8 @@ pub fn has_failed_rollback(status: &str) -> bool {
     status == "UPDATE_ROLLBACK_FAILED"
 }
 
-/// Says what the status of the stack means for an operation. `reason` is why it failed.
+/// Says what the status of the stack means for an operation. `reason` is called only if the operation has failed, and
+/// returns the reason that CloudFormation gives.
 pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> String) -> Status {
     let wanted = match operation {
         Operation::Create => "CREATE_COMPLETE",
@@ -70,7 +71,8 @@ pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> Stri
     failure_in(status, reason())
 }
 
-/// Returns the status of a failed call that has left its stack in this status.
+/// Does the same as `failure_of`, for a caller that also knows the `status` of the stack. If the rollback has failed,
+/// the code is `NOT_ROLLED_BACK` whatever the message says, because the resource may have changed.
 pub fn failure_in(status: &str, message: String) -> Status {
     if has_failed_rollback(status) {
         return Status::Failed { code: NOT_ROLLED_BACK.to_owned(), message };

@@ -28,17 +28,22 @@ pub enum Stage {
     Failed { code: String, message: String },
 }
 
-/// What the caller does next. The `Note…` actions make no request, and only advance the [`Stage`].
+/// What the caller does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Wait,
+    /// The caller creates the change set that imports the resource into a new stack.
     CreateChangeSet,
     ExecuteChangeSet,
     Update,
+    /// The caller makes no change in AWS, and advances to `Stage::Deleting`.
     NoteImport,
+    /// The caller makes no change in AWS, and advances to `Stage::Changed`.
     NoteSuccess,
+    /// The caller finds the reason for the failure, and advances to the stage that `Stage::failed` returns.
     NoteFailure,
     DeleteStack,
+    /// The stack is gone, and `Stage::outcome` says how the call has ended.
     End,
 }
 
@@ -64,12 +69,14 @@ impl Stage {
             (Self::Changing, "UPDATE_COMPLETE") => Action::NoteSuccess,
             (Self::Importing, "IMPORT_COMPLETE") => Action::NoteImport,
             (Self::Changing | Self::Importing, _) | (Self::Deleting, "DELETE_FAILED") => Action::NoteFailure,
+            // The remaining stages are `Deleting`, `Changed` and `Failed`, which only have to delete the stack.
             (_, "DELETE_COMPLETE") => Action::End,
             _ => Action::DeleteStack,
         }
     }
 
-    /// Returns the stage after a failure that has left the stack in this status.
+    /// Returns the stage after a failure that has left the stack in this status. The error code is `NOT_ROLLED_BACK` if
+    /// an update may have changed the resource, and `CANNOT_IMPORT` if the call did not get past the import.
     pub fn failed(status: &str, message: String) -> Self {
         let needs_replacement = matches!(
             StackMessage::parse(&message),

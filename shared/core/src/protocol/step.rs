@@ -54,7 +54,8 @@ pub enum Effect {
     ReplaceLock { lock: Lock, etag: String },
     /// Deletes the lock with `If-Match`. The response is [`Reply::Written`].
     DeleteLock { etag: String },
-    /// Removes the old versions of the lock (requirement L10). The response is [`Reply::Done`].
+    /// Deletes the old S3 versions of the lock, which the versioned bucket keeps after each write (requirement L10).
+    /// The response is [`Reply::Done`].
     ForgetLocks,
     /// Asks for the status of an execution (`DescribeExecution`). The response is [`Reply::Execution`].
     AskExecution(String),
@@ -64,7 +65,7 @@ pub enum Effect {
     ListJournal,
     /// Creates an object of the journal with `If-None-Match: *`. The response is [`Reply::Written`].
     WriteJournal { number: u64, entries: Vec<Entry> },
-    /// Removes one object of the journal. The response is [`Reply::Done`].
+    /// Removes one object of the journal, with all entries in it. The response is [`Reply::Done`].
     RemoveEntry { number: u64 },
     /// Removes the journal for good. The response is [`Reply::Done`].
     RemoveJournal,
@@ -73,8 +74,9 @@ pub enum Effect {
     /// Reads the records of the stack and of its nested stacks, and applies the changes of a journal to them.
     /// The response is [`Reply::Done`].
     ReadRecords(Box<Journal>),
-    /// Writes these records with `If-Match`, even if nothing has changed. A write that an earlier owner of
-    /// the lock has sent then fails, because the `ETag` is another one. The response is [`Reply::Done`].
+    /// Writes the records that `ReadRecords` has read with `If-Match`, even if nothing has changed. A write that an
+    /// earlier owner of the lock has sent then fails, because the `ETag` is another one. The response is
+    /// [`Reply::Done`].
     Rewrite,
     /// Changes the records of a stack of the run, and of its nested stacks, as the [`Draft`] says. Saves the changed records with
     /// `If-Match`. The response is [`Reply::Saved`].
@@ -85,12 +87,13 @@ pub enum Effect {
     /// Reads the record of another stack, with `If-None-Match` if `unless` has an `ETag`. The response is
     /// [`Reply::Record`].
     ReadRecord { key: RecordKey, unless: Option<String> },
-    /// Checks in all records of the region that no stack other than `own` owns one of the names
-    /// ([`crate::references::export_state::conflicts`]). The response is [`Reply::Done`], or the refusal.
+    /// Checks in all records of the region that no stack other than `own` owns one of the export `names`
+    /// ([`crate::references::export_state::conflicts`]). The names in `dropped` are free, because their stacks give
+    /// them up in this run. The response is [`Reply::Done`], or the refusal.
     CheckOwners { own: RecordKey, names: Vec<ExportName>, dropped: DroppedExports },
-    /// Looks for consumers of a stack, or of some of its exports: lists all records, then reads the locks,
-    /// then the records. This does not happen at a single moment, but it sees all that was written before it
-    /// began. The response is [`Reply::Scanned`].
+    /// Looks for the stacks that import one of the `exports` of `producer`, or any of its exports if that is `None`.
+    /// The scan lists all records, then reads the locks, then the records. This does not happen at a single moment, but
+    /// it sees all that was written before it began. The response is [`Reply::Scanned`].
     Scan { producer: RecordKey, exports: Option<Vec<ExportName>> },
     /// Looks in the same way for the stacks that use deleted resources. The response is [`Reply::Dependents`].
     FindDependents { producer: RecordKey, deleted: Box<DeletedResources> },
@@ -112,7 +115,7 @@ pub enum Effect {
     /// Waits for a time, but not past the end of the time budget. With `jitter` it waits for a random part of
     /// the time. The response is [`Reply::Done`].
     Pause { duration: Duration, jitter: bool },
-    /// Asks for the number of the next intent, which is unique within the journal. The response is
+    /// Asks for the number of the next call (`Intent`), which is unique within the journal. The response is
     /// [`Reply::Number`].
     Number,
     /// Warns that AWS could not delete a resource. The response is [`Reply::Done`].
@@ -125,9 +128,10 @@ pub enum Effect {
 /// Which version of a record [`Effect::Save`] writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Draft {
-    /// The record contains the intent: imports, claims and withdrawn exports.
+    /// The record announces to other stacks what the run is about to do: the values that it imports, the export names
+    /// that it claims, and the exports that it withdraws. This is unrelated to the `Intent` of a call in the journal.
     Intent,
-    /// The record is as the run found it. What the run has written is rolled back.
+    /// The record is as it was before `Draft::Intent` was saved, so the announcement is rolled back.
     Found,
 }
 
@@ -137,7 +141,8 @@ pub enum Reply {
     Done,
     /// The lock, if there is one, even if it cannot be read.
     Lock(Option<FoundLock>),
-    /// The `ETag` of the new object, which is empty after a delete. `None` if the condition did not hold.
+    /// `Some` means that the conditional write has succeeded. It has the new `ETag`, which is empty after a delete.
+    /// `None` means that the condition did not hold, because another writer was faster.
     Written(Option<String>),
     Execution(Liveness),
     Journal(Journal),

@@ -73,8 +73,8 @@ impl DeletedResources {
         Self { resources, former_stacks, exports: BTreeMap::new(), addresses }
     }
 
-    /// Adds the exports that the plan withdraws because they refer to a deleted resource. The plan may know of
-    /// references that the state record does not have.
+    /// Adds the exports that the plan withdraws because they refer to a deleted resource (`Why::RefersTo`). The plan
+    /// may know of references that the state record does not have.
     #[must_use]
     pub fn with_withdrawn_exports(mut self, withdrawals: &[Withdrawal]) -> Self {
         for Withdrawal { name, why } in withdrawals {
@@ -85,8 +85,9 @@ impl DeletedResources {
         self
     }
 
-    /// Adds the exports that move between a stack and its nested stacks, if they refer to a deleted resource.
-    /// `inferred_provenances` has the provenances that the plan has worked out for values whose record has none.
+    /// Adds the exports that move to another stack (`Why::Moves`), if they refer to a deleted resource. Unlike
+    /// `Why::RefersTo`, that reason names no resource, so the resource is looked up in `inferred_provenances`. These
+    /// are the provenances that the plan has worked out for values whose record has none.
     #[must_use]
     pub fn with_moved_exports(
         mut self,
@@ -140,7 +141,8 @@ impl DeletedResources {
     }
 
     /// Returns a deleted resource that the value of one of this stack's exports refers to. `named_in_template` are the
-    /// resources that the output's expression names in the template.
+    /// resources that the output's expression names in the template. This uses all evidence, whereas `listed_in` looks
+    /// only at a provenance, and `found_in` only at the text of a value.
     pub(crate) fn referred_to_by<'r>(
         &'r self,
         value: &Value,

@@ -61,7 +61,7 @@ pub enum How {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct UntracedValue {
     pub export: ExportName,
-    /// The digest of the value. Without it, all values of the export are meant.
+    /// The digest of the value. `None` stands for all values of the export.
     pub value: Option<String>,
 }
 
@@ -77,6 +77,7 @@ impl UntracedValue {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dependents {
     pub dependents: Vec<DependentStack>,
+    /// The values of the producer's exports that it has to keep in its record, even if no stack is in `dependents`.
     pub untraced: BTreeSet<UntracedValue>,
 }
 
@@ -103,6 +104,7 @@ pub fn find<'r>(
         found.dependents.extend(search.find_through_exports(stack));
     }
 
+    // Safeguards are always on, except in tests that check what goes wrong without one.
     if !Safeguard::ProtectEarlierValues.is_on() {
         found.dependents.retain(|dependent| dependent.how != How::ImportedEarlier);
     }
@@ -151,12 +153,13 @@ impl StackRecord<'_> {
     fn lacks_imported_value(&self, export: &ExportName, imported_value: &Provenance) -> bool {
         let current = self.current_value(export);
         let earlier = self.earlier_values(export);
-        if imported_value.value.is_some() {
+        let has_digest = imported_value.value.is_some();
+        if has_digest {
             return !current.into_iter().chain(earlier).any(|value| may_be_value(imported_value, value));
         }
 
-        // The consumer may have any value, so all of them are needed. But the cached extracts of earlier versions of
-        // cdkd have only the names of withdrawn and earlier values.
+        // The consumer has recorded no digest and may have any value, so all of them are needed. `superseded` and
+        // `withdrawing` list only names, and the cached extracts of earlier versions of cdkd lack the values for them.
         let lacks_earlier_values = self.record.superseded.contains(export) && earlier.is_empty();
         let lacks_withdrawn_value = self.record.withdrawing.contains(export) && current.is_none();
         lacks_earlier_values || lacks_withdrawn_value
@@ -191,7 +194,7 @@ fn may_be_value(imported_value: &Provenance, value: &Value) -> bool {
 struct Search<'s> {
     producer: &'s RecordKey,
     deleted: &'s DeletedResources,
-    /// The stacks of the region that have or had an export, by its name.
+    /// For each export name, this has the stacks of the region that export it or did so earlier.
     exporters: BTreeMap<&'s ExportName, Vec<&'s StackRecord<'s>>>,
     /// The root stacks whose exports may pass on a value of the deleted resources. The text of a current export value
     /// is searched only in these stacks.
@@ -261,7 +264,8 @@ impl<'s> Search<'s> {
     }
 
     /// Returns the exports that an import may refer to, each with its stack. `source` is the stack from which the
-    /// consumer has read the value. A name that another tool has masked matches any name.
+    /// consumer has read the value. It is `None` for an import from CloudFormation, which matches any stack. Another
+    /// tool may have masked a stack name or an export name that contains a secret, and such a name matches any name.
     fn possible_exporters(
         &self,
         export: &ExportName,
@@ -283,8 +287,9 @@ impl<'s> Search<'s> {
             return sources;
         }
 
-        // The current owner of the name matches even if it has taken the name over from `source`. But while the name is
-        // moving, both stacks have it, and only `source` matches.
+        // An export name can move to another stack after it was imported. So if `source` no longer exports the name,
+        // the other stacks that have it match too. While the name is moving, both stacks export it, and only `source`
+        // matches.
         let Some((&name, stacks)) = self.exporters.get_key_value(export) else { return sources };
         let source_still_exports =
             stacks.iter().any(|stack| is_source(stack) && stack.record.exports.contains_key(export));
@@ -315,7 +320,8 @@ impl<'s> Search<'s> {
                     found.dependents.push(resource.into_dependent(stack.key, imported_name, how));
                 }
 
-                // The record of the exporter may know more.
+                // The exporter's record may know more, because it has the text of the value and its own provenance for
+                // it.
                 for &(export, exporter) in &sources {
                     if imported_value.is_partial && self.belongs_to_producer(exporter) {
                         let export = export.to_owned();
@@ -376,6 +382,7 @@ impl<'s> Search<'s> {
     /// Returns the deleted resources that the current exports of a stack refer to.
     fn find_through_exports(&self, stack: &StackRecord<'_>) -> Vec<DependentStack> {
         let mut dependents = Vec::new();
+        // Exports are visible only within their region, and a record below version 9 does not list its exports.
         if stack.key.region != self.producer.region || !stack.record.says_exports {
             return dependents;
         }
@@ -414,9 +421,12 @@ impl<'s> Search<'s> {
             }
         }
 
-        // The provenance is missing or incomplete, so the text of the value is searched. That is needed for downstream
-        // stacks, and for all earlier values, which may have passed on an import that the exporter no longer has.
-        if !self.is_downstream(exporter) && !exporter.earlier_values(export).contains(value) {
+        // The provenance is missing or incomplete, so only the text of the value can tell. The current value of a stack
+        // that is not downstream cannot have come from the producer. An earlier value can, because it may have passed
+        // on an import that the exporter no longer has.
+        let may_come_from_producer =
+            self.is_downstream(exporter) || exporter.earlier_values(export).contains(value);
+        if !may_come_from_producer {
             return None;
         }
         self.deleted.found_in(value).next().map(HeldResource::without_chain)

@@ -52,7 +52,8 @@ impl Edge {
         let consumer = root_stack_of(key);
         let mut edges = BTreeSet::new();
         for (kind, stack, region) in imports.chain(output_reads).chain(order_dependencies) {
-            // Another tool may have hidden a name that has a secret in it.
+            // Another tool may have masked a stack name that contains a secret. Such a name is not valid, and gives no
+            // edge.
             let Ok(source) = RecordKey::parse(stack, region) else { continue };
             let producer = root_stack_of(&source);
             if producer != consumer {
@@ -124,8 +125,8 @@ impl Edges {
         dependents
     }
 
-    /// Returns the indirect dependencies among `stacks` that lead only through other stacks. If C depends on B and B on
-    /// A, the result for A and C is one edge from C to A.
+    /// Returns the indirect dependencies among `stacks` whose intermediate stacks are all outside of `stacks`. If C
+    /// depends on B and B on A, and `stacks` are A and C, the result is one `Order` edge from C to A.
     pub fn shortcuts(&self, stacks: &[RecordKey]) -> Vec<Edge> {
         let given_stacks: BTreeSet<&RecordKey> = stacks.iter().collect();
         let mut shortcuts = Vec::new();
@@ -153,7 +154,7 @@ impl Edges {
 
     /// Returns the edges along which a value of `origin` may have spread without protection. Only a chain of imports
     /// keeps a resource from being deleted. So each `Fn::GetStackOutput` edge is unprotected, and so is each import
-    /// after it.
+    /// after it. If B imports from `origin`, C reads from B, and D imports from C, the result has the edges of C and D.
     pub fn unprotected(&self, origin: &RecordKey) -> BTreeSet<&Edge> {
         // Each item is a stack, and whether the path to it has passed an `Fn::GetStackOutput` edge.
         let mut to_visit = vec![(origin, false)];

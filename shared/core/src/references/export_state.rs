@@ -77,16 +77,15 @@ pub fn republish(record: &mut Record) -> Vec<ExportName> {
     republish_except(record, &[])
 }
 
-/// Publishes the exports again that this run has withdrawn, and returns their names. This is for a run that was
-/// refused, or rolled back before any delete.
+/// Publishes the withdrawn exports again, except those in `staying_withdrawn`, and returns their names.
 ///
-/// `withdrawn_by_earlier_run` are the exports that an earlier run has withdrawn. That run may have deleted their resources, so they stay
-/// withdrawn until a deploy publishes new values (requirement E26).
-pub fn republish_except(record: &mut Record, withdrawn_by_earlier_run: &[ExportName]) -> Vec<ExportName> {
+/// A run that was refused, or rolled back before any delete, passes the exports that an earlier run has withdrawn. That
+/// run may have deleted their resources, so they stay withdrawn until a deploy publishes new values (requirement E26).
+pub fn republish_except(record: &mut Record, staying_withdrawn: &[ExportName]) -> Vec<ExportName> {
     let (still_withdrawn, to_republish): (Map<String, Value>, Map<String, Value>) = record
         .withdrawing()
         .into_iter()
-        .partition(|(name, _)| withdrawn_by_earlier_run.contains(ExportName::borrowed(name)));
+        .partition(|(name, _)| staying_withdrawn.contains(ExportName::borrowed(name)));
     if to_republish.is_empty() {
         return Vec::new();
     }
@@ -107,9 +106,9 @@ pub fn republish_except(record: &mut Record, withdrawn_by_earlier_run: &[ExportN
     republished_names
 }
 
-/// Undoes the withdrawals and claims of a run that was refused before its first call to AWS. `at_start` is the record at
-/// the start of the run. Unchanged exports and outputs also get their original order back (requirement E28). `withdrawn_by_earlier_run`
-/// is the same as for [`republish_except`].
+/// Undoes the withdrawals and claims of a run that was refused before its first call to AWS. The exports in
+/// `withdrawn_by_earlier_run` stay withdrawn, for the reason given at [`republish_except`]. `at_start` is the record at
+/// the start of the run, if there was one.
 pub fn roll_back_intent(
     record: &mut Record,
     at_start: Option<&Record>,
@@ -119,6 +118,8 @@ pub fn roll_back_intent(
     unclaim(record);
     let Some(at_start) = at_start else { return };
 
+    // Republishing has moved the exports to the end. Both comparisons ignore the order, so this only restores the
+    // original order of unchanged exports and outputs (requirement E28).
     if are_same_names(&record.exported_names(), &at_start.exported_names()) {
         record.set_export_names(&at_start.exported_names());
     }
@@ -134,7 +135,8 @@ fn are_same_names(left: &[ExportName], right: &[ExportName]) -> bool {
 
 /// Keeps the export values that a deploy changes or removes in the field `superseded`, if they are `untraced`: a
 /// consumer has imported the value, and does not know which resources it refers to (requirement E48). Later checks then
-/// search the text of the value for the resources that are to be deleted.
+/// search the text of the value for the resources that are to be deleted. This has to run before `publish`, which
+/// overwrites the old values.
 pub(crate) fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
@@ -176,9 +178,10 @@ pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
 
 /// Makes the outputs and exports of a deploy visible to other stacks, and clears what was claimed or withdrawn.
 ///
-/// `held_exports` are removed only in the clean-up, after their consumers are deployed, and stay published until then.
-/// There are two exceptions: a new output has the same key, or an earlier run has withdrawn the export. Then only the
-/// old value is kept, in `superseded`.
+/// `held_exports` have left the template, but stay published because other stacks still import them. Some are removed
+/// in the clean-up, after their consumers are deployed, and *retired* ones stay longer. There are two exceptions: a new
+/// output has the same key, or an earlier run has withdrawn the export. Then only the old value is kept, in
+/// `superseded`.
 pub fn publish<'n>(
     record: &mut Record,
     published: &Published,
@@ -213,7 +216,8 @@ pub fn publish<'n>(
         record.set_export_names(&export_names);
     }
 
-    // The notes about secrets in held exports are kept.
+    // `output_texts` says, by key, where a value has secrets. Held exports keep their entries, because they keep their
+    // values, and all other entries are replaced.
     let mut secret_notes = record.output_texts();
     secret_notes.retain(|name, _| outputs.contains_key(name) && !published.outputs.contains_key(name));
     secret_notes.extend(published.texts.clone());

@@ -30,7 +30,8 @@ pub struct OutputEntries {
     pub entries: IndexMap<String, OutputEntry>,
     /// One warning for each export name that is skipped.
     pub warnings: Vec<String>,
-    /// The keys that show their current value although the deploy may change it, each with how likely a change is.
+    /// The keys whose entry has the current value although the deploy may change it, each with how likely a change is.
+    /// `listing` leaves this empty, and the planning in `run::stack` fills it.
     pub may_change: BTreeMap<String, ChangeLikelihood>,
 }
 
@@ -99,7 +100,7 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     listing
 }
 
-/// Returns what the outputs publish, in stored form.
+/// Returns what the outputs publish, in stored form. This changes no record: `export_state::publish` writes the result.
 ///
 /// # Errors
 /// Returns [`Code::InternalError`] for an unknown value. Once the resources exist, every value is known.
@@ -222,13 +223,15 @@ pub struct Difference {
     /// output, and a newer record only the exports. cdkd scans for the importers of these outputs. The outputs
     /// themselves stay, because their resources stay and `Fn::GetStackOutput` can still read them (requirement L8).
     pub demoted: Vec<Withdrawal>,
-    /// The names whose values change, if `onExportChange` forbids to change what stacks outside of the run import.
+    /// The exports whose values change although `onExportChange: refuse` forbids to change what stacks outside of the
+    /// run import. This is empty until `refuse_changes` is called.
     pub forbidden_changes: Vec<Withdrawal>,
     /// The exported names that the stack does not own yet. It claims them before it provisions (requirement E4).
     pub claims: Vec<ExportName>,
 }
 
-/// An export that a deploy takes away.
+/// An export whose importers may keep a deploy from going ahead, with the reason. Only those in `Difference::withdrawn`
+/// are really withdrawn in the record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Withdrawal {
     pub name: ExportName,
@@ -236,8 +239,9 @@ pub struct Withdrawal {
 }
 
 impl Withdrawal {
-    /// Whether every stack that imports the name is affected, and not only
-    /// [those that hold a resource](super::dependents).
+    /// Whether every stack that imports the name is affected. That is so for `NotExported`, `Moves` and `Changes`. With
+    /// `RefersTo` the name stays exported, and only the stacks that [hold the deleted resource](super::dependents) are
+    /// affected.
     pub const fn affects_all_importers(&self) -> bool {
         !matches!(self.why, Why::RefersTo(_))
     }
@@ -278,7 +282,7 @@ impl Difference {
         let with_replaced_resource = self
             .withdrawn
             .iter()
-            .filter(|withdrawal| !withdrawal.affects_all_importers())
+            .filter(|withdrawal| matches!(withdrawal.why, Why::RefersTo(_)))
             .map(|withdrawal| &withdrawal.name);
         let changing_names = self.changed.iter().chain(with_replaced_resource);
         self.forbidden_changes =
@@ -290,7 +294,7 @@ impl Difference {
         self.withdrawn.iter().map(|withdrawal| withdrawal.name.clone()).collect()
     }
 
-    /// Whether no export is added, changed or withdrawn.
+    /// Whether no export is added, changed or withdrawn. `demoted` and `claims` may have entries even then.
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.changed.is_empty() && self.withdrawn.is_empty()
     }
@@ -342,7 +346,8 @@ fn owned_names(record: &Record) -> BTreeSet<ExportName> {
     }
 
     let mut names: BTreeSet<ExportName> = record.exported_names().into_iter().collect();
-    // A held export stays only until its consumers are deployed. Another stack may have taken its name.
+    // A held export has left the template in an earlier deploy, and stays only until its consumers are deployed.
+    // Another stack may have taken its name, so the name has to be claimed again.
     for held in record.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
         names.remove(held.as_str());
     }
@@ -384,13 +389,16 @@ impl Comparison<'_> {
         }
 
         if self.will_have_value(name, recorded_value) {
+            // The value is the same as far as the plan knows. It counts as changed if an update in place may change it
+            // (`OnUpdate`), but not if only an unplanned replacement would (`OnReplacement`).
             let is_likely_to_change =
                 self.new_outputs.may_change.get(name) == Some(&ChangeLikelihood::OnUpdate);
             return if is_likely_to_change { ExportChange::Changed } else { ExportChange::Unchanged };
         }
 
-        // An earlier run may have replaced the resource, and ended before it published the new value. Without a
-        // provenance, cdkd has to assume that the recorded value refers to the old resource.
+        // An earlier run may have replaced the resource, and ended before it published the new value. This run then
+        // deletes the old resource, while the current one at that address stays. Without a provenance, cdkd has to
+        // assume that the recorded value refers to the old resource.
         if provenance.is_none()
             && let Some(address) = self.address_with_deleted_resource(name)
         {

@@ -40,7 +40,8 @@ pub fn conflicts<'r>(
     records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences)>,
 ) -> Result<()> {
     let mut taken: Vec<TakenName<'_>> = Vec::new();
-    // The hint rolls back all stacks that export one of the names, even those that give up the name in this run.
+    // The `rollback` command in the hint names all stacks that export one of the names, even those that give up the
+    // name in this run.
     let mut exporters = BTreeSet::new();
     for (key, record) in records {
         if key == own || key.region != own.region {

@@ -28,8 +28,8 @@ pub enum Producer<'r> {
     Gone,
 }
 
-/// Checks an export at the consumer's second read, after the import is on record and before the value is
-/// first used.
+/// Checks an export at the consumer's second read, after the import is on record and before the value is first used.
+/// `key` names the producer, and `value` is what the first read has found.
 ///
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] unless the export is still there with the same stored value
