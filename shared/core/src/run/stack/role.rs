@@ -1,8 +1,11 @@
 //! Decides which IAM role a step uses to change the resources of a stack (requirement U9).
 //!
-//! The role of a stack is that of its [revision](crate::revision), the settings of its last successful deploy. A
-//! deploy with another role records it only as an *attempt* until it succeeds. If that deploy is interrupted, a later
-//! run finishes its AWS calls with the attempted role.
+//! The role of a stack is that of its [revision](crate::revision), the settings of the last deploy that has published
+//! its outputs. Until a deploy with another role has published, the record has that role only as an *attempt*. If that
+//! deploy is interrupted, a later run finishes its AWS calls with the attempted role.
+//!
+//! The `provision` function calls this file before it changes resources. A role of `None` means that the stack has no
+//! role of its own, so that cdkd uses its own.
 
 use crate::address::StackPath;
 use crate::name::RoleArn;
@@ -35,11 +38,11 @@ pub fn for_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
 /// saved. `stack_id` is for a stack that has no id on record.
 pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) -> bool {
     let before = records.record.deploy().unwrap_or_default();
-    let recorded_role = match &before.attempt {
+    let role_of_last_run = match &before.attempt {
         Some(attempt) => attempt.role.as_ref(),
         None => before.role.as_ref(),
     };
-    if recorded_role == role {
+    if role_of_last_run == role {
         return false;
     }
 
@@ -49,8 +52,8 @@ pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) 
     let role = role.cloned();
     let deploy = record.deploy().unwrap_or_default();
 
-    // A first deploy records its role at once: there is no earlier role to keep, and a destroy needs a role to delete
-    // what a failure leaves behind.
+    // The role becomes that of the stack at once if it is the stack's role already, or if this is a first deploy. A
+    // first deploy has no earlier role to keep, and a destroy needs a role to delete what a failure leaves behind.
     if is_first_deploy(record, &deploy) || deploy.role == role || !Safeguard::KeepRoleUntilPublished.is_on() {
         record.set_deploy(&Deploy { role, attempt: None, ..deploy });
     } else {

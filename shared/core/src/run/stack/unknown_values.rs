@@ -12,16 +12,17 @@ use crate::state::Record;
 use crate::template::{Imports, OutputRead, Resources, StackTree, ValueSources};
 use crate::value::{Node, Piece, Reason, Text};
 
-/// Returns the keys that the stack at a path will publish. Their values are mostly unknown.
+/// Returns the outputs and exports that the stack at `path` will publish. Their values are mostly unknown.
 pub(crate) fn outputs_without_values(tree: &StackTree<'_>, path: &StackPath) -> Result<OutputEntries> {
     Ok(exports::listing(&tree.outputs(path, ValueSources { resources: &Unknown, imports: &Unknown })?))
 }
 
-/// Returns the names that the stack at `path` will export. `before` is the record of that stack, and `record` has the
-/// resources of the root and all nested stacks.
+/// Returns the names that the stack at `path` will export. `before` is the record of that stack, or `None` if it is
+/// new. `record` has the resources of the root and all nested stacks.
 ///
-/// In a nested stack, a name that depends on a resource is assumed to stay. The plan finds out later whether that
-/// resource is replaced.
+/// In a nested stack, an export name may depend on a resource, and so cannot be computed from placeholders. It is
+/// computed from the recorded resources instead, and counts if the stack exports it already. The plan finds out later
+/// whether that resource is replaced.
 pub(crate) fn export_names(
     tree: &StackTree<'_>,
     path: &StackPath,

@@ -65,11 +65,14 @@ impl UnfinishedState {
 /// Which changes are written to a stack's records before it is unlocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// Only the changes in the journal, because the stack was not started.
+    /// Only the changes in the journal are written, for example because the stack was not started. The caller skips
+    /// [`close_unfinished`].
     Journal,
-    /// The changes in the journal. The export names that this run has claimed are given up.
+    /// The changes in the journal are written, and the export names that the stack has claimed (reserved for new
+    /// exports) are given up. The caller passes no state to [`close_unfinished`].
     JournalWithoutClaims,
-    /// The changes of `JournalWithoutClaims`, and the state in which the failed deploy left the stack.
+    /// As `JournalWithoutClaims`, but a deploy of the stack has failed. The caller passes the state in which it left
+    /// the stack to [`close_unfinished`].
     Attempt(UnfinishedState),
 }
 
@@ -78,11 +81,13 @@ impl Keep {
     /// `started` is not a failed deploy.
     pub fn after_error(error: &Error, started: bool) -> Self {
         let state = UnfinishedState::from_error(error);
-        // The resources that such a stack had created early are deleted, so it is as it was before the run.
+        // A stack that was not started may have created resources early. They are deleted by now, so its records are
+        // treated as after a rollback.
         if state == UnfinishedState::NotStarted {
             return Self::Attempt(UnfinishedState::RolledBack);
         }
 
+        // `from_error` also returns `Failed` for an error that names no outcome, such as a refusal.
         let is_refused =
             matches!(error.kind(), Kind::Input | Kind::Refused) && state == UnfinishedState::Failed;
         if is_refused && !started { Self::JournalWithoutClaims } else { Self::Attempt(state) }
@@ -139,13 +144,14 @@ pub fn remove_empty_nested(record: &Record, open: &[Open]) -> Vec<Change> {
 /// What the caller of [`close_unfinished`] has to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClosedStack {
-    /// Whether exports were restored, so that the index has to be updated.
+    /// Whether withdrawn exports were restored, so that the index of exports has to be updated.
     pub exports_again: bool,
     /// Whether nothing is left of the stack, so that its records have to be deleted (requirement E28).
     pub gone: bool,
 }
 
-/// Updates the records of a stack that the run did not finish.
+/// Updates the records of a stack that the run did not finish. `unfinished_state` is `None` if no deploy of the stack
+/// has failed. Then only the export names that it has claimed are given up.
 ///
 /// After a rollback, the exports that the run withdrew are restored, because nothing was deleted yet. After
 /// any other failure they stay withdrawn until a deploy publishes them again (requirement E26). A rollback
@@ -161,7 +167,8 @@ pub fn close_unfinished(
 ) -> ClosedStack {
     let begun_to_restore = if unfinished_state == Some(UnfinishedState::RolledBack) { begun } else { None };
 
-    // A moved or retained resource and a pending delete survive the rollback, and may use one of the new imports.
+    // Three kinds of resources survive a rollback, and may use one of the new imports: a moved resource, a pending
+    // delete, and one whose policy `Retain` is new in this run. If there is any, the new imports stay on record.
     let has_no_surviving_resources = !records.record.has_unfinished_moves()
         && records.record.pending_resources().next().is_none()
         && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
@@ -180,15 +187,16 @@ pub fn close_unfinished(
 
     let root = &mut records.record;
     if let Some(begun) = begun_to_restore {
-        // A stack is *staged* if a deploy has applied its changes, but ended while it watched alarms, and so did not
-        // publish them.
+        // The flag returns to its value before the run. A stack is *staged* if a deploy has applied its changes, but
+        // ended while it watched alarms, and so did not publish them.
         root.set_staged(begun.is_staged);
     }
     update_deploy_status(root, unfinished_state);
     ClosedStack { exports_again, gone: is_nothing_left(root, open) }
 }
 
-/// A stack whose deletes are pending counts as deployed, and one that is rolled back has no failed attempt.
+/// Marks a stack as deployed if only its deletes are pending. After a rollback, it forgets the `attempt`: the IAM role
+/// that the failed deploy has used instead of the stack's.
 fn update_deploy_status(record: &mut Record, unfinished_state: Option<UnfinishedState>) {
     let Some(deploy) = record.deploy() else { return };
     match unfinished_state {

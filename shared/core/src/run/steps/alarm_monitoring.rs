@@ -30,6 +30,7 @@ const TIME_BETWEEN_POLLS: Duration = Duration::from_secs(20);
 pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
     let error = Error::new(Code::AlarmTriggered, alarm.message());
     if options.rollback {
+        // The detail has the ARN of the run that will report on the rollback. `RollbackReport::is_due` looks for it.
         return error.detail("rollback", RollbackReport::run_of(run).execution);
     }
     let mut undo_command = rollback::before_run([], &run.name);
@@ -55,10 +56,11 @@ pub fn seconds_until_poll(now: Timestamp, until: Timestamp) -> u64 {
 /// after an alarm has ended. The run changes nothing, and only succeeds or fails as this document says.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RollbackReport {
-    /// The ARN and the input of that run.
+    /// The ARN of the reporting run.
     pub execution: String,
+    /// The input of the reporting run.
     pub input: Value,
-    /// Its error, unless the rollback has succeeded.
+    /// The error with which the reporting run fails, or `None` if the rollback has succeeded.
     pub error: Option<Cause>,
 }
 
@@ -71,7 +73,8 @@ impl RollbackReport {
     pub const OUTCOME: &str = "rollbackOutcome";
     pub const SUCCESS: &str = "the rollback succeeded, and the stacks are as they were before";
 
-    /// Returns the run that reports on a deploy.
+    /// Returns the run that reports on a deploy. Its name depends only on the ARN of the deploy, so it is known before
+    /// the `save-state` function starts that run.
     pub fn run_of(deploy: &Run) -> Run {
         let digest = Digest::compute(deploy.execution.as_bytes());
         let name: String = format!("{}{digest}", Self::PREFIX).chars().take(30).collect();
@@ -80,7 +83,8 @@ impl RollbackReport {
         Run::new(format!("{arn_before_name}:{name}"), name, deploy.operation)
     }
 
-    /// Whether a deploy that ends with this error has rolled back after an alarm.
+    /// Whether a deploy that ends with this error needs a reporting run, because it has rolled back after an alarm.
+    /// [`error_of_run`] has then put the ARN of that run into the error.
     pub fn is_due(deploy: &Run, error: &Error) -> bool {
         let execution = Value::from(Self::run_of(deploy).execution);
         error.code() == Code::AlarmTriggered && error.details().get("rollback") == Some(&execution)

@@ -14,6 +14,7 @@ pub enum AfterFailure {
     Raise,
     /// The stack has failed, and the changes that were made stay.
     Fail,
+    /// The changes are rolled back, because the input asks for that or the run was cancelled.
     RollBack,
 }
 
@@ -27,13 +28,14 @@ pub fn after_failure(error: &Error, rollback: bool) -> AfterFailure {
     }
 }
 
-/// Whether an error ends the invocation: see [`AfterFailure::Raise`].
+/// Whether an error makes the invocation fail at once, without a rollback: see [`AfterFailure::Raise`].
 pub fn ends_invocation(error: &Error) -> bool {
+    // `Raise` does not depend on this flag.
     let rollback = false;
     after_failure(error, rollback) == AfterFailure::Raise
 }
 
-/// What the other steps do after one has failed.
+/// What the other steps of the plan, one for each resource, do after one has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OtherSteps {
     /// The running steps finish, and no other step starts.
@@ -49,8 +51,11 @@ pub(crate) enum OtherSteps {
 /// names all steps that have failed.
 const MAX_REPORTED_ERRORS: usize = 50;
 
-/// Returns the error with which an invocation reports its failed steps: the first error, or all of them if the other
-/// steps went on. In the latter case an interrupted invocation reports none, because the next one retries them.
+/// Returns the error with which an invocation reports its failed steps: the first error with `OtherSteps::Stop`, and
+/// otherwise all of them. An error that ends the invocation takes priority.
+///
+/// `is_interrupted` says that the invocation has run out of time. If the other steps go on, it then reports no error,
+/// because the next invocation retries the failed steps.
 pub(crate) fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrupted: bool) -> Result<()> {
     if let Some(fatal_error) = errors.iter().find(|error| ends_invocation(error)) {
         return Err(fatal_error.clone());

@@ -1,8 +1,8 @@
-//! Decides what the step `begin` writes into the state record of a stack that was never deployed.
+//! Decides what a run first writes into the state record of a stack that was never deployed.
 //!
-//! That step locks a stack and reads its records, which [`Begun`](crate::run::documents::begun::Begun) then
-//! describes. A first deploy may fail at any point, so its record has to show early that the stack is cdkd's, and
-//! which app owns it.
+//! A first deploy may fail at any point, so its record has to show early that the stack is cdkd's, and which app owns
+//! it. Any step may be the first to save the record. So these functions are called from several places, such as the
+//! stack's session in `shared/aws`, the `resolve` function and the `provision` function.
 
 use crate::address::StackPath;
 use crate::run::documents::config::StackConfig;
@@ -11,8 +11,9 @@ use crate::state::Deploy;
 use crate::state::stack_records::StackRecords;
 use crate::timestamp::Timestamp;
 
-/// Marks the record as cdkd's if the stack has resources, but no stored record yet. Otherwise it would be mistaken
-/// for a stack of another tool.
+/// Adds the `deploy` section, which marks a record as cdkd's, if the stack has no stored record yet, but has resources
+/// from its journal or from a move. A stored record with resources and without that section counts as deployed by
+/// another tool.
 pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
     if records.stored(&StackPath::ROOT).is_none() && !records.record.is_empty() {
         let was_stored = false;

@@ -41,13 +41,14 @@ pub fn withdrawal_of_replaced(key: &RecordKey, step: &Step, record: &Record) -> 
     withdrawal(key, &step.exports, &Why::RefersTo(step.address.clone()), deleted)
 }
 
-/// Returns the resources that the clean-up is about to delete, and whose values other stacks may use. `record` shows
-/// which updates have turned out to be replacements.
+/// Returns the resources that the clean-up is about to delete, and whose values other stacks may use (*exposed*
+/// resources). `record` is the record after the apply, which shows which updates have turned out to be replacements.
 pub fn exposed_deletes(plan: &Plan, record: &Record) -> DeletedResources {
     deletes_of(plan, record, |step| step.is_exposed)
 }
 
-/// Returns all resources that the clean-up is about to delete.
+/// Returns all resources that the clean-up is about to delete, exposed or not. Those that their policy retains are left
+/// out.
 pub fn all_deletes(plan: &Plan, record: &Record) -> DeletedResources {
     deletes_of(plan, record, |step| !step.retains())
 }
@@ -63,7 +64,8 @@ fn deletes_of(plan: &Plan, record: &Record, is_included: fn(&Step) -> bool) -> D
         }
     }
     for step in &plan.deletes {
-        // A delete is no longer pending if another step has reused its resource.
+        // The plan may delete the old resource of an earlier replacement (a *pending delete*). If the record no longer
+        // lists it as pending, another step has reused that resource, and it stays.
         let was_reused = step.is_pending_delete() && !is_old_resource_pending(step, record);
         if !was_reused {
             steps.push(step);
@@ -97,7 +99,8 @@ pub fn withdraw_held(records: &mut StackRecords, held: &[ExportName]) {
     }
 }
 
-/// Restores the withdrawn exports, because the scan has found a consumer or failed.
+/// Restores the `held` exports after [`withdraw_held`], because the scan has found a consumer or failed. Other
+/// withdrawn exports stay withdrawn.
 pub fn republish_held(records: &mut StackRecords, held: &[ExportName]) {
     for (_, record) in records.all_records_mut() {
         let other_withdrawn: Vec<ExportName> =

@@ -29,8 +29,9 @@ pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, 
         if cleaned { &[] } else { &plan.coordination.exports_kept_until_clean_up };
     let has_exports_left = record_outputs(records, plan, evaluation, held_exports);
 
-    // A stack is complete if no resource is left that may use an earlier import. A stack that has nothing to clean up
-    // is complete even if the clean-up was skipped, as it is for all stacks when a run that watches alarms fails.
+    // The record may forget the earlier imports only if no resource is left that may use them (`is_complete`). A
+    // skipped clean-up prevents that only if it had work: exports to remove, or export names to add to the proxy stack.
+    // The difference matters when a run that watches alarms fails, because all its stacks skip the clean-up.
     let awaits_clean_up = !cleaned && (has_exports_left || plan.awaits_exports());
     let is_complete = !awaits_clean_up && !evaluation.left_over;
     record_reads(records, plan, evaluation, is_complete);
@@ -72,6 +73,7 @@ pub fn without_revived_leftovers(mut warnings: Vec<String>, steps: &[DoneStep]) 
 
     for (address, step) in last_steps {
         if let (Some(type_name), Some(physical_id)) = (&step.type_name, &step.physical_id) {
+            // The plan's warning about a leftover begins with this description, so it is recognized by its text.
             let live_resource_description = leftovers::describe(type_name, physical_id, address);
             warnings.retain(|warning| {
                 !(warning.starts_with(&live_resource_description) && warning.contains("stays pending"))
@@ -104,12 +106,13 @@ pub fn is_warning_of_expiry(warning: &str) -> bool {
 pub struct Committed<'a> {
     pub plan: &'a Plan,
     pub steps: &'a [DoneStep],
+    /// Whether the clean-up has run, or had nothing to delete.
     pub cleaned: bool,
     /// Whether something is left to delete, as [`commit`] returns it.
     pub left_over: bool,
     /// Whether the commit has changed more in the records than the digest of the deployed templates.
     pub changed: bool,
-    /// See [`crate::run::documents::begun::Begun::migrated`].
+    /// The change of the record's format version, such as `8→9`, or `None` if it stays the same.
     pub migrated: Option<String>,
 }
 
@@ -125,7 +128,8 @@ impl Committed<'_> {
         if !self.cleaned && (self.left_over || self.plan.awaits_exports()) {
             return Outcome::DeletesPending;
         }
-        // A `Check` is a step whose resource only may change. If it has changed, `steps` says so. A `Note` changes only the record.
+        // A planned `Check` is no change in itself: its resource changes only if something that it refers to does, and
+        // then `self.steps` reports that. A reported `Note` has changed only the record, and no resource.
         let has_planned_changes =
             self.plan.publishes || self.plan.steps().any(|step| step.operation != Operation::Check);
         let has_changed_resources = self.steps.iter().any(|step| step.operation != Work::Note);

@@ -9,28 +9,28 @@ use crate::stack_plan::{Counts, Operation, Plan, Step};
 use crate::state::Record;
 
 impl Plan {
-    /// Counts the operations that took place. `record` is the record after the deploy, and `ended` has the reports of
-    /// the finished steps. A delete that is still pending is not counted.
-    pub fn counts_after(&self, record: &Record, ended: &[DoneStep]) -> Counts {
+    /// Counts the operations that took place. `record` is the record after the deploy, and `done_steps` has the reports
+    /// of the finished steps. A delete that is still pending is not counted.
+    pub fn counts_after(&self, record: &Record, done_steps: &[DoneStep]) -> Counts {
         let applied = self.applies.iter().map(|step| (step, actual_apply(step, record)));
 
         let pending_deletes = record.pending_deletes();
         let finished_deletes =
             self.deletes.iter().filter(|step| !step.is_on_record(record, &pending_deletes));
-        let deleted = finished_deletes.map(|step| (step, Some(actual_delete(step, ended))));
+        let deleted = finished_deletes.map(|step| (step, Some(actual_delete(step, done_steps))));
 
         self.count(applied.chain(deleted))
     }
 
-    /// Returns a warning for each resource that has left the record and stays in AWS, unless a step in `ended`
+    /// Returns a warning for each resource that has left the record and stays in AWS, unless one of the `done_steps`
     /// reports it. Reports can be missing, because an invocation that dies writes none.
-    pub fn retained_unreported(&self, record: &Record, ended: &[DoneStep]) -> Vec<String> {
+    pub fn retained_unreported(&self, record: &Record, done_steps: &[DoneStep]) -> Vec<String> {
         let pending_deletes = record.pending_deletes();
 
         let mut warnings = Vec::new();
         for step in self.steps().filter(|step| step.retains()) {
             let Some(state) = &step.before else { continue };
-            if is_retain_reported(step, ended) || step.is_on_record(record, &pending_deletes) {
+            if is_retain_reported(step, done_steps) || step.is_on_record(record, &pending_deletes) {
                 continue;
             }
 
@@ -46,6 +46,7 @@ impl Plan {
 /// Returns what a create or update has really done, or `None` if nothing has changed. `Note` means that only the
 /// record has changed.
 fn actual_apply(step: &Step, record: &Record) -> Option<Operation> {
+    // Without both states, as for a create, there is nothing to compare, and the planned operation counts.
     let (Some(before), Some(now)) = (&step.before, record.resource(&step.id)) else {
         return Some(step.operation);
     };
@@ -65,8 +66,8 @@ fn actual_apply(step: &Step, record: &Record) -> Option<Operation> {
 
 /// Returns what a planned delete has really done. It leaves the physical resource alone if another entry of the record
 /// refers to that resource, or if the resource has another owner.
-fn actual_delete(step: &Step, ended: &[DoneStep]) -> Operation {
-    let last_report = ended.iter().rfind(|done| done.logical_id == step.id);
+fn actual_delete(step: &Step, done_steps: &[DoneStep]) -> Operation {
+    let last_report = done_steps.iter().rfind(|done| done.logical_id == step.id);
     match last_report.map(|done| done.operation) {
         Some(Work::Retain) => Operation::Retain,
         Some(Work::Note) => Operation::Note,
@@ -74,8 +75,9 @@ fn actual_delete(step: &Step, ended: &[DoneStep]) -> Operation {
     }
 }
 
-fn is_retain_reported(step: &Step, ended: &[DoneStep]) -> bool {
-    ended
+/// Whether a finished step reports that it has retained the resource, or has changed only the record (`Note`).
+fn is_retain_reported(step: &Step, done_steps: &[DoneStep]) -> bool {
+    done_steps
         .iter()
         .any(|done| done.logical_id == step.address && matches!(done.operation, Work::Retain | Work::Note))
 }

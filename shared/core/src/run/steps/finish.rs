@@ -112,12 +112,14 @@ pub fn outcome(operation: RunOperation, summaries: &[StackSummary], failed: bool
     }
 }
 
-/// Whether a deploy has changed a stack, and all of its stacks have published. Deletes may still be pending.
+/// Whether at least one stack has published changes, and all others are unchanged or have published too. Deletes may
+/// still be pending.
 pub fn is_complete(summaries: &[StackSummary]) -> bool {
     summaries.iter().any(has_published)
         && summaries.iter().all(|summary| has_published(summary) || summary.outcome == Outcome::Unchanged)
 }
 
+/// Whether other stacks see the changes of this stack: its new outputs, or that it is gone.
 fn has_published(summary: &StackSummary) -> bool {
     matches!(summary.outcome, Outcome::Deployed | Outcome::DeletesPending | Outcome::Destroyed)
 }
@@ -125,9 +127,13 @@ fn has_published(summary: &StackSummary) -> bool {
 /// Returns the cause with which an execution fails: `{code, message, hint, details}`, with the summaries of its
 /// stacks in `details.stacks`, if there are any. It has at most `limit` characters.
 ///
-/// If it is too long, the message is cut. Then the last of several errors are left out, or all details, and then the
-/// summaries are reduced to names and outcomes. Finally summaries are left out too, and `details.stackCount` says how
-/// many there are. `result.json` has all of it.
+/// A cause that is too long is shortened in these steps until it fits. `result.json` has all of it.
+///
+/// 1. The message is cut.
+/// 2. The message and the hint are cut further, and the last of several errors are left out.
+/// 3. All details but the summaries are left out.
+/// 4. The summaries are reduced to names and outcomes.
+/// 5. The last summaries are left out, and `details.stackCount` says how many stacks there are.
 pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String {
     let full_cause = Cause::from(error);
     let shortener = CauseShortener {
@@ -192,7 +198,8 @@ impl CauseShortener<'_> {
 
     /// Returns the last resort: a form that lists only as many stacks as fit.
     fn form_with_first_stacks(&self) -> Value {
-        // JSON escapes make the text longer than `cut` has counted, so less of it is kept until it fits without stacks.
+        // `cut` counts characters before JSON escapes them, so a cut message may still be too long. Its limit is halved
+        // until the form fits without any stack.
         let mut message_limit = self.limit / 4;
         while message_limit > 0 && !self.fits(&self.shortest_form(message_limit, 0)) {
             message_limit /= 2;

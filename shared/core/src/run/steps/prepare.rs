@@ -27,12 +27,12 @@ pub struct Prepared {
     /// The moves to make before the first stack is deployed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
-    /// The `ETag`s of the locks that belong to executions of cdkd. A scan for the consumers of exports needs only the locks of other
-    /// tools, so later scans do not read these again.
+    /// The `ETag`s of the stack locks that `prepare` has found to belong to executions of cdkd. A scan for the
+    /// consumers of exports needs only the locks of other tools, so later scans do not read these again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<String>,
-    /// If the run watches alarms: the time at which none of them was in the state `ALARM`, from which monitoring
-    /// starts.
+    /// The time from which alarms are watched. None of them was in the state `ALARM` then. It is `None` if the run
+    /// watches no alarms.
     #[serde(default, rename = "watchedSince", skip_serializing_if = "Option::is_none")]
     pub watched_since: Option<Timestamp>,
     /// The alarms of the run, including those of the stacks that are redeployed to get new values.

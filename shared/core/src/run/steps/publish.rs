@@ -42,7 +42,8 @@ use crate::timestamp::Timestamp;
 pub struct Evaluation {
     /// The results for each stack that the template has, by its path.
     pub stacks: BTreeMap<StackPath, StackEvaluation>,
-    /// Whether there are resources on record that the template no longer has, or pending deletes.
+    /// Whether there is any leftover: a recorded resource that the template no longer has, or a pending delete. A
+    /// custom resource whose delete has failed does not count, because it no longer protects its imports.
     pub left_over: bool,
     /// The addresses of the leftovers, of the nested stacks that contain them, and of all their dependencies.
     leftovers: BTreeSet<ResourceAddress>,
@@ -51,8 +52,9 @@ pub struct Evaluation {
     /// The *fingerprints* (digests that identify physical resources) of the existing resources that the deploy has
     /// imported. Other stacks may already use their values.
     imported_fingerprints: BTreeSet<String>,
-    /// The addresses that wait for a delete, as the record lists them in [`Deploy::left_over`].
-    unwanted: Vec<String>,
+    /// The addresses that wait for a delete, as the record lists them in [`Deploy::left_over`]. Unlike `leftovers`, it
+    /// has all custom resources too, and no dependencies.
+    awaiting_delete: Vec<String>,
     /// The fingerprint of each resource that the template has, as the record lists them in [`Deploy::resources`].
     resources: ResourceIdentities,
     /// Whether the run is a rollback.
@@ -90,10 +92,10 @@ impl Evaluation {
         let leftovers = with_sources(record, leftovers);
         let outdated_snapshots = with_sources(record, snapshots::outdated(record).cloned());
 
-        let mut unwanted: Vec<String> =
+        let mut awaiting_delete: Vec<String> =
             record.addresses().filter(|address| !is_in_template(address)).map(String::from).collect();
         for (address, _) in record.pending_resources() {
-            unwanted.push(address.all_pending_deletes().into());
+            awaiting_delete.push(address.all_pending_deletes().into());
         }
 
         Self {
@@ -102,7 +104,7 @@ impl Evaluation {
             leftovers,
             outdated_snapshots,
             imported_fingerprints: BTreeSet::new(),
-            unwanted,
+            awaiting_delete,
             resources: resource_identities(record, is_in_template),
             is_rollback: false,
             revision: None,
@@ -167,8 +169,8 @@ impl Evaluation {
         })
     }
 
-    /// Returns the revision, unless it is stored already. `earlier_revision` is the revision that the record named before this
-    /// run.
+    /// Returns the revision if the caller has to store it, and `None` if it is stored already. `earlier_revision` is
+    /// the revision that the record named before this run.
     pub fn revision_to_write(
         &self,
         plan: &Plan,
@@ -178,7 +180,7 @@ impl Evaluation {
         let revision = self.revision.as_ref()?;
         let is_on_record = records.revision().as_ref() == Some(&revision.digest);
 
-        // The record names this revision, but the plan has not found its document.
+        // The record named this revision already, but its document is missing: the plan has found no templates in it.
         let is_lost = earlier_revision == Some(&revision.digest) && plan.stored_templates.is_empty();
 
         if is_on_record && !is_lost { None } else { Some(revision) }
@@ -194,8 +196,8 @@ impl Evaluation {
             }
         }
 
-        // A nested stack may pass a value on to leftovers in other nested stacks or in the root. The empty (*detached*)
-        // address stands for those.
+        // A nested stack may pass a value on to leftovers in other nested stacks or in the root. So if the tree has any
+        // leftover or outdated snapshot, every stack gets the empty (*detached*) address, which stands for them.
         if self.left_over || !self.outdated_snapshots.is_empty() {
             users.insert(ResourceAddress::detached().clone());
         }
@@ -208,11 +210,13 @@ impl Evaluation {
     }
 }
 
-/// Returns the fingerprints of the existing resources that a deploy has imported.
+/// Returns the fingerprints of the existing AWS resources that a deploy has imported into the stack. This has nothing
+/// to do with the imports of `Fn::ImportValue`.
 fn fingerprints_of_imported(plan: &Plan, bound: &BoundStack, record: &Record) -> BTreeSet<String> {
     let config = &bound.inputs.config;
     let mut addresses: Vec<_> = config.existing.keys().collect();
-    // The plan also has the imported resources that were found by their names, which the input does not list.
+    // Outside of an adoption from CloudFormation, a step `Adopt` imports a resource. Such steps also cover the
+    // resources that were found by their names, which the input does not list.
     if config.adopted.is_none() {
         addresses.extend(plan.adopted_resources());
     }
@@ -228,8 +232,9 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
 
     // The deletes are still to come, so the deploy has not succeeded yet.
     let is_complete = false;
+    let has_succeeded = false;
     record_reads(records, plan, evaluation, is_complete);
-    record_deploy(records, plan, evaluation, is_complete);
+    record_deploy(records, plan, evaluation, has_succeeded);
 }
 
 /// Gives the policy `Retain` to the resources that a rollback leaves in AWS. If its clean-up does not run, no later
@@ -239,6 +244,8 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
         if step.operation != Operation::Retain || step.has_moved_away() {
             continue;
         }
+        // `pending` returns the physical resource of any delete step. The record has that resource either among its
+        // pending deletes, or under the id of the step.
         let Some(planned_delete) = step.pending() else { continue };
 
         if step.is_pending_delete() {
@@ -257,8 +264,9 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
     }
 }
 
-/// Returns the exports of the stack and its nested stacks, as the records in S3 have them, by path. Stacks
-/// without exports are left out. When the result changes, the index has to be updated.
+/// Returns the exports of the stack and its nested stacks by path, as the records in S3 have them, and so without
+/// unsaved changes. Stacks without exports are left out. When a save changes the result, the index of exports has to be
+/// updated.
 pub fn importable(records: &StackRecords) -> BTreeMap<StackPath, Map<String, Value>> {
     let by_path = records.all_stored().iter().map(|(path, record)| (path.clone(), record.importable()));
     by_path.filter(|(_, exports)| !exports.is_empty()).collect()
@@ -321,8 +329,8 @@ fn replace_outputs(
     plan: &Plan,
     held: &[ExportName],
 ) {
-    // An export that a failed run has withdrawn returns as a retired one, if the plan keeps its resources. The others
-    // stay withdrawn.
+    // A withdrawn export is restored only if the plan retires it and keeps resources for it. It was then withdrawn by a
+    // failed run. All others stay withdrawn.
     let mut staying_withdrawn: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
     staying_withdrawn.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
     export_state::republish_except(record, &staying_withdrawn);
@@ -333,6 +341,7 @@ fn replace_outputs(
     export_state::publish(record, published, held.iter().chain(plan.retired.keys()));
     origins::update(record, &published.origins, &plan.inferred);
 
+    // The root lists the retired exports of the whole tree, and a nested stack only its own.
     let retired = plan.retired.iter().filter(|(name, _)| path.is_root() || record.export(name).is_some());
     let retired = retired.map(|(name, ids)| (name.clone(), ids.clone())).collect();
     record.set_retired(&retired);
@@ -362,12 +371,12 @@ pub(crate) fn record_reads(
         let ids: BTreeSet<ResourceAddress> = record.addresses().cloned().collect();
         let has_outdated_snapshots = !evaluation.outdated_snapshots.is_empty();
 
-        let leftovers = evaluation.users_of_earlier_imports(path);
+        let users = evaluation.users_of_earlier_imports(path);
 
         let save = if !is_complete {
-            Save::Applied { leftovers: &leftovers }
+            Save::Applied { leftovers: &users }
         } else if has_outdated_snapshots {
-            Save::Captured { users: &leftovers }
+            Save::Captured { users: &users }
         } else {
             Save::Success { wanted: &ids }
         };
@@ -376,12 +385,13 @@ pub(crate) fn record_reads(
         // An earlier value of an export stays only if it is *untraced*: a consumer uses it without knowing the resources behind it.
         export_state::forget_superseded(record, &plan.untraced);
 
-        // Without new provenances, this keeps the recorded ones of the export values that remain.
+        // This call adds no provenance (the resources behind a value). It only drops those of the values that are gone.
         origins::update(record, &Provenances::new(), &Provenances::new());
     }
 }
 
-/// Switches the records to the new revision, and copies its settings into them. `has_succeeded` says whether the deploy has succeeded.
+/// Switches the records to the new revision, and copies its settings into them. `has_succeeded` is false in the step
+/// `publish`, and true in the step `commit`.
 pub(crate) fn record_deploy(
     records: &mut StackRecords,
     plan: &Plan,
@@ -423,13 +433,13 @@ pub(crate) fn record_deploy(
             has_accepted_changes: !has_succeeded && before.has_accepted_changes,
             former_names: if has_succeeded { Map::new() } else { before.former_names },
             unanswered_calls: if has_succeeded { Map::new() } else { before.unanswered_calls },
-            left_over: if path.is_root() { evaluation.unwanted.clone() } else { Vec::new() },
+            left_over: if path.is_root() { evaluation.awaiting_delete.clone() } else { Vec::new() },
             ..stack.deploy.clone()
         });
     }
 
     // The revision changes together with the outputs, so that the outputs of a record always belong to the revision
-    // that it names.
+    // that it names. `revision_to_keep` is therefore `None`, unless a test has switched the safeguard off.
     let revision_to_keep =
         if has_succeeded || Safeguard::SwitchRevisionWithOutputs.is_on() { None } else { earlier_revision };
     let new_revision = evaluation.revision.as_ref().map(|revision| revision.digest.clone());

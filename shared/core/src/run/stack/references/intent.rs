@@ -1,10 +1,13 @@
 //! Records the *intent* of a run: the imports that a stack is about to use, and the exports that it is about to add
 //! or remove. This keeps concurrent runs on different stacks from breaking each other's references.
 //!
-//! Each run writes its intent into its own state records before it reads those of other stacks (the *handshake*). A
-//! consumer records an import, and then reads the producer again. A producer marks an export as withdrawn, and then
-//! scans for consumers. So one of the two always sees the other. A refused run restores its records. See
+//! Each run writes its intent into its own state records before it reads those of other stacks (the *handshake*).
+//! Suppose that one run makes `Api` import `VpcId`, while another removes that export from `Network`. The first records
+//! the import, and then reads `Network` again. The second marks the export as withdrawn, and then scans for consumers.
+//! So at least one of the two sees the other. A refused run restores its records. See
 //! `docs/contributing/decisions/references.md#record-the-intent-then-read`.
+//!
+//! This file changes the records only in memory. `functions/resolve/src/write/handshake.rs` calls it and saves them.
 
 use std::collections::BTreeMap;
 
@@ -38,14 +41,15 @@ impl Planned {
         }
     }
 
-    /// Writes the intent: what the stack is about to import, to export for the first time, and to take away.
-    /// `stack_id` is for a stack that has no id on record.
+    /// Writes the intent: what the stack is about to import, to export for the first time, and to take away. The
+    /// changes of [`begin_nested`] must have been applied first. `stack_id` is for a stack that has no id on record.
     pub fn write_intent(&self, records: &mut StackRecords, stack_id: &str) {
         let has_stored_record = records.stored(&StackPath::ROOT).is_some();
 
         // Create the records of new nested stacks, so that the loop reaches them too.
         records.sync();
         for (path, record) in records.all_records_mut() {
+            // `parts` has the plan of the imports and exports of the root and of each nested stack.
             let Some(part) = self.parts.get(path) else { continue };
             record_imports(record, &part.reads, Save::Midway);
             export_state::claim(record, part.difference.claims.iter());
@@ -103,7 +107,8 @@ fn exposed_deletes_of_destroy(
         return DeletedResources::default();
     }
 
-    // If the destroy cannot be planned, it deletes nothing, and a later step reports the error.
+    // `StackRecords::new` merges the resources of all nested stacks into one record. If the destroy cannot be planned,
+    // it deletes nothing, and a later step reports the error.
     let record = StackRecords::new(key, records.clone()).record;
     let mut steps = stack_plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
     exposure.mark(&mut steps);
@@ -132,6 +137,7 @@ pub fn roll_back(
     for (path, record) in records.all_records_mut() {
         let found = records_before.get(path);
         export_state::roll_back_intent(record, found, begun.withdrawn(path));
+        // The refused run has used no import, so it passes no reads. `AsFound` returns to those of `found`.
         let action = record_imports(record, &Reads::default(), Save::AsFound { found });
         if path.is_root() {
             record_action = action;

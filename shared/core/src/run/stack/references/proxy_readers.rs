@@ -22,31 +22,33 @@ impl UnplannedStack {
         listing: &OutputEntries,
         settings: ProxySettings,
     ) -> Result<Vec<String>> {
-        let shared_outputs = self.record.proxy_outputs();
-        if shared_outputs.is_empty() {
+        let outputs_in_proxy = self.record.proxy_outputs();
+        if outputs_in_proxy.is_empty() {
             return Ok(Vec::new());
         }
         let tree = self.tree()?;
         let root = tree.stack(&StackPath::ROOT)?;
         let references = listing.references(&root.template.output_references(&root.conditions));
         let deleted = DeletedResources::from_deletes(plan.steps(), &self.record);
-        let may_be_replaced = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
-        let at_risk = DeletedResources::from_steps(may_be_replaced, &self.record);
+        let steps_that_may_replace = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
+        let maybe_replaced = DeletedResources::from_steps(steps_that_may_replace, &self.record);
 
         let mut warnings = Vec::new();
-        for (name, value) in self.record.outputs().iter().filter(|(name, _)| shared_outputs.contains(*name)) {
+        for (name, value) in self.record.outputs().iter().filter(|(name, _)| outputs_in_proxy.contains(*name))
+        {
             let referenced_in = |resources: &DeletedResources| {
                 resources.referred_to_by(value, None, references.named_by(name)).cloned()
             };
             let outcome = match listing.entries.get(name) {
                 None => "is removed".to_owned(),
+                // The output was secret before too, so the readers lose nothing.
                 Some(entry) if is_secret(entry) && self.record.is_secret_output(name) => continue,
                 Some(entry) if is_secret(entry) || !settings.exports => {
                     "is no longer shared with CloudFormation, because it now contains a secret or \
                      `exports` is off in the stack's metadata `cdkd:proxy-stack`"
                         .to_owned()
                 }
-                Some(_) => match (referenced_in(&deleted), referenced_in(&at_risk)) {
+                Some(_) => match (referenced_in(&deleted), referenced_in(&maybe_replaced)) {
                     (Some(id), _) => format!("refers to `{id}`, which is replaced or deleted"),
                     (None, Some(id)) => format!("refers to `{id}`, which may be replaced"),
                     (None, None) => continue,

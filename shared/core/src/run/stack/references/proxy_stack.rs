@@ -26,8 +26,10 @@ impl UnplannedStack {
     pub(crate) fn plan_proxy(&self, template: &Template, planned: &mut Planned) -> Result<()> {
         let key = self.key();
         let recorded_settings = self.record.proxy();
-        // The deployed revision takes priority, because the record also has the settings of failed deploys.
+        // `proxy::settings` starts from the earlier settings. Those of the deployed revision take priority, because the
+        // record also has the settings of failed deploys.
         let settings = proxy::settings(template, self.deployed.proxy.unwrap_or(recorded_settings))?;
+        // The stack has no proxy stack, and gets none.
         if !recorded_settings.or(settings).has_any() {
             return Ok(());
         }
@@ -46,8 +48,8 @@ impl UnplannedStack {
             self.records().flat_map(|(_, record)| before(record).importable()).map(|(name, _)| name);
         let mut difference = planned.difference();
 
-        // A resource that is created again may get its earlier name. Its export then stays unchanged, which
-        // CloudFormation allows.
+        // An export of a resource that was deleted outside of cdkd does not count as changed: the resource is created
+        // again, and may get its earlier name. The export then keeps its value, which CloudFormation allows.
         let dangling = self.dangling_exports();
         difference.changed.retain(|name| !dangling.contains(name));
         let proxy_plan = ProxyPlan::new(
@@ -95,7 +97,9 @@ impl UnplannedStack {
 }
 
 impl Planned {
-    /// Notes which exports of the proxy stack come from other stacks of the run. CloudFormation allows one owner for a name.
+    /// Lists in `ProxyPlan::arriving` the export names that this stack takes over from other stacks of the run.
+    /// CloudFormation allows one owner for a name, so they are added to this proxy stack only in the clean-up, after
+    /// they have left the other proxy stacks.
     pub fn note_arriving_exports(&mut self, dropped: &DroppedExports) {
         let key = &self.plan.key;
         let Some(proxy) = &mut self.plan.proxy else { return };
@@ -114,7 +118,8 @@ impl Planned {
 }
 
 impl Plan {
-    /// Whether the proxy stack is complete only after a clean-up that has waited for the other stacks of the run.
+    /// Whether the proxy stack takes over export names from other stacks of the run. It gets them only in the clean-up,
+    /// so the stack needs a clean-up even if it has nothing to delete.
     pub fn awaits_exports(&self) -> bool {
         self.proxy.as_ref().is_some_and(|proxy| !proxy.arriving.is_empty())
     }

@@ -1,8 +1,11 @@
 //! *Retires* an export that has left the template while other stacks still import it, instead of refusing the deploy.
 //!
-//! A retired export stays in the state record for its importers, and the resources that it refers to stay deployed.
-//! No other stack may begin to import it. [`decide`] chooses the exports, and planning takes their resources out of
-//! the deletes.
+//! For example, `Network` no longer has a queue and its export `QueueUrl`, but `Api`, which is not in the run, still
+//! imports it. The export then stays in the state record of `Network`, and the queue stays deployed. No other stack may
+//! begin to import it.
+//!
+//! `run/steps/resolve/retire.rs` calls [`decide`] to choose the exports. Planning then calls `keep_retired`, which
+//! takes their resources out of the deletes.
 //!
 //! A retired export is protected like any other. The first deploy that finds no importer withdraws it, and scans for
 //! importers again before it deletes anything. So safety does not depend on refusing new importers.
@@ -38,9 +41,10 @@ pub struct Candidate {
     /// Whether the delete of one of its resources keeps failing. That resource may use any earlier import of the
     /// stack.
     has_stuck_delete: bool,
-    /// The stacks of cdkd that have these exports on record as imports.
+    /// The stacks of cdkd whose records import an export that this stack may retire. One that is in the run may give
+    /// its import up. The caller fills in this field and `importers`.
     pub consumers: Vec<Consumer>,
-    /// The stacks of CloudFormation that import them.
+    /// The CloudFormation stacks that import such an export. They always count as keeping the import.
     pub importers: Vec<Consumer>,
 }
 
@@ -156,8 +160,11 @@ fn neighbours_by_id<'s>(steps: &[&'s Step]) -> BTreeMap<&'s ResourceAddress, Vec
     neighbours
 }
 
-/// Removes from `deletes` the resources that the plan has kept for retired exports. They are not computed again,
-/// because updates may have removed the dependencies for which they were kept.
+/// Removes the resources that the plan has kept for retired exports from `deletes`, a list that was computed again
+/// after the updates.
+///
+/// The updates may have removed the dependencies for which a resource was kept, so the resources behind the exports are
+/// not enough to find them all. Every resource for which the plan has no step is kept too.
 pub(crate) fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
     if plan.retired.is_empty() {
         return;
@@ -181,7 +188,7 @@ impl UnplannedStack {
 
         let has_failed_delete = self.record.pending_resources().any(|pending| has_failed(&pending))
             || self.record.resource_states().filter(has_failed).any(|(address, _)| is_unwanted(address));
-        // A stack that is removed abandons such a resource.
+        // A stack that is gone after the run abandons such a resource, and so keeps no import for it.
         has_failed_delete && !self.reason().leaves()
     }
 
@@ -213,7 +220,7 @@ impl UnplannedStack {
             return Ok(());
         }
 
-        // Nothing is deleted here. This is an index of all recorded resources, to find those behind an export.
+        // `DeletedResources` serves only as an index of all recorded resources here, to find those behind an export.
         let all_resources = DeletedResources::all(&self.record);
 
         for (path, record) in self.records() {
@@ -321,6 +328,8 @@ impl UnplannedStack {
         name: &ExportName,
         value: &Value,
     ) -> BTreeSet<ResourceAddress> {
+        // If the export is retired already, the record lists the resources that stay for it. `remove` changes only a
+        // copy.
         let mut ids = self.record.retired_exports().remove(name).unwrap_or_default();
         ids.extend(all_resources.found_in(value).cloned());
         let outputs = record.outputs();
@@ -328,8 +337,8 @@ impl UnplannedStack {
             return ids;
         };
 
-        // A record says neither which output was exported, nor which conditions were true. So all outputs with the
-        // same value are used, once with all conditions true and once with all false.
+        // A record says neither which output was exported, nor which conditions were true. So all outputs with the same
+        // value are searched for references, once with all conditions true and once with all false.
         for is_true in [true, false] {
             let conditions: IndexMap<_, _> =
                 deployed.conditions.keys().map(|name| (name.clone(), is_true)).collect();
@@ -387,6 +396,7 @@ fn obstacle_to_retiring(
         }
     }
 
+    // A record stores outputs and exports in one map, so the output would overwrite the export.
     if tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name)) {
         return Some("the export's name is now the logical id of an output in the template".to_owned());
     }

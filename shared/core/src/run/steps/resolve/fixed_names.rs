@@ -20,11 +20,13 @@ pub struct ImportableName<'p> {
     pub name: FixedName<'p>,
 }
 
+/// Returns the fixed names under which the plan would import an existing resource instead of creating one.
 pub fn importable_names<'p>(plan: &'p RunPlan<'_>, account: &Account) -> Vec<ImportableName<'p>> {
     let mut names = Vec::new();
     for Deployment { stack, planned } in plan.deployments() {
         for name in fixed_names(planned.plan(), &stack.record, account) {
-            // An unfinished AWS call of another run may have created the resource for this very stack.
+            // A name is left out if an earlier run has left a call for the resource without an outcome. That call may
+            // have created the resource for this very stack.
             if name.is_importable() && !stack.open_calls.contains(&name.step.address) {
                 names.push(ImportableName { stack, name });
             }
@@ -33,7 +35,7 @@ pub fn importable_names<'p>(plan: &'p RunPlan<'_>, account: &Account) -> Vec<Imp
     names
 }
 
-/// Returns for each deployment of a plan the names that have to be free.
+/// Returns the names that have to be free, one list for each of the plan's deployments, in their order.
 pub fn names_to_check<'p>(plan: &'p RunPlan<'_>, account: &Account) -> Vec<Vec<FixedName<'p>>> {
     let deployments: Vec<&Deployment> = plan.deployments().collect();
 
@@ -42,7 +44,8 @@ pub fn names_to_check<'p>(plan: &'p RunPlan<'_>, account: &Account) -> Vec<Vec<F
         let key = stack.key();
         let mut names = Vec::new();
 
-        // A stack that CloudFormation manages is skipped: its names are taken, but the remedy is an adoption.
+        // Names are checked unless a dry run has found that CloudFormation manages the stack. The names of such a stack
+        // are taken, but the remedy is an adoption.
         if !plan.config.deploy().is_ok_and(|task| task.is_of_cloudformation(key)) {
             names = fixed_names(planned.plan(), &stack.record, account);
         }

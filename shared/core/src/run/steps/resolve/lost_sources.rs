@@ -35,6 +35,7 @@ pub fn listed_sources(
     let is_in_run = |key: &RecordKey| plan.stacks.iter().any(|stack| stack.key() == key);
 
     let mut sources = BTreeSet::new();
+    // `own` has the entries of the mapping files that are for this account and region.
     for entry in Mapping::new(&task.requests.moves, account, region)?.own {
         let source = RecordKey::new(entry.from.stack, region.clone());
         let target = RecordKey::new(entry.to.stack, region.clone());

@@ -29,7 +29,7 @@ use crate::timestamp::Timestamp;
 pub struct PrepareResponse {
     /// The run, with the digests of its new documents.
     pub run: Run,
-    /// How many resources have to be moved next.
+    /// How many resources have to be moved next. It is `None` instead of 0, so that the field is left out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moves: Option<usize>,
     /// The summaries of the stacks that skip all later steps.
@@ -74,13 +74,14 @@ pub struct JudgedDeploy<'c> {
 pub struct Preparation {
     pub prepared: Prepared,
     pub unchanged: UnchangedStacks,
-    /// The entry for the log of deploys.
+    /// The entry for the log of deploys, the list of runs across all stacks, and its key in that log.
     pub summary: Option<(LogKey, DeploySummary)>,
     /// The history entries of the deployed stacks whose resources move.
     pub entries_of_moves: Vec<HistoryEntry>,
     /// The unchanged stacks whose last deploy failed. They skip the step `commit`, which would otherwise record the
     /// success.
     pub failures_to_clear: Vec<RecordKey>,
+    /// The ids of the stacks that create resources before their turn.
     early: Vec<String>,
 }
 
@@ -102,8 +103,8 @@ impl Preparation {
             prepared_stacks.entry(id_in_run(&summary.key())).or_default().unchanged = true;
         }
 
-        // A stack whose assets could not be published is going to fail, so early creates would only have to be rolled
-        // back.
+        // Early creates are chosen only if the assets of all stacks are published. Otherwise a stack is going to fail,
+        // and they would only have to be rolled back.
         if may_start_early && !stacks.iter().any(has_unpublished_assets) {
             early::choose(&plan, &mut prepared_stacks)?;
         }
@@ -160,6 +161,8 @@ fn unchanged_after_failed_deploy(plan: &RunPlan<'_>, unchanged: &UnchangedStacks
 fn entries_of_moves(plan: &RunPlan<'_>) -> Result<Vec<HistoryEntry>> {
     let mut entries = Vec::new();
     for Deployment { stack, planned } in plan.deployments() {
+        // A stack that had no revision gets no entry here: it is new (`Before::New`), or for example another tool has
+        // deployed it (`Before::Other`).
         if plan.moves.involve(stack.key())
             && let Some((key, entry)) = StoredEntry::for_turn(plan.config, stack, planned.plan())?
             && matches!(key.before, Before::Revision(_))
@@ -176,8 +179,8 @@ pub fn may_have_unchanged(plan: &RunPlan<'_>) -> bool {
     plan.moves.decided.is_empty()
 }
 
-/// Returns the stacks that can skip their steps. `idle_commits` has the [idle commit](crate::run::steps::unchanged::idle_commit) of
-/// each deployment that has one.
+/// Returns the stacks that can skip their steps. `idle_commits` has the summary and the report of each stack whose plan
+/// has nothing to do, and whose commit would write nothing (`unchanged::idle_commit`).
 pub fn unchanged_stacks(
     run: &Run,
     plan: &RunPlan<'_>,
@@ -201,7 +204,8 @@ pub fn unchanged_stacks(
     // A stack is certain to be unchanged only if no stack before it may give it another value.
     let mut certainty = Certainty::new(&planned_refs.iter().map(|stack| stack.key()).collect::<Vec<_>>());
     for (Deployment { stack, planned }, stack_ref) in plan.deployments().zip(planned_refs) {
-        // A stack needs its turn to report unpublished assets, or the results of recovering from an earlier run.
+        // A stack needs its turn to report unpublished assets, or the results of recovering from an earlier run. Before
+        // its turn, only such a recovery can have written `Done` documents.
         let has_report = has_unpublished_assets(stack_ref) || Done::count(stack_ref) > 0;
         let idle_commit = if has_report { None } else { idle_commits.remove(stack.key()) };
         let is_certainly_unchanged = certainty.add(stack, planned, idle_commit.is_some());

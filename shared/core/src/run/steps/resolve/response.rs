@@ -13,11 +13,12 @@ use crate::stack_plan::Plan;
 #[expect(clippy::struct_excessive_bools, reason = "each is a field of the response")]
 pub struct Resolved {
     pub outcome: Changes,
-    /// The number of steps before outputs and exports are published.
+    /// The number of steps before outputs and exports are published. It is at least 1 if `provision` has to run for
+    /// another reason.
     pub applies: usize,
     pub deletes: usize,
-    /// Whether other stacks of the run still use what this stack removes. Its deletes then wait until they are
-    /// deployed.
+    /// Whether the clean-up has to wait until the other stacks of the run are deployed. They may still use what this
+    /// stack removes, have export names that its proxy stack takes over, or be part of a move with it.
     pub held: bool,
     /// Whether the clean-up may delete a resource whose value other stacks use, so that `strong-ref-scan` has to run
     /// first.
@@ -28,6 +29,7 @@ pub struct Resolved {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub proxy: bool,
     /// Whether the run watches alarms, so that the stack is [staged](crate::run::steps::stage) instead of published.
+    /// `new` leaves it false for the caller to set.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub watched: bool,
     pub stack: StackRef,

@@ -31,7 +31,8 @@ pub struct RetainedSearch<'p> {
 pub struct RetainedCandidates {
     /// The retained resources that have the fixed names which the plan needs.
     pub under_names: RetainedResources,
-    /// The retained stores that the plan would replace with new ones.
+    /// The retained stores in whose place the app would get an empty one: a new store, or one of
+    /// `RetainedSearch::unused`.
     pub predecessors: RetainedResources,
 }
 
@@ -45,7 +46,7 @@ impl<'p> RetainedSearch<'p> {
             unused: RetainedResources::new(),
         };
 
-        // A rollback has its own list of the resources to reuse.
+        // Stores are searched for only outside of a rollback, which has its own list of the resources to reuse.
         if stack.rollback_resources().is_none() {
             search.unused = plan.stores_from_failed_deploys(record);
             search.new_stores = plan.new_stores();

@@ -34,7 +34,7 @@ pub fn exports_that_may_stay(
         for (_, name) in dropped.iter().filter(|(owner, _)| root_stack_of(owner) == *key) {
             let may_be_retired =
                 is_asked || already_retired.contains_key(name) || imported_by_leftovers.contains(name);
-            // An export that moves to another stack need not be retired.
+            // An export may stay only if no stack of the run will export its name. Otherwise it moves to that stack.
             if may_be_retired && !planned_stacks.will_export(&key.region, name) {
                 names.push(name.clone());
             }
@@ -44,7 +44,8 @@ pub fn exports_that_may_stay(
     exports
 }
 
-/// Marks in each stack the removed exports that stay for other stacks, and returns all of them.
+/// Marks in each stack the removed exports that stay for other stacks, and returns all of them. `candidates` has one
+/// entry for each of the `stacks`, in the same order.
 pub fn retire_exports(
     stacks: &mut [UnplannedStack],
     planned_stacks: &PlannedStacks,

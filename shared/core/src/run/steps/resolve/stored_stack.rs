@@ -30,7 +30,8 @@ pub struct StoredStack {
     pub has_stored_root: bool,
     /// What the stack was last deployed from.
     pub revision: Option<Revision>,
-    /// Whether the revision is a document of its own.
+    /// Whether the revision is stored as a document. If not, it was reconstructed from the templates that an earlier
+    /// version of cdkd has kept.
     pub has_stored_revision: bool,
     /// A dry run skips the step `begin`, and so has no document of it.
     pub begun: Option<Begun>,
@@ -75,7 +76,8 @@ impl StoredStack {
             (None, None) => placeholder_stack_id(account, &inputs.key),
         };
         if !has_stored_root && let Some(root) = &mut records.root {
-            // Only the journal has this stack. Without the note, it would count as deployed by another tool.
+            // Only the journal has this stack. `note_deploy` adds the `deploy` section, without which the stack would
+            // count as deployed by another tool.
             note_deploy(root, has_stored_root, &stack_id);
         }
 
@@ -111,6 +113,7 @@ impl Baseline {
         stack.only_forgets = task.requests.only_forgets;
         stack.adopted.clone_from(&config.adopted);
         stack.existing.clone_from(&config.existing);
+        // A real run finishes the open calls before it plans, but a dry run has to leave them open.
         if run.dry_run {
             stack.open_calls = self.open_calls;
         }
@@ -125,6 +128,7 @@ pub fn follow_prepared(stack: &mut UnplannedStack, prepared: &PreparedStack) {
     stack.allowed_leftovers.clone_from(&prepared.allowed_leftovers);
     stack.held_by_leftovers.clone_from(&prepared.held_by_leftovers);
     stack.retire.clone_from(&prepared.retire);
+    // The stack was new when the run began. Its record has only the resources that this run has created early.
     if prepared.early.is_some() {
         stack.plan_as_new();
     }
