@@ -17,7 +17,8 @@ impl RunPlan<'_> {
         self.guards.triggers.is_some() && self.stacks.iter().any(StackPlan::may_set_off_alarms)
     }
 
-    /// Returns the warnings about alarms for the plan of one stack.
+    /// Returns the warnings about alarms for the plan of one stack. Changes that a rollback could not undo get a
+    /// warning only if the run has rollback turned on.
     pub(crate) fn warnings_of_alarms(&self, stack: &StackPlan) -> Vec<String> {
         let Some(triggers) = &self.guards.triggers else { return Vec::new() };
         let mut warnings: Vec<String> =
@@ -46,7 +47,8 @@ fn warning_if_trigger_is_deleted(step: &Step, triggers: &RollbackTriggers) -> Op
 }
 
 impl StackPlan {
-    /// Whether the plan changes the stack, or the changes of an unfinished earlier deploy are live.
+    /// Whether the plan has steps or publishes other outputs or exports, or the changes of an unfinished earlier deploy
+    /// are live (`is_staged`).
     fn may_set_off_alarms(&self) -> bool {
         self.plan().has_steps() || self.plan().publishes || self.record().is_staged()
     }
@@ -96,6 +98,8 @@ fn irremovable_properties(step: &Step) -> Vec<String> {
 
     match (&step.before, schema::lookup(&step.type_name)) {
         (Some(before), Some(schema)) => {
+            // The question is about the rollback, so the two sides are swapped: the update goes from the desired
+            // properties back to the recorded ones.
             update_route::irremovable(&schema, &step.desired, before.properties())
         }
         _ => Vec::new(),

@@ -1,8 +1,9 @@
 //! Keeps each stack within the plan that was approved for the whole run (requirement P34).
 //!
 //! A stack is planned twice: with the whole run, and again just before it is deployed, when the earlier stacks have
-//! produced their values. The second plan may do more, for example replace a table. So the first plan leaves a
-//! [`Bound`] and the [`ReviewedPermissions`], and the second plan is refused if it exceeds them.
+//! produced their values. The second plan may do more, for example replace a table. So `judge` derives a [`Bound`] and
+//! the [`ReviewedPermissions`] from the first plan, and `PreparedStack::enforce` refuses the second plan if it exceeds
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,7 @@ use crate::template::LookupResults;
 pub struct Bound {
     /// Whether only the loss of data is limited, so that resources without data may be removed freely.
     only_data: bool,
-    /// The ids of the steps that may remove a resource.
+    /// The ids of the steps that may remove a resource: delete it, replace it, or retain it outside of the stack.
     steps: Vec<ResourceAddress>,
     /// The ids of the steps that may lose data.
     losses: Vec<ResourceAddress>,
@@ -47,6 +48,8 @@ struct ApprovedChanges {
 impl Bound {
     /// Returns the bound for a plan that has passed the guards of the run, or `None` if no guard limits the stack.
     pub(crate) fn from_plan(guards: &Guards, plan: &Plan) -> Option<Self> {
+        // There are three levels, and each includes the next: a bound on every step, on removals, and on losses of
+        // data.
         let binds_every_step = guards.binds_every_step(&plan.key);
         let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
         let binds_losses =
@@ -77,6 +80,8 @@ impl Bound {
     /// # Errors
     /// Returns `PlanOutdated`.
     pub fn enforce(&self, plan: &mut Plan) -> Result<()> {
+        // With `refuses_replacement`, the update fails instead of replacing its resource. It then no longer counts as a
+        // removal or a loss in the check below.
         for step in &mut plan.applies {
             step.refuses_replacement |= self.has_unapproved_loss(step) && is_left_to_aws(step);
         }
@@ -112,7 +117,7 @@ impl Bound {
         !self.only_data && step.removes() && !self.steps.contains(&step.id)
     }
 
-    /// Describes what a step does beyond the bound, if anything.
+    /// Returns the words for what a step does beyond the bound, or `None` if it stays within the bound.
     fn excess(&self, step: &Step) -> Option<&'static str> {
         if self.has_unapproved_loss(step) || self.has_unapproved_removal(step) {
             return Some(if step.phase == Phase::Apply {
@@ -122,20 +127,24 @@ impl Bound {
             });
         }
 
+        // The rest concerns creates and updates, which are limited only if the bound has `changes`.
         if step.phase != Phase::Apply {
             return None;
         }
 
         let changes = self.changes.as_ref()?;
 
-        // Compare the approved operation of the resource (`None` if it had no step) with the current one.
+        // The pair is the approved operation of the resource (`None` if it had no step) and the current one.
         match (changes.operations.get(&step.id), step.operation) {
             (Some(&approved), operation) if approved == operation => None,
             (_, Operation::Create) => Some("is created"),
             (_, Operation::Adopt) => Some("is adopted"),
+            // A `Note` changes only the record, so it approves no update in AWS.
             (Some(Operation::Note), Operation::Update) => Some("changes"),
             // A check changes its resource only if another step does.
             (None, operation) if operation != Operation::Check => Some("changes"),
+            // What remains is a new check, or another operation for a resource that had an approved step, such as
+            // an update after a check. An unapproved replacement was caught above.
             _ => None,
         }
     }
@@ -153,6 +162,7 @@ fn is_loss(step: &Step) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReviewedPermissions {
+    /// The looked-up values, such as SSM parameters, with which the approved plan was made.
     lookups: LookupResults,
     /// The digest of each widened permission.
     widened: Vec<Digest>,

@@ -39,8 +39,8 @@ impl Deployment {
 }
 
 impl RunPlan<'_> {
-    /// Returns every reason for which other stacks forbid the plan of a stack, the most important first. Notes in
-    /// `prepared` which of its exports are held.
+    /// Returns every reason for which other stacks forbid the plan of a stack, the most important first. Also sets
+    /// `held` and `taken_over` in `prepared`.
     pub(super) fn check_consumers(
         &self,
         deployment: &Deployment,
@@ -56,8 +56,8 @@ impl RunPlan<'_> {
         }
 
         // A deploy destroys no CloudFormation stack, so every importer there counts.
-        errors.extend(check_importers(key, external, |_importer| false).err());
-        match self.held_exports(deployment, external) {
+        errors.extend(check_importers_in_cloudformation(key, external, |_importer| false).err());
+        match self.check_removals_and_find_held(deployment, external) {
             Ok(held) => {
                 // An export that another stack of the run already has is not held. Otherwise the two clean-ups could
                 // wait for each other.
@@ -98,13 +98,18 @@ impl RunPlan<'_> {
     ///
     /// Fails if the plan takes an export or a resource from a consumer outside of the run, or from a *retired*
     /// export: one that has left its template, and keeps its old value for its importers.
-    fn held_exports(&self, deployment: &Deployment, external: &ExternalState<'_>) -> Result<Vec<ExportName>> {
+    fn check_removals_and_find_held(
+        &self,
+        deployment: &Deployment,
+        external: &ExternalState<'_>,
+    ) -> Result<Vec<ExportName>> {
         if !deployment.takes_from_others() {
             return Ok(Vec::new());
         }
 
         let Deployment { stack, planned } = deployment;
         let key = stack.key();
+        // Another tool that has locked a stack may be about to record an import, which the records would not show yet.
         scan::check_locks(key, external.locks.iter().copied(), external.now)?;
         let is_in_this_run = |consumer: &Consumer| self.has(&consumer.key);
         let lost_names = deployment.lost_exports();
@@ -129,8 +134,9 @@ impl RunPlan<'_> {
         }
         let mut dependent_stacks = dependents::find(key, deleted, external.records.iter().copied())?;
 
-        // Drop the dependents that do not refuse the plan. Stacks of this run get their new values before the
-        // clean-up deletes anything. Only a retired export keeps its old value.
+        // `take` removes the dependents that do not refuse the plan. Stacks of this run get their new values before the
+        // clean-up deletes anything. The exception is a stack that passes the value on (`How::Exports`) in a retired
+        // export, which keeps its old value.
         dependent_stacks.take(|dependent| {
             let keeps_old_value =
                 dependent.how == How::Exports && self.is_retired_export(&dependent.consumer);
@@ -139,7 +145,8 @@ impl RunPlan<'_> {
         dependent_stacks.refuse(key)
     }
 
-    /// Whether a stack of the run keeps this export as a retired one.
+    /// Whether a stack of the run keeps an export as a retired one. Here the `Consumer` stands for a stack that exports
+    /// a value again, and its `export` is the name under which it does so.
     fn is_retired_export(&self, exporter: &Consumer) -> bool {
         let root = root_stack_of(&exporter.key);
         let mut stacks = self.deployments().map(|deployment| &deployment.stack);
@@ -147,8 +154,8 @@ impl RunPlan<'_> {
     }
 }
 
-/// Refuses to destroy stacks whose exports or resources other stacks still use (requirement E34). `destroyed_stacks` lists all
-/// stacks of the destroy.
+/// Refuses to destroy stacks whose exports or resources other stacks still use (requirement E34). `destroyed_stacks`
+/// lists all stacks of the destroy, and `producers` says what those with such exports or resources take away.
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError`, or `StrongReferenceScanIncomplete` if the consumers cannot be determined.
@@ -179,9 +186,9 @@ pub fn check_destroy(
     scan::combine_errors(errors)
 }
 
-/// Refuses to remove exports that CloudFormation stacks import, unless the same run destroys those stacks.
-/// CloudFormation checks this again when `provision` changes the proxy stack, which provides the exports there.
-pub(super) fn check_importers(
+/// Refuses to remove exports of the proxy stack that are still imported in CloudFormation. Importers for which
+/// `is_destroyed` is true do not count. CloudFormation checks this again when `provision` changes the proxy stack.
+pub(super) fn check_importers_in_cloudformation(
     key: &RecordKey,
     external: &ExternalState<'_>,
     is_destroyed: impl Fn(&Consumer) -> bool,

@@ -34,7 +34,9 @@ use crate::stack_plan::{Operation, Step, overwrites_secret};
 /// The stacks whose data is treated as guarded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
+    /// The stacks that the input or a rule protects. Their losses refuse the run.
     GuardedStacks,
+    /// All stacks of the run. This serves only to list the flags in a hint.
     AllStacks,
 }
 
@@ -50,7 +52,8 @@ impl Loss<'_> {
         Names { key: self.stack.key(), paths: &self.stack.paths }
     }
 
-    fn name(&self) -> String {
+    /// Returns the name of the resource as `Stack.LogicalId`.
+    fn qualified_name(&self) -> String {
         self.names().qualified(&self.step.address)
     }
 
@@ -63,7 +66,7 @@ impl Loss<'_> {
     /// Says in words how the data would be lost. The most specific explanation comes first.
     fn message(&self) -> String {
         let step = self.step;
-        let name = self.name();
+        let name = self.qualified_name();
         let type_name = &step.type_name;
         let is_destroy = self.stack.deployment().is_none();
 
@@ -136,8 +139,8 @@ impl Loss<'_> {
 }
 
 impl RunPlan<'_> {
-    /// Marks the updates for which only AWS knows whether they need a replacement. They are tried, and fail
-    /// instead of losing data.
+    /// Sets `refuses_replacement` in the updates that would lose guarded data in a replacement, if only AWS knows
+    /// whether they need one. Such an update does not refuse the run: it is tried, and fails instead of losing data.
     pub(crate) fn refuse_uncertain_replacements(&mut self) {
         let uncertain =
             self.forbidden_losses(Scope::GuardedStacks).into_iter().filter(|loss| is_left_to_aws(loss.step));
@@ -162,7 +165,7 @@ impl RunPlan<'_> {
         let flags: IndexSet<String> = self
             .forbidden_losses(Scope::AllStacks)
             .iter()
-            .map(|loss| format!("--allow-data-loss {}", loss.name()))
+            .map(|loss| format!("--allow-data-loss {}", loss.qualified_name()))
             .collect();
         let flags = Vec::from_iter(flags).join(" ");
         losses.iter().map(|loss| self.refusal(loss, &flags)).collect()
@@ -202,7 +205,8 @@ impl RunPlan<'_> {
         listed.map(|step| Loss { stack, step }).collect()
     }
 
-    /// Returns the beginning of a hint, if there is a way to keep the data.
+    /// Returns the beginning of a hint, if there is a way to keep the data. It ends so that "allow the loss with …" can
+    /// follow. A destroy gets `None`.
     fn how_to_keep(&self, loss: &Loss<'_>) -> Option<String> {
         let key = loss.stack.deployment()?.stack.key();
         let step = loss.step;

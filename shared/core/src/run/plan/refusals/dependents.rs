@@ -27,6 +27,7 @@ use crate::state::Record;
 pub struct Users {
     /// The dependent stack.
     pub key: RecordKey,
+    /// The resources of that stack whose planned steps drop such a reference.
     ids: BTreeSet<ResourceAddress>,
 }
 
@@ -46,8 +47,9 @@ fn is_recorded_user(record: &Record, address: &ResourceAddress, deleted: &Delete
 }
 
 impl Users {
-    /// Refuses the clean-up of `producer` while `record`, the record of the dependent stack, still refers to a
-    /// resource that the clean-up would delete.
+    /// Refuses the clean-up of `producer` while `record`, the record of the dependent stack, still refers to a resource
+    /// that the clean-up would delete. `judge` finds the users before the deploy, and `strong-ref-scan` calls this
+    /// later with the current record.
     ///
     /// # Errors
     /// Returns `StackHasActiveImportsError`.
@@ -83,8 +85,9 @@ impl StackPlan {
         None
     }
 
-    /// Whether the plan deletes a resource whose name the stack has published in an SSM parameter, or a resource that
-    /// an earlier deploy may have kept for other stacks.
+    /// Whether the plan may break stacks that depend on this one without an import: it deletes a resource whose name
+    /// the stack has published in an SSM parameter, or a leftover that an earlier deploy may have kept for other
+    /// stacks.
     pub(super) fn may_strand_dependents(&self) -> bool {
         if self.deletes_leftovers() {
             return true;

@@ -42,7 +42,8 @@ pub struct RequiredReads {
     pub all_records: bool,
     /// The regions whose records are needed otherwise.
     pub regions: BTreeSet<Region>,
-    /// Whether the locks of other tools are needed. They have to be read before the records.
+    /// Whether the locks of other tools are needed, because such a tool may be about to record an import. They have to
+    /// be read before the records.
     pub locks: bool,
     /// For each stack, the exports whose importers in CloudFormation are needed.
     pub proxied: BTreeMap<RecordKey, Vec<ExportName>>,
@@ -82,9 +83,12 @@ pub struct Prediction {
 /// The results of the [`RequiredReads`]. What was not required is empty.
 #[derive(Default)]
 pub struct ExternalState<'s> {
+    /// What each record says about exports and imports, or the error from reading it.
     pub records: Vec<Extract<'s>>,
     pub locks: Vec<(&'s RecordKey, Result<&'s Lock, &'s Error>)>,
+    /// For each stack in `RequiredReads::proxied`, the importers of its exports in CloudFormation.
     pub importers: BTreeMap<RecordKey, Result<Scan>>,
+    /// The records of the stacks outside of the run that share an unfinished move with a stack of the run.
     pub partners: BTreeMap<RecordKey, Record>,
     /// The records of the producers that could be read, with their construct paths.
     pub producers: &'s [(Record, Paths)],
@@ -94,9 +98,11 @@ pub struct ExternalState<'s> {
     pub hotfixes: BTreeMap<RecordKey, StackHotfixes>,
     /// The stacks that are to be handed over, and that CloudFormation has not imported.
     pub not_imported: &'s [RecordKey],
-    /// The problem with the alarms of the run, or the error from reading them.
+    /// The problem with the alarms of the run, or the error from reading them. It is `None` if the run has no alarms,
+    /// or they have no problem.
     pub alarm: Option<Result<AlarmProblem>>,
-    /// The response of the review function or why there is none, once [`Verdict::reviewer`](crate::run::plan::Verdict::reviewer) was asked.
+    /// The response of the review function, or the reason why its call has failed. It is `None` until the function in
+    /// [`Verdict::reviewer`](crate::run::plan::Verdict::reviewer) has been called.
     pub review: Option<Result<Value, String>>,
     /// The time at which the plan is checked.
     pub now: Timestamp,
@@ -112,6 +118,8 @@ impl RunPlan<'_> {
     /// Lists what has to be read before this plan can be checked and shown. Reading all records is costly, so it is
     /// asked for only if a check or a view uses them.
     pub fn required_reads(&self, timing: Timing) -> RequiredReads {
+        // `stops_to_ask` says that the run stops for everything that `cdkdctl` would ask a user at a terminal to
+        // confirm.
         let predictions = self.guards.stops_to_ask || self.is_dry_run();
         let mut required = RequiredReads { predictions, ..RequiredReads::default() };
 
@@ -218,8 +226,10 @@ impl RequiredReads {
     fn add_deployment(&mut self, deployment: &Deployment, timing: Timing) {
         let Deployment { stack, planned } = deployment;
         self.locks |= deployment.takes_from_others();
+        // A warning names the stacks outside of the run that read from a stack with recreated resources.
         self.all_records |= !stack.recreate.is_empty();
-        if timing == Timing::Ahead && !planned.difference().claims.is_empty() {
+        let has_new_export_names = !planned.difference().claims.is_empty();
+        if timing == Timing::Ahead && has_new_export_names {
             self.regions.insert(stack.key().region.clone());
         }
         if let Some(proxy) = &planned.plan.proxy {

@@ -1,15 +1,16 @@
 //! The one place that decides whether the plan of a run may be carried out.
 //!
 //! The `resolve` function calls [`judge`] before anything changes. It runs the checks of this folder, and returns a
-//! [`Verdict`] with all refusals: a dry run shows them, and a real run fails with the first. The order of the checks
-//! is therefore the order in which users see errors.
+//! [`Verdict`] with all refusals: a dry run shows them, and a real run fails with the first. The order of the checks is
+//! therefore the order in which users see errors. A run without refusals also needs the verdict, because it has the
+//! decisions that the later steps of each stack follow (`PreparedStack`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
 use super::bound::{Bound, ReviewedPermissions};
-use super::consumers::{check_destroy, check_importers};
+use super::consumers::{check_destroy, check_importers_in_cloudformation};
 use super::snapshots::{StrandedSnapshot, warnings_of};
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
@@ -18,7 +19,7 @@ use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, Task};
 use crate::run::guards::ApprovedPlan;
-use crate::run::guards::rules::{id_of_destroy, verdict};
+use crate::run::guards::rules;
 use crate::run::guards::saved_plan::{check_bases, id_of};
 use crate::run::moves::expiring_stacks;
 use crate::run::moves::unfinished::{unfinished_departure, unfinished_move};
@@ -105,6 +106,7 @@ pub fn judge(plan: &RunPlan<'_>, external: &ExternalState<'_>) -> Verdict {
 
     judge.verdict.refuse(plan.refusals_of_owners(external));
     judge.verdict.refuse(plan.refused_losses());
+    // The views (the plan as users see it) are built only if the run has an approval level, rules or alarms to check.
     if plan.guards.need_views() {
         judge.check_guards_of_changes();
     }
@@ -180,6 +182,7 @@ impl Judge<'_> {
             let Some(deployment) = stack.deployment() else { continue };
             let mut prepared = self.prepare_stack(stack, deployment);
             if !plan.is_dry_run() {
+                // A dry run gets these warnings from its views instead.
                 prepared.warnings.extend(warnings_of(&stranded, stack.key()));
                 prepared.warnings.extend(plan.warnings_of_alarms(stack));
             }
@@ -200,7 +203,8 @@ impl Judge<'_> {
         self.verdict.refuse(expiring_stacks::refusals(&stacks, &plan.moves.decided));
     }
 
-    /// Refuses to remove a stack while it shares a moved resource with a *partner*, a stack outside of the run.
+    /// Refuses a deploy that removes a stack whose move to a *partner*, a stack outside of the run, is unfinished.
+    /// Unlike `check_moves_of_destroyed_stack`, this looks only at moves out of the stack.
     fn check_moves_of_leaving_stacks(&mut self) {
         for stack in self.plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
             for (partner_key, partner_record) in &self.external.partners {
@@ -275,13 +279,13 @@ impl Judge<'_> {
         // CloudFormation.
         let deleted_stacks = if task.retain_all { &[] } else { &plan.stacks[..] };
         let importer_errors = deleted_stacks.iter().filter_map(|stack| {
-            check_importers(stack.key(), external, |importer| plan.has(&importer.key)).err()
+            check_importers_in_cloudformation(stack.key(), external, |importer| plan.has(&importer.key)).err()
         });
 
         self.verdict.refuse(scan::combine_errors(importer_errors.collect()).err());
         self.verdict.refuse(task.refusals.iter().map(Cause::to_error));
         for stack in deleted_stacks {
-            self.check_unfinished_moves(stack);
+            self.check_moves_of_destroyed_stack(stack);
         }
 
         if task.conditions.only_if_expired {
@@ -313,8 +317,9 @@ impl Judge<'_> {
         self.verdict.refuse(check_destroy(&producers, &self.plan.config.stacks(), self.external).err());
     }
 
-    /// Refuses to destroy a stack while it shares a moved resource with a stack outside of the run.
-    fn check_unfinished_moves(&mut self, stack: &StackPlan) {
+    /// Refuses to destroy a stack while a move into it or out of it is unfinished, and the other stack is outside of
+    /// the run.
+    fn check_moves_of_destroyed_stack(&mut self, stack: &StackPlan) {
         let key = stack.key();
         for (partner_key, partner_record) in &self.external.partners {
             self.verdict.refuse(unfinished_move(key, stack.record(), partner_key, partner_record));
@@ -353,7 +358,8 @@ impl Judge<'_> {
         let views = plan.views(self.external);
         self.check_approval(&views);
 
-        // A stack whose resources are only checked may change too.
+        // A stack whose steps are only checks has a view without changes. It counts too, because a check becomes an
+        // update if a value that its resource refers to changes.
         let changing_stacks =
             plan.stacks.iter().zip(&views).filter(|(stack, view)| view.changes || stack.plan().has_steps());
         let changing: Vec<RecordKey> = changing_stacks.map(|(stack, _)| stack.key().clone()).collect();
@@ -368,6 +374,8 @@ impl Judge<'_> {
     /// Refuses a plan that needs an approval.
     fn check_approval(&mut self, views: &[StackView]) {
         let guards = &self.plan.guards;
+        // With `stops_to_ask`, the run stops for all that `cdkdctl` would ask a user at a terminal to confirm.
+        // Otherwise only the approval level counts.
         let reason = if guards.stops_to_ask {
             approval::first_question(views, guards.approval, self.external.predicts_refusal())
         } else {
@@ -399,15 +407,15 @@ impl Judge<'_> {
         self.verdict.refuse([error]);
     }
 
-    /// Applies the response of the review function. The first verdict only asks for that response, and the second one
-    /// uses it.
+    /// Applies the response of the review function. The core cannot call that function, so the plan is judged twice:
+    /// the first verdict only names it in `reviewer`, and the second finds the response in `external.review`.
     fn check_review(&mut self, changing: &[RecordKey]) {
         let plan = self.plan;
         let Some(function) = plan.guards.rules.reviewer(changing) else { return };
-        match self.external.review.clone().map(verdict) {
+        match self.external.review.clone().map(rules::verdict) {
             Some(Ok(())) => self.verdict.notices.push("the review function allows this plan".to_owned()),
             Some(Err(refusal)) => self.verdict.refuse([refusal]),
-            // The function is not asked about a run that is refused anyway.
+            // The function is not asked about a real run that is refused anyway.
             None if !plan.is_dry_run() && !self.verdict.refusals.is_empty() => {}
             None => self.verdict.reviewer = Some(function.to_owned()),
         }
@@ -428,6 +436,7 @@ impl Judge<'_> {
             NextCommand::plan()
         );
         let hint = if is_destroy { HINT_OF_DESTROY } else { &hint_of_deploy };
+        // `None` means that the rule covers none of the changing stacks.
         let Some(refusal) = guards.rules.refuse_unsaved(changing, hint) else { return };
         if !plan.is_dry_run() {
             self.verdict.refuse([refusal]);
@@ -460,10 +469,9 @@ impl RunPlan<'_> {
         [self.id_of_destroy(external), self.id_of_steps()].iter().any(|id| id.eq_ignore_ascii_case(given))
     }
 
-    /// Returns a digest of only the steps of a destroy. It comes from the function `id_of_destroy` of `guards::rules`, not from the
-    /// method above.
+    /// Returns a digest of only the steps of a destroy.
     fn id_of_steps(&self) -> String {
-        id_of_destroy(self.stacks.iter().map(StackPlan::plan))
+        rules::id_of_destroy(self.stacks.iter().map(StackPlan::plan))
     }
 
     fn refusals_of_protected_stacks(&self) -> impl Iterator<Item = Error> {
@@ -493,6 +501,7 @@ impl RunPlan<'_> {
 
         let error = protection(stack.key(), stack.record())?;
         match self.config.action() {
+            // cdkd only stops managing the stack, and deletes nothing.
             Action::Forget => None,
             Action::Destroy | Action::Expire => Some(error),
             // As in CloudFormation, termination protection does not prevent rolling back the creation of a stack.
@@ -526,7 +535,7 @@ fn check_side_effects(task: &DeployTask, deployment: &Deployment) -> Result<()> 
 
     // A run that only releases resources, abandons leftovers or reverts drift must not change anything else.
     if task.requests.only_forgets {
-        check_forgetting(&planned.plan)?;
+        check_only_forgets(&planned.plan)?;
         stack.check_giving_up(&planned.plan)?;
     } else {
         stack.check_revert(&planned.plan)?;
@@ -538,7 +547,7 @@ fn check_side_effects(task: &DeployTask, deployment: &Deployment) -> Result<()> 
 
 /// Refuses deletes and replacements in a run that should only remove resources from the record. Such a run deploys
 /// the template of the last successful deploy.
-fn check_forgetting(plan: &Plan) -> Result<()> {
+fn check_only_forgets(plan: &Plan) -> Result<()> {
     let removes_or_loses_data =
         |step: &&Step| matches!(step.operation, Operation::Delete | Operation::Replace) || loses_data(step);
     let Some(step) = plan.steps().find(removes_or_loses_data) else { return Ok(()) };

@@ -36,21 +36,22 @@ pub struct SharedWithCloudFormation {
 }
 
 impl StackPlan {
-    /// Returns a sample of the resources that the plan deletes, if it removes the stack or loses data. Leftovers
-    /// (which an earlier run failed to delete) come first, and then resources with data.
+    /// Returns a sample of the resources that the plan deletes, about which `resolve` asks CloudFormation whether it
+    /// manages them too. The sample is empty unless the plan removes the stack or destroys data. The leftovers that
+    /// need consent (an earlier delete has failed, and another try could lose something) come first, and then resources
+    /// with data.
     pub(crate) fn doomed(&self) -> Vec<DoomedResource> {
         let mut steps: Vec<&Step> = self.plan().steps().filter(|step| deletes_resource(step)).collect();
 
-        // A pending delete, such as the old resource of an earlier replacement, counts only if its delete has failed before, and
-        // another try could lose something (`needs_consent`).
-        steps.retain(|step| !step.is_pending_delete() || is_leftover(step));
+        // A pending delete, such as the old resource of an earlier replacement, counts only if it is such a leftover.
+        steps.retain(|step| !step.is_pending_delete() || is_leftover_needing_consent(step));
         let needs_check = self.reason().leaves() || steps.iter().any(|step| destroys_data(step));
         if !needs_check {
             return Vec::new();
         }
 
         // `false` sorts first.
-        steps.sort_by_key(|step| (!is_leftover(step), !destroys_data(step)));
+        steps.sort_by_key(|step| (!is_leftover_needing_consent(step), !destroys_data(step)));
 
         steps.into_iter().filter_map(|step| self.doomed_resource(step)).take(MAX_SAMPLED_RESOURCES).collect()
     }
@@ -73,7 +74,8 @@ fn deletes_resource(step: &Step) -> bool {
     removes_resource && !step.retains() && step.type_name != NESTED
 }
 
-fn is_leftover(step: &Step) -> bool {
+/// Whether an earlier delete of the resource has failed, and another try could lose something.
+fn is_leftover_needing_consent(step: &Step) -> bool {
     step.before.as_ref().is_some_and(needs_consent)
 }
 

@@ -51,16 +51,16 @@ enum NextValue {
 }
 
 /// The resources that are going to be deleted in the stacks from which a value may come.
-struct Losses {
-    deleted: Vec<DeletedResources>,
+struct PlannedDeletes {
+    by_stack: Vec<DeletedResources>,
     /// Whether one of these stacks is certain to replace a resource.
     has_replacement: bool,
 }
 
-impl Losses {
+impl PlannedDeletes {
     /// Whether a value contains the id or an attribute of one of the deleted resources.
     fn are_named_by(&self, value: &Value) -> bool {
-        self.deleted.iter().any(|deleted| deleted.found_in(value).next().is_some())
+        self.by_stack.iter().any(|deleted| deleted.found_in(value).next().is_some())
     }
 }
 
@@ -80,6 +80,7 @@ fn qualified_output(reader: &Reader<'_>) -> String {
     format!("{}.{}", reader.source.stack, reader.output)
 }
 
+/// Whether a step deletes a resource from AWS, or may do so because its update may need a replacement.
 fn may_delete(step: &Step) -> bool {
     match step.operation {
         Operation::Delete => true,
@@ -152,9 +153,11 @@ impl StackPlan {
         }
     }
 
-    /// Returns the effect of the plan on a reader that is not part of the run.
-    fn effect_on(&self, reader: &Reader<'_>, losses: &Losses) -> Option<ReaderEffect> {
-        // The reader has read an output of another stack, and the resource behind it has moved to this stack since.
+    /// Returns the effect of the plan on a reader that is not part of the run, or `None` if it is not affected.
+    fn effect_on(&self, reader: &Reader<'_>, deletes: &PlannedDeletes) -> Option<ReaderEffect> {
+        // `new_owner` says that the reader has read an output of another stack, and that the resource behind it has
+        // moved to this stack since. The `former_outputs` of a moved resource say in which outputs of its old stack it
+        // was.
         if reader.new_owner.is_some() {
             let is_deleted = self.deleted_states().any(|state| reader.may_have(&state.former_outputs()));
             return is_deleted.then_some(ReaderEffect::Loses);
@@ -173,24 +176,30 @@ impl StackPlan {
         // says which resource an earlier value refers to, so a delete may affect the reader.
         let may_lose_earlier_value = match reader.compare(current.as_ref()) {
             Match::Same => false,
-            Match::Other => !losses.deleted.is_empty(),
+            Match::Other => !deletes.by_stack.is_empty(),
             Match::Unknown => self.deletes_leftovers(),
         };
         if may_lose_earlier_value {
             return Some(ReaderEffect::Loses);
         }
-        self.effect_of_change(&path, reader.output, losses)
+        self.effect_of_change(&path, reader.output, deletes)
     }
 
-    /// Returns what the plan does to a reader that has the current value of an output.
-    fn effect_of_change(&self, path: &StackPath, output: &str, losses: &Losses) -> Option<ReaderEffect> {
+    /// Returns what the plan does to a reader that has the current value of an output. `None` means that the value
+    /// stays, or that the output is not on record.
+    fn effect_of_change(
+        &self,
+        path: &StackPath,
+        output: &str,
+        deletes: &PlannedDeletes,
+    ) -> Option<ReaderEffect> {
         let current = self.current_value(path, output)?;
         match self.next_value(path, output) {
             NextValue::Known(next) if next == current => None,
             NextValue::Removed => Some(ReaderEffect::Loses),
-            _ if losses.are_named_by(&current) => Some(ReaderEffect::Loses),
+            _ if deletes.are_named_by(&current) => Some(ReaderEffect::Loses),
             // The value may be only a part of the id of a replaced resource, which the search above does not find.
-            NextValue::Unknown if losses.has_replacement => Some(ReaderEffect::Loses),
+            NextValue::Unknown if deletes.has_replacement => Some(ReaderEffect::Loses),
             NextValue::Known(_) | NextValue::Unknown => Some(ReaderEffect::Outdated),
         }
     }
@@ -250,7 +259,8 @@ impl RunPlan<'_> {
             return false;
         }
 
-        // The delete of a custom resource must not remove a resource that another stack is about to import.
+        // The handler of a custom resource may delete another resource, its target. That must not hit a resource that a
+        // stack of the run is about to import.
         let mut deleted_targets = stack.deleted_states().filter_map(deleted_target);
         if deleted_targets.any(|target| self.is_about_to_import(&target)) {
             return true;
@@ -293,16 +303,18 @@ impl RunPlan<'_> {
         })
     }
 
-    /// Returns the stacks that the run does not update, and that keep an outdated value of `stack` or lose the
-    /// resource behind it.
+    /// Returns the stacks that keep an outdated value of `stack` after the run, or lose the resource behind it. They
+    /// are outside of the run, except for those that still read from a stack that the run removes.
     pub(crate) fn affected_readers(
         &self,
         stack: &StackPlan,
         external: &ExternalState<'_>,
     ) -> Vec<view::Reader> {
+        // `readers` are the direct readers outside of the run, which the loop below examines. `affected` begins with
+        // three special kinds, all of which lose a resource or an output.
         let mut readers = readers::for_producer(stack.key(), &external.records);
         readers.retain(|reader| !self.has(reader.key));
-        let mut affected = self.readers_in_run(stack);
+        let mut affected = self.readers_of_removed_stack(stack);
         affected.extend(self.importers_behind_read(stack, external));
         affected.extend(self.indirect_readers(stack, external));
         let proxy_outputs = stack.record().proxy_outputs();
@@ -314,9 +326,9 @@ impl RunPlan<'_> {
         let is_origin = |other: &StackPlan| {
             other.key() == stack.key() || self.edges.dependents([other.key()]).contains(stack.key())
         };
-        let losses = self.losses(is_origin);
+        let deletes = self.planned_deletes(is_origin);
         for reader in readers {
-            let Some(effect) = stack.effect_on(&reader, &losses) else { continue };
+            let Some(effect) = stack.effect_on(&reader, &deletes) else { continue };
             let output =
                 if reader.new_owner.is_some() { qualified_output(&reader) } else { reader.output.to_owned() };
             affected.push(reader_view(reader.key, &output, effect));
@@ -326,7 +338,7 @@ impl RunPlan<'_> {
         // outputs.
         if self.config.action() != Action::Forget {
             for output in proxy_outputs {
-                if stack.effect_of_change(&StackPath::ROOT, &output, &losses) == Some(ReaderEffect::Loses) {
+                if stack.effect_of_change(&StackPath::ROOT, &output, &deletes) == Some(ReaderEffect::Loses) {
                     affected.push(view::Reader {
                         output,
                         is_in_cloudformation: true,
@@ -339,7 +351,7 @@ impl RunPlan<'_> {
     }
 
     /// Returns the stacks of the run whose templates still read from `source`, if the run removes `source`.
-    fn readers_in_run(&self, source: &StackPlan) -> Vec<view::Reader> {
+    fn readers_of_removed_stack(&self, source: &StackPlan) -> Vec<view::Reader> {
         if !source.reason().leaves() {
             return Vec::new();
         }
@@ -361,13 +373,13 @@ impl RunPlan<'_> {
             return Vec::new();
         }
 
-        let losses = self.losses(|other| {
+        let deletes = self.planned_deletes(|other| {
             self.edges.unprotected(other.key()).iter().any(|edge| edge.consumer == *stack.key())
         });
 
         let exports = stack.records().into_iter().flat_map(|(_, record)| record.importable());
         let lost_exports: Vec<ExportName> =
-            exports.filter(|(_, value)| losses.are_named_by(value)).map(|(name, _)| name.into()).collect();
+            exports.filter(|(_, value)| deletes.are_named_by(value)).map(|(name, _)| name.into()).collect();
         if lost_exports.is_empty() {
             return Vec::new();
         }
@@ -400,11 +412,11 @@ impl RunPlan<'_> {
     }
 
     /// Collects what the included stacks of the run may delete.
-    fn losses(&self, is_included: impl Fn(&StackPlan) -> bool) -> Losses {
+    fn planned_deletes(&self, is_included: impl Fn(&StackPlan) -> bool) -> PlannedDeletes {
         let stacks: Vec<&StackPlan> =
             self.stacks.iter().filter(|stack| stack.may_delete() && is_included(stack)).collect();
-        Losses {
-            deleted: stacks.iter().map(|stack| stack.deleted()).collect(),
+        PlannedDeletes {
+            by_stack: stacks.iter().map(|stack| stack.deleted()).collect(),
             has_replacement: stacks.iter().flat_map(|stack| &stack.plan().applies).any(replaces_for_certain),
         }
     }
@@ -417,8 +429,11 @@ impl RunPlan<'_> {
         losing.map(|reader| format!("{}/{}", reader.stack, reader.region)).collect()
     }
 
-    /// Returns what the plan of each stack was made from, with the readers that it may leave without a resource.
+    /// Returns what the plan of each stack was made from, with the readers that it may leave without a resource. A dry
+    /// run saves these bases, and the deploy of a saved plan compares them with its own.
     pub fn bases(&self, external: &ExternalState<'_>) -> Vec<(RecordKey, Basis)> {
+        // An open call is one that a stopped run has left without an outcome. Finishing it changes the record and the
+        // steps, so a plan that was saved before is compared by its outline instead.
         let has_open_calls = self.deployments().any(|deployment| !deployment.stack.open_calls.is_empty());
         let needs_outlines = has_open_calls || self.guards.approved.is_some();
 

@@ -1,9 +1,10 @@
 //! Finds the [snapshots](crate::stack_plan::changes::snapshots) that a run would leave with a reference to a deleted
 //! resource (requirement P36).
 //!
-//! A *snapshot*, such as a Lambda version, freezes the configuration of its *source*, the function. Suppose that a
-//! run points the function to a new table and deletes the old one. A version that is not replaced still uses the old
-//! table: it is *stranded*. This happens if the snapshot is pinned, or is in another stack than its source.
+//! A *snapshot*, such as a Lambda version, freezes the configuration of its *source*, the function. Suppose that a run
+//! points the function to a new table and deletes the old one. A version that is not replaced still uses the old table:
+//! it is *stranded*. This happens if the snapshot is pinned (meant to keep an earlier configuration), or is in another
+//! stack than its source.
 
 use serde_json::Value;
 
@@ -70,6 +71,8 @@ pub(crate) fn warnings_of(stranded: &[StrandedSnapshot<'_>], key: &RecordKey) ->
     warned.map(|finding| format!("{}; {}", finding.message(), finding.hint())).collect()
 }
 
+/// Whether a step is certain to delete a resource from AWS. Unlike `may_delete` in `readers`, this leaves out an update
+/// that only may need a replacement, so it suits the checks that refuse a run.
 pub(super) fn deletes_for_certain(step: &Step) -> bool {
     match step.operation {
         Operation::Delete => true,

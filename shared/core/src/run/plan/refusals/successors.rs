@@ -28,6 +28,7 @@ pub(crate) type FormerProducers = BTreeMap<RecordKey, Record>;
 
 /// A store that the app has not used yet.
 struct NewStore {
+    /// The CDK stage of its stack, if it is known.
     stage: Option<String>,
     type_name: ResourceType,
 }
@@ -63,7 +64,7 @@ impl RunPlan<'_> {
             }
         }
 
-        let unpublished = stack.unpublished_ids();
+        let from_failed_deploys = stack.ids_from_failed_deploys();
         let left_over = stack.record().deploy().unwrap_or_default().left_over;
         for (id, store) in stores(stack.record()) {
             let stays = plan.deletes.iter().all(|step| step.id != id);
@@ -74,7 +75,7 @@ impl RunPlan<'_> {
             if !stays || is_old_store {
                 continue;
             }
-            if unpublished.contains(id) || self.begins_using(store) {
+            if from_failed_deploys.contains(id) || self.begins_using(store) {
                 new_store_types.push(store.type_name());
             }
         }
@@ -95,7 +96,8 @@ impl RunPlan<'_> {
         !has_recorded_user
     }
 
-    /// Whether no resource of the run will use a store after the run.
+    /// Whether no resource of the run will use a store after the run: each recorded user has a step that changes or
+    /// removes it, and no step has the store in its desired properties.
     fn stops_using(&self, store: &ResourceState) -> bool {
         let changes_all_users = |stack: &StackPlan| {
             stack.users_of(store).all(|id| stack.plan().steps().any(|step| step.id == id))
@@ -140,22 +142,23 @@ impl StackPlan {
     /// Marks the steps that give up a store whose place one of `new_stores` could take. `abandoned_stores` are the
     /// stores outside of the run that lose their last user.
     fn mark_steps_with_successors(&mut self, new_stores: &[NewStore], abandoned_stores: &[&ResourceState]) {
-        let unpublished = self.unpublished_ids();
+        let from_failed_deploys = self.ids_from_failed_deploys();
         let stage = self.stage();
         let has_successor = |type_name: &ResourceType| {
             new_stores.iter().any(|new_store| new_store.can_be_successor_of(type_name, stage.as_deref()))
         };
         let plan = self.plan_mut();
 
-        // A store that only failed deploys have created (`unpublished`) is not marked.
+        // A store that only failed deploys have created is not marked.
         for step in plan.deletes.iter_mut().filter(|step| leaves_store_in_aws(step)) {
-            step.has_empty_successor = has_successor(&step.type_name) && !unpublished.contains(&step.id);
+            step.has_empty_successor =
+                has_successor(&step.type_name) && !from_failed_deploys.contains(&step.id);
         }
 
         // A store outside of the run has no step, so the step of its first user gets the mark.
         for store in abandoned_stores.iter().filter(|store| has_successor(store.type_name())) {
             let mut steps = plan.applies.iter_mut().chain(&mut plan.deletes);
-            if let Some(user) = steps.find(|step| has_used(step, store)) {
+            if let Some(user) = steps.find(|step| has_used_store(step, store)) {
                 user.has_empty_successor = true;
             }
         }
@@ -199,7 +202,7 @@ impl StackPlan {
     }
 
     /// Returns the resources that only failed deploys have created.
-    fn unpublished_ids(&self) -> BTreeSet<ResourceAddress> {
+    fn ids_from_failed_deploys(&self) -> BTreeSet<ResourceAddress> {
         let record = self.record();
         let published = published_resources(record).unwrap_or_default();
         // The records of other tools and of early versions of cdkd do not say which resources a successful deploy
@@ -231,7 +234,7 @@ fn was_created_in_place(state: &ResourceState) -> bool {
 }
 
 /// Whether the resource of a step used the store before the run.
-fn has_used(step: &Step, store: &ResourceState) -> bool {
+fn has_used_store(step: &Step, store: &ResourceState) -> bool {
     step.before.as_ref().is_some_and(|state| uses(state.type_name(), state.properties(), store))
 }
 

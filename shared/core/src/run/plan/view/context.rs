@@ -60,7 +60,8 @@ impl UnplannedStack {
     fn changed_settings(&self, plan: &Plan) -> Vec<Difference> {
         let config = &self.stack.inputs.config;
         let last_deploy = self.record.deploy().unwrap_or_default();
-        // Other tools do not record the tags of a stack.
+        // Other tools do not record the tags of a stack. If the earlier tags are unknown, the new ones stand in for
+        // them below, so that no change is shown.
         let is_recorded_by_cdkd = !last_deploy.is_taken_over && self.record.deploy().is_some();
         let knows_tags = self.record.is_empty() || is_recorded_by_cdkd;
 
@@ -74,7 +75,7 @@ impl UnplannedStack {
         // A parameter that is added or removed is not listed, because the resources that use it show the change.
         let parameters = plan.parameters.stored();
 
-        // Describe the settings before and after the deploy as two JSON objects, and compare these at the end.
+        // The settings before and after the deploy become two JSON objects, which are compared at the end.
         let mut before = json!({
             "TerminationProtection": last_deploy.termination_protection,
             "Tags": if knows_tags { &last_deploy.tags } else { &config.tags },
@@ -168,6 +169,7 @@ impl UnplannedStack {
     }
 
     /// Returns, for each step that is only checked or may replace its resource, the uncertain values that cause this.
+    /// Unlike `worst_case_properties`, this includes the values that are expected to stay.
     fn uncertain_inputs(&self, plan: &Plan) -> BTreeMap<ResourceAddress, UncertainInputs> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);

@@ -30,6 +30,7 @@ impl RunPlan<'_> {
         }
 
         let mut objections = Objections { notices: verdict.notices, ..Objections::default() };
+        // A follower that is not redeployed has no plan, so its warning is shown with the run.
         objections.warnings.extend(self.left_alone.values().flatten().cloned());
         let hint_of_first = hint_for_all_consumers(&verdict.refusals);
 

@@ -17,11 +17,14 @@ use crate::state::field::convert;
 /// Outputs and imports are masked as well as steps, because an attribute keeps such a value until its resource is
 /// updated.
 pub fn mask_earlier_secrets(documents: &mut [PlanDocument]) {
+    // The first pass masks the outputs of each stack with what its own steps turn into secrets. It has to come before
+    // `mask_steps`, which removes the plain values from the steps.
     for document in &mut *documents {
         let outputs = document.outputs.iter_mut().flat_map(IndexMap::values_mut);
         mask_values(&document.applies, outputs.map(|output| &mut output.value));
     }
 
+    // The second pass masks the steps of all stacks, and returns the plain values to search for in the other parts.
     let steps = documents.iter_mut().flat_map(|plan| plan.applies.iter_mut().chain(&mut plan.deletes));
     let plaintexts = mask_steps(&mut steps.collect::<Vec<_>>());
     if plaintexts.is_empty() {
