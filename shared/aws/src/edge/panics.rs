@@ -33,7 +33,7 @@ pub(super) fn install_hook() {
             .hint("start the run again; completed changes are saved in the state. Please report this");
         // If the report fails, Lambda fails the invocation with `Runtime.ExitError` instead.
         let _ = report(&error);
-        // An abort could write a core dump, with the secrets that are in memory.
+        // Without this exit the process would abort, which could write a core dump with the secrets that are in memory.
         process::exit(PANICKED);
     }));
 }

@@ -55,7 +55,8 @@ pub(super) async fn send(
     match http::send(config, Some("apigateway"), http_request, http::json_error).await {
         Ok(_) if is_delete => Ok(Value::Null),
         Ok(response) => Ok(with_model_names(request.service, response.json()?)),
-        // An exceeded quota has the same HTTP status as throttling, but retrying does not help.
+        // An exceeded quota has the same HTTP status as throttling, but retrying does not help. So it gets the status
+        // 400, which does not count as throttling.
         Err(failure) if failure.code == "LimitExceededException" && failure.status == Some(429) => {
             Err(Failure::new(400, &failure.code, failure.message))
         }
@@ -135,7 +136,8 @@ fn escape(text: &str) -> String {
     utf8_percent_encode(text, CHARACTERS_TO_ESCAPE).to_string()
 }
 
-/// Renames the fields of a response, and those of its items, to their names in the API model.
+/// Renames the fields of a response to their names in the API model. Version 1 (`Service::ApiGateway`) differs only in
+/// that it sends the list `items` as `item`. The model of version 2 capitalizes the fields, also those of the items.
 fn with_model_names(service: Service, mut response: Value) -> Value {
     if service == Service::ApiGateway {
         if let Some(items) = response.get_mut("item").map(Value::take) {

@@ -56,7 +56,7 @@ impl CallRates {
             }
         };
 
-        // When the time is up, the caller notices that itself.
+        // A timeout is not reported, so the caller has to check its own deadline before it makes the call.
         let _timed_out = system::timeout(time_left, turn).await;
     }
 

@@ -27,7 +27,7 @@ use crate::system::from_sdk;
 
 /// The client of Cloud Control in one region. Cloud Control acts with the role `cdkd-exec`.
 pub struct CloudControl {
-    /// The client without retries.
+    /// The client without retries, for creates, updates, deletes and the polls of their status.
     without_retries: Client,
     /// The client with the SDK's retries, for requests that are safe to repeat.
     pub(super) retrying: Client,
@@ -82,7 +82,8 @@ impl CloudControl {
         patch: &Plaintext,
         client_token: &str,
     ) -> ProviderResult<Progress> {
-        // The record conceals an identifier that contains a secret. The request needs the real one.
+        // If an identifier contains a secret, the record has it only in a concealed form. The request needs the real
+        // one, here as in `delete` and `read`.
         let identifier = &self.reveal_identifier(type_name, identifier).await?;
         let response = self
             .without_retries

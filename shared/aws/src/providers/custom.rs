@@ -4,13 +4,12 @@
 //! region, the URL points to a bucket in that region if `bootstrap` has created one, because a handler in a VPC without internet access
 //! reaches only the S3 of its own region.
 //!
-//! A response stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted (requirement S20).
+//! The function `provision` sends the request with `Handlers::ask`, and polls with `Handlers::handler_response`. A
+//! response stays at `answers/{run}/{client token}` until its outcome is in the journal. `Handlers::forget_response`
+//! then deletes it (requirement S20).
 //!
 //! Sources: AWS CloudFormation User Guide, "Custom resource request objects", "Custom resource response
 //! objects"; AWS Lambda API Reference, `Invoke`; Amazon SNS API Reference, `Publish`.
-//!
-//! `Handlers::ask` sends the request, `Handlers::handler_response` polls for the response, and
-//! `Handlers::forget_response` deletes it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -104,8 +103,8 @@ impl Ticket {
     }
 }
 
-/// Returns the key of the response in the runs bucket. It is `None` if the request token comes from Cloud
-/// Control and not from a handler.
+/// Returns the key of the response that a request token stands for, as `Handlers::forget_response` takes it. It is
+/// `None` if the token is not that of a custom resource.
 pub fn key_of(request_token: &str) -> Option<&str> {
     request_token.strip_prefix(TICKET_PREFIX)?.splitn(3, ':').nth(2)
 }
@@ -145,7 +144,8 @@ impl<'i> Handlers<'i> {
         let url =
             response_url(&self.invocation.aws.store.client(&bucket).await?, &bucket, object_key).await?;
 
-        // The handler's settings may come from secrets, which are revealed only inside the closure. So they are read there.
+        // `ServiceToken` and `ServiceTimeout` may come from secrets, and `secrets.body` reveals those only inside the
+        // closure. So they are read there, and the closure overwrites this error.
         let mut handler_settings =
             Err(Error::new(Code::InternalError, "a custom resource request has no properties"));
         let event = secrets.body(&request_body, &intent.versions, |body| {
@@ -176,7 +176,8 @@ impl<'i> Handlers<'i> {
         })
     }
 
-    /// Returns the prefix `{region}/` for response keys, if the region has its own bucket for responses.
+    /// Returns the prefix `{region}/` for response keys, if the region has its own bucket for responses. `None` means
+    /// that the responses go to the runs bucket, as they always do in the region of the installation.
     async fn region_prefix(&self, region: &Region) -> Result<Option<String>> {
         let Some(name) = self.invocation.settings.responses_bucket(region) else { return Ok(None) };
         let is_own_bucket = Bucket::for_responses(self.invocation, &name, region).is_own().await?;
@@ -195,7 +196,8 @@ impl<'i> Handlers<'i> {
         (self.invocation.settings.runs_bucket.clone(), key)
     }
 
-    /// Checks whether a handler has answered.
+    /// Returns the progress of the call for which `ask` has returned this request token. It is `InProgress` until the
+    /// handler responds or its time is up. The inner result is always `Ok`.
     pub async fn handler_response(&self, request_token: &str) -> Result<ProviderResult<Progress>> {
         let Some(ticket) = Ticket::parse(request_token) else {
             let message = format!(
@@ -220,8 +222,8 @@ impl<'i> Handlers<'i> {
             Ok(response) => response,
             Err(why) => return Ok(ticket.failure(why, None)),
         };
-        if let Some(fault) = response.fault {
-            return Ok(ticket.failure(fault, response.physical_id));
+        if let Some(reason) = response.failure_reason {
+            return Ok(ticket.failure(reason, response.physical_id));
         }
 
         let has_data = !response.data.is_empty();
@@ -332,7 +334,7 @@ fn add_request_fields(body: &mut Value, intent: &Intent, stack_id: &str, respons
 #[derive(Debug, PartialEq)]
 struct HandlerResponse {
     /// The reason, if the status is `FAILED`.
-    fault: Option<String>,
+    failure_reason: Option<String>,
     physical_id: Option<PhysicalId>,
     no_echo: bool,
     data: Map<String, Value>,
@@ -352,7 +354,7 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
 
     let text_field =
         |field: &str| document[field].as_str().map(str::to_owned).filter(|text| !text.is_empty());
-    let fault = match document["Status"].as_str() {
+    let failure_reason = match document["Status"].as_str() {
         Some("SUCCESS") => None,
         Some("FAILED") => Some(text_field("Reason").unwrap_or_else(|| {
             "the custom resource responded with FAILED, without a `Reason`; see the log of its handler \
@@ -372,7 +374,7 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
         }
     };
 
-    if fault.is_none() && operation == Operation::Create && physical_id.is_none() {
+    if failure_reason.is_none() && operation == Operation::Create && physical_id.is_none() {
         return Err("the custom resource's response has no `PhysicalResourceId`".to_owned());
     }
     if physical_id.as_ref().is_some_and(|id| id.chars().count() > MAX_ID_LENGTH) {
@@ -380,7 +382,7 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
             "the `PhysicalResourceId` of the custom resource's response has more than {MAX_ID_LENGTH} characters"
         ));
     }
-    Ok(HandlerResponse { fault, physical_id: physical_id.map(Into::into), no_echo, data })
+    Ok(HandlerResponse { failure_reason, physical_id: physical_id.map(Into::into), no_echo, data })
 }
 
 /// Returns a URL to which a handler can send its response without credentials. It is valid for the longest time
@@ -408,8 +410,8 @@ fn request_type(operation: Operation) -> &'static str {
     }
 }
 
-/// Replaces the error code if a handler does not exist. Otherwise a delete would take the code to mean that
-/// the resource is gone.
+/// Replaces the error code if the handler's function or topic does not exist. With a code such as
+/// `ResourceNotFoundException`, a delete would conclude that the custom resource itself is gone.
 fn distinguish_missing_handler(failure: Failure) -> Failure {
     if failure.status == Some(404) { Failure { code: "HandlerNotAsked".into(), ..failure } } else { failure }
 }
@@ -480,16 +482,16 @@ mod tests {
         let fine = |id: Option<&str>, no_echo: bool, data: Value| {
             let data = data.as_object().cloned().unwrap_or_default();
             Ok(HandlerResponse {
-                fault: None,
+                failure_reason: None,
                 physical_id: id.map(str::to_owned).map(Into::into),
                 no_echo,
                 data,
             })
         };
         let fault = |why: &str, id: Option<&str>| {
-            let fault = Some(why.to_owned());
+            let failure_reason = Some(why.to_owned());
             Ok(HandlerResponse {
-                fault,
+                failure_reason,
                 physical_id: id.map(str::to_owned).map(Into::into),
                 no_echo: false,
                 data: Map::new(),

@@ -17,7 +17,8 @@ use crate::providers::cloud_control::refused;
 use crate::providers::service_apis::ServiceApis;
 use crate::settings;
 
-/// The prefix of the request tokens of these deletes: `delete|{time}|{type}|{snapshot}|{identifier}`.
+/// The prefix of the request tokens of these deletes: `delete|{time}|{type}|{snapshot}|{identifier}`. The service gives
+/// no token, so cdkd makes one that has all that `follow_delete` needs.
 const TOKEN_PREFIX: &str = "delete|";
 
 /// How long to wait before the next poll of a resource. A database takes minutes.
@@ -37,7 +38,8 @@ impl ServiceApis {
     ) -> ProviderResult<Progress> {
         match self.ask(&begin(type_name, identifier, snapshot, options), region).await {
             Ok(response) => {
-                // EC2 gives a snapshot an id.
+                // The delete of a volume begins with its snapshot, which is polled by the id that EC2 has given it. For
+                // other types, the id is empty.
                 let snapshot_id = response["snapshotId"].as_str().unwrap_or_default();
                 let progress = in_progress(type_name, snapshot_id, identifier);
                 let is_finished = poll_request(type_name, identifier, snapshot_id).is_none();
@@ -62,7 +64,8 @@ impl ServiceApis {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Progress>> {
-        // Only a volume has an `end` request. Its delete is followed through its snapshot, whose id is not known here.
+        // Only a volume has an `end` request. Its delete can be polled only by the id of its snapshot, which is not
+        // known here, so an earlier delete of a volume is never found.
         if end(type_name, identifier).is_some() {
             return Ok(None);
         }
@@ -93,6 +96,7 @@ impl ServiceApis {
 
         let status = match delete_state {
             State::Done => self.finish_delete(region, type_name, identifier, &doing).await?,
+            // A service may show another status for a while after it has accepted the delete.
             State::Other(state) if settings::now().since(began) > DELETE_START_TIMEOUT => failed(format!(
                 "AWS accepted the delete request, but the resource was not deleted; its status is \
                  `{state}`. Look at the resource in the AWS console to find out why"

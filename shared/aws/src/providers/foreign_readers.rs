@@ -86,6 +86,7 @@ impl CloudFormation {
         let listed = client.describe_stacks().into_paginator().items().send().try_collect().await;
         let stacks: Vec<Stack> = match listed.map_err(|error| Failure::from_sdk(&error)) {
             Ok(stacks) => stacks,
+            // A region that a service control policy blocks counts as empty, and not as a gap.
             Err(failure) if is_denied_region(region, home_region, &failure.message) => Vec::new(),
             Err(failure) => {
                 return search_with_gap(format!(

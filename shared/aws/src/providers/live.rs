@@ -32,8 +32,8 @@ pub struct LiveResources<'a> {
 }
 
 impl LiveResources<'_> {
-    /// Returns the model of a resource, or `None` if the resource does not exist. `schedule` names a schedule that Cloud
-    /// Control does not find (requirement P23).
+    /// Returns the model of a resource, or `None` if the resource does not exist. `schedule` is given for an
+    /// EventBridge schedule outside of the default group, which Cloud Control does not find (requirement P23).
     pub async fn read(
         &self,
         type_name: &ResourceType,
@@ -76,7 +76,8 @@ impl LiveResources<'_> {
 }
 
 impl Aws {
-    /// Returns the APIs with the role that changes resources, or else with that of the function.
+    /// Returns the APIs with the role that changes resources. Only `provision` has that role, so any other function
+    /// gets the same as from `own_service_apis`.
     pub fn acting_service_apis(&self) -> Rc<ServiceApis> {
         self.services.clone().unwrap_or_else(|| self.own_service_apis())
     }

@@ -3,8 +3,10 @@
 //! cdkd creates a change set for an empty stack, reads the processed template, and deletes the stack without executing the change set.
 //! Values that are not known yet are sent as placeholders. The results are cached in the runs bucket, where runs keep their documents.
 //!
-//! A result is only valid if the macros copy the placeholders and compute nothing from them. `expand` tests that with a second set
-//! of placeholders, and `confirm` tests it again during the deploy, when the real values are known.
+//! A result is only valid if the macros copy the placeholders and compute nothing from them. For example, a macro may
+//! copy a parameter into a bucket name, but must not convert it to lower case. `read-assembly` calls `expand`, which
+//! tests that with a second set of placeholders. `provision` calls `confirm`, which tests it again when the real values
+//! are known.
 //!
 //! Source: AWS CloudFormation API Reference, `CreateChangeSet` and `GetTemplate`.
 
@@ -48,6 +50,8 @@ pub async fn expand(
 ) -> Result<Vec<u8>> {
     let runner = MacroRunner { invocation, run, key, form: Form::Deployable, margin: TIME_MARGIN };
     let first_expansion = runner.expand_once(planning_run, expansion);
+    // The counterpart is the same expansion with other placeholders. There is none if the template has no placeholders,
+    // or only macros of AWS, which compute nothing from them.
     let Some(counterpart) = expansion.counterpart() else { return first_expansion.await };
 
     // A second expansion with other placeholders shows whether a macro computes something from them. Both run to their end even if
@@ -89,6 +93,7 @@ pub async fn confirm(
         return Ok(());
     }
 
+    // As in `expand`, a repetition shows which places a macro changes on every run. They are ignored.
     let repeated =
         runner.expand_once(&format!("{} again", run.execution), confirmation.with_placeholders).await?;
     confirmation.check(&from_placeholders, &repeated, &from_values)
@@ -113,8 +118,9 @@ struct MacroRunner<'a> {
 }
 
 impl MacroRunner<'_> {
-    /// Expands a template through an empty stack, and caches the result. Returns the cached result if the same
-    /// expansion has run under this `label` before, so another label forces a new run.
+    /// Expands a template through an empty stack, and caches the result. A macro of the user may give another result
+    /// each time, so its result is cached under `label`, and another label runs it again. If all macros are those of
+    /// AWS, the label is ignored.
     async fn expand_once(&self, label: &str, expansion: &Expansion) -> Result<Vec<u8>> {
         let file = match self.form {
             Form::Deployable => "expanded.json",

@@ -24,7 +24,8 @@ impl CloudFormation {
         trees: &[StackTreeIds],
         texts: &[String],
     ) -> Result<Vec<Error>> {
-        // A tree without `last_update` is already in cdkd's state, and its stacks retain their resources already.
+        // A tree is a stack with its nested stacks. It has no `last_update` if an interrupted adoption has written its
+        // state record already. That adoption has also made the stacks retain their resources, so they are skipped.
         let trees = trees.iter().filter(|tree| tree.last_update.is_some());
         let stacks = trees.flat_map(|tree| tree.ids.iter().map(move |id| (tree, id)));
         let checks = stacks.map(|(tree, stack_id)| self.check_retention(run, tree, stack_id, texts));

@@ -26,8 +26,12 @@ use crate::references::cloudformation::CloudFormation;
 impl CloudFormation {
     /// Takes the next step in deleting a stack whose resources and nested stacks are retained, or in reducing it to a proxy stack.
     ///
-    /// `record` is cdkd's state record of the top-level stack, and `kept_outputs` are the outputs that must stay.
-    /// `updated_stack_ids` collects the stacks that this invocation has updated, so that a failed update is not repeated.
+    /// The function `adopt` calls this for a top-level stack and then for each of its nested stacks, and repeats it
+    /// until the result is `Done`. Each call reads from CloudFormation how far the stack is.
+    ///
+    /// `record` combines cdkd's state records of the top-level stack and its nested stacks. `kept_outputs` are the
+    /// outputs that must stay. `updated_stack_ids` collects the stacks that this invocation has updated, so that a
+    /// failed update is not repeated.
     ///
     /// # Errors
     /// Fails with `CannotAdopt` if CloudFormation would delete resources, or cannot delete the stack.
@@ -54,6 +58,8 @@ impl CloudFormation {
         if is_proxy(&template) {
             return Ok(StackProgress::Done);
         }
+        // The first step of the adoption has made the stack retain everything. If it no longer does, somebody has
+        // updated it since, and a delete would destroy resources.
         if !is_retained(&template) {
             return Err(managed_again_error(&stack));
         }
@@ -87,6 +93,8 @@ impl CloudFormation {
 
         // Something has to stay in CloudFormation, so the stack is reduced instead of deleted.
         if !proxy.is_empty() || !unadopted.is_empty() {
+            // A stack that was reduced successfully has returned `Done` above. So a second try means that the update
+            // has failed.
             let is_first_try = updated_stack_ids.insert(stack_id.to_owned());
             if !is_first_try {
                 return Err(reduction_failed_error(&key, status));

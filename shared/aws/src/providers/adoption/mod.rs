@@ -1,8 +1,9 @@
 //! The CloudFormation requests of an *adoption*, in which cdkd takes over the resources of a CloudFormation stack.
 //!
-//! This file reads the stack with its nested stacks. `check` finds obstacles, `retain` sets `DeletionPolicy: Retain` on all resources
-//! (with the help of `update`), and `delete` finally deletes the stack. A stack that others still depend on is instead reduced to a
-//! *proxy stack*, which keeps only its exports and the resources that cdkd cannot adopt.
+//! This file reads the stack with its nested stacks. The function `adopt` then uses the other files in this order:
+//! `check` finds obstacles, `retain` sets `DeletionPolicy: Retain` on all resources (with the help of `update`), and
+//! `delete` finally deletes the stack. A stack that others still depend on is instead reduced to a *proxy stack*, which
+//! keeps only its exports and the resources that cdkd cannot adopt.
 //!
 //! Source: AWS CloudFormation API Reference.
 
@@ -92,7 +93,8 @@ impl CloudFormation {
         Ok(describe(&self.client(region), name).await?.and_then(|stack| stack.stack_id))
     }
 
-    /// Whether a CloudFormation stack of this name exists and has resources. A proxy stack is not counted.
+    /// Whether a CloudFormation stack of this name exists and has resources. A proxy stack is not counted, but a stack
+    /// whose template cannot be parsed is.
     ///
     /// # Errors
     /// Fails if a request to CloudFormation fails.
@@ -118,8 +120,9 @@ impl CloudFormation {
         Ok(parse_template(text).is_ok_and(|template| is_being_adopted(&template)))
     }
 
-    /// For a few EC2 types, CloudFormation's physical id is only a part of the Cloud Control identifier. This replaces such ids, and asks
-    /// EC2 only if there are any.
+    /// Replaces the physical ids that Cloud Control does not accept as identifiers, and asks EC2 only if there are any.
+    /// CloudFormation knows an Elastic IP address by `{ip}`, where Cloud Control needs `{ip}|{allocation id}`. It knows
+    /// some security groups by their names, where Cloud Control needs `sg-…`.
     async fn complete_physical_ids(&self, region: &Region, description: &mut StackDescription) -> Result<()> {
         let mut has_incomplete_ids = false;
         visit_incomplete_ids(description, &mut |_| has_incomplete_ids = true);
@@ -310,6 +313,7 @@ fn visit_incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut
 #[derive(Debug)]
 pub enum StackProgress {
     Done,
+    /// CloudFormation is working on the stack, so the caller has to repeat the step later.
     UnderWay,
     /// Other stacks import from this one, and have to be deleted first. The text names them.
     Imported(String),
@@ -331,6 +335,8 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
         let stack_id = stack.stack_id().unwrap_or_default().to_owned();
         let template = read_template(&client, &stack_id).await?;
         let resource_summaries = list_resources(&client, &stack_id, &template).await?;
+        // An interrupted adoption may have changed the stack policy and the termination protection. It has then saved
+        // the user's settings in the template.
         let policy = stack_policy::set_by_owner(&read_policy(&client, &stack_id).await?, &template);
         let termination_protection = stack.enable_termination_protection().unwrap_or_default()
             || StackProtection::from_template(&template).termination_protection;
@@ -381,7 +387,8 @@ async fn describe_nested(
     Ok((logical_id.to_owned(), describe_tree(client, stack).await?))
 }
 
-/// Returns the values of the app's parameters that CloudFormation shows.
+/// Returns the values of the app's parameters. It leaves out `NoEcho` parameters, and those that an adoption has added
+/// (`pins`).
 fn visible_parameters(stack: &Stack) -> Map<String, Value> {
     let mut values = Map::new();
     for parameter in stack.parameters() {
@@ -415,7 +422,8 @@ fn output_names_by_export(stack: &Stack) -> BTreeMap<String, String> {
     output_names
 }
 
-/// Returns the ids of a resource of the app. A credential in the physical id is concealed.
+/// Returns the ids of a resource, or `None` for the temporary secret that an adoption has added. A credential in the
+/// physical id is concealed.
 fn logical_and_physical_id(resource: &StackResourceSummary) -> Option<(String, PhysicalId)> {
     let logical_id = resource.logical_resource_id()?;
     if logical_id == probes::SECRET {
@@ -444,7 +452,7 @@ fn ssm_parameter_values<'s>(
     })
 }
 
-/// Returns when a stack was last updated, or 0 if it was only created.
+/// Returns when a stack was last updated, or the default timestamp if it has never been updated.
 fn updated_at(stack: &Stack) -> Timestamp {
     stack.last_updated_time().and_then(|time| from_sdk(*time)).unwrap_or_default()
 }

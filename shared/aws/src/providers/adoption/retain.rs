@@ -39,9 +39,11 @@ pub struct Retention<'r> {
     run: &'r Run,
     /// What the run has found out about the stacks before it changed anything.
     survey: &'r Survey,
-    /// Which attributes have been probed so far, by stack.
+    /// Which attributes have been read so far, by stack. Unlike `updated_stack_ids`, this is saved for later
+    /// invocations.
     probed: ProbedAttributes,
-    /// The stacks that this invocation has told to retain their resources.
+    /// The stacks that this invocation has told to retain their resources. If one of them still needs that update
+    /// afterwards, the update has failed, and is not repeated.
     updated_stack_ids: BTreeSet<String>,
 }
 
@@ -71,7 +73,8 @@ impl<'r> Retention<'r> {
         self.cloudformation.runs.documents(self.run).write(&self.probed).await
     }
 
-    /// Begins the next update that a stack or one of its nested stacks needs. The caller repeats this until it returns `Done`.
+    /// Begins the next update that a stack or one of its nested stacks needs. The caller repeats this until it returns
+    /// `Done`. Each call starts again at the root, and sees from the templates which updates have been made.
     ///
     /// `tree.ids` are the ARNs of the stacks, with the root first. If `tree` has no `last_update`, an interrupted adoption has
     /// written the state record already, and the stack must still be as that adoption left it.
@@ -140,11 +143,11 @@ impl<'r> Retention<'r> {
         let stack_id = stack.stack_id().unwrap_or_default();
         let status = status(stack);
 
-        // A stack is on record if an earlier, interrupted adoption has already written its state record.
-        let is_on_record = tree_if_root.is_some_and(|tree| tree.last_update.is_none());
+        // An earlier, interrupted adoption may have written the state record of this root stack already.
+        let has_state_record = tree_if_root.is_some_and(|tree| tree.last_update.is_none());
 
         let kept_proxy = match tree_if_root {
-            Some(tree) if !is_on_record => proxy_with_exports(stack, &tree.kept_outputs),
+            Some(tree) if !has_state_record => proxy_with_exports(stack, &tree.kept_outputs),
             _ => Proxy::default(),
         };
         let with_literal_exports = with_literals(
@@ -152,8 +155,9 @@ impl<'r> Retention<'r> {
             kept_proxy.outputs.iter().map(|(name, output)| (name.as_str(), output.value.as_str())),
         );
 
-        // A stack on record may lack the mark of an adoption: older versions of cdkd omit it if the template retains everything anyway.
-        let is_marked = is_being_adopted(template) || is_on_record;
+        // A stack with a state record may lack the mark of an adoption in its template: older versions of cdkd omit it
+        // if the template retains everything anyway.
+        let is_marked = is_being_adopted(template) || has_state_record;
         let is_ready = is_marked && is_retained(template) && with_literal_exports == *template;
 
         let is_update_without_effect = !is_ready && self.updated_stack_ids.contains(stack_id);
@@ -167,7 +171,8 @@ impl<'r> Retention<'r> {
         if let Some(tree) = tree_if_root {
             check_unchanged(stack, tree)?;
         }
-        // The adoption changes both settings, so it saves the user's in the template, from which they can be restored.
+        // The adoption later replaces the stack policy and turns off the termination protection. So it saves the user's
+        // settings in the template, from which they can be restored.
         let protection = StackProtection {
             policy: stack_policy::set_by_owner(&read_policy(update.client, stack_id).await?, template),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
@@ -190,7 +195,8 @@ impl<'r> Retention<'r> {
 
         // The probes write to a temporary secret. The name of a deleted secret is not free at once, so each try uses a new name.
         let secret_name = attribute_store::name(&format!("{stack_id} {}", settings::now().as_millis()));
-        // A refusal of the template is ignored here. It has the same effect as a failed update: the stack does not get the probes.
+        // A refusal of the template is ignored here, because it has the same effect as a failed update: the template
+        // does not get the probes. The next `probing.advance` sees that, and tries them again or gives them up.
         update.begin(&probes::with(template, &batch, &secret_name)).await?;
         probing.note_sent(batch);
         self.save().await?;
@@ -229,7 +235,9 @@ fn retention_failed_error(stack_id: &str, status: &str, kept_proxy: &Proxy) -> E
     )
 }
 
-/// Refuses a stack that has been updated since this run read it, or since an earlier run recorded it.
+/// Refuses a root stack that somebody has updated since this run read it. It is called only for a stack that still
+/// needs the update that retains its resources. Without `last_update`, an earlier adoption has made that update
+/// already, so somebody must have undone it.
 fn check_unchanged(stack: &Stack, tree: &StackTreeIds) -> Result<()> {
     match tree.last_update {
         None => Err(managed_again_error(stack)),

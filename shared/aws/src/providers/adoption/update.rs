@@ -46,12 +46,13 @@ pub(super) struct Refusal(pub String);
 
 /// What a change set shows.
 enum Preview {
-    /// No property changes. If the change set is empty, it may not be executable.
+    /// No property changes. The change set still exists, so the caller has to execute or delete it. `is_empty` means
+    /// that it lists no resource at all, and it may then not be executable.
     Harmless {
         change_set: String,
         is_empty: bool,
     },
-    /// These properties change.
+    /// These properties would change. The change set has been deleted.
     Changes(Vec<String>),
     Refused(Refusal),
 }
@@ -76,12 +77,16 @@ impl Update<'_> {
 
     /// Begins the update and returns `None`, or returns why CloudFormation refuses the template.
     ///
+    /// A change set always comes first, to show that no property changes. If possible, that change set is executed.
+    /// Otherwise `update_directly` makes the update: if the change set is empty, if the stack policy forbids modifying
+    /// a resource, or if parameters have to be pinned.
+    ///
     /// # Errors
     /// Fails with `CannotAdopt` if this would change a resource, also in nested stacks.
     pub async fn begin(&self, template: &Value) -> Result<Option<Refusal>> {
-        self.check_nested_stacks(template).await?;
+        self.prepare_nested_stacks(template).await?;
 
-        // Executing the change set is enough, unless the stack policy forbids modifying a resource.
+        // The usual case is a harmless change set that can be executed.
         let first_preview = self.preview(template).await?;
         if let Preview::Harmless { change_set, is_empty: false } = &first_preview
             && self.policy_allows_modifying(template).await?
@@ -139,7 +144,9 @@ impl Update<'_> {
         self.require_harmless(preview).await
     }
 
-    /// Checks a nested stack. An update of its parent also updates it, with the template that it had before the adoption.
+    /// Fails if an update of the parent would change a resource of this nested stack. That update applies the template
+    /// that the nested stack had before the adoption, which has no pins. So unlike `check_as_root`, this cannot avoid a
+    /// change by pinning parameters.
     pub(crate) async fn check_as_nested(&self) -> Result<()> {
         let template = retained(&pins::unpinned(&self.restored_template().await?));
         self.require_harmless(self.preview(&template).await?).await
@@ -154,8 +161,9 @@ impl Update<'_> {
         }
     }
 
-    /// Checks all nested stacks at any depth, and restores their stack policies.
-    async fn check_nested_stacks(&self, parent_template: &Value) -> Result<()> {
+    /// Checks all nested stacks at any depth. This also changes them: each gets back the stack policy that the user
+    /// gave it.
+    async fn prepare_nested_stacks(&self, parent_template: &Value) -> Result<()> {
         let mut parents_to_visit = vec![(self.id().to_owned(), parent_template.clone())];
         let mut children = Vec::new();
         while let Some((parent_id, parent_template)) = parents_to_visit.pop() {
