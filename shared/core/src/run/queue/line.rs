@@ -3,6 +3,10 @@
 //! A run that has to wait stores a [`WaitingRun`] in the state bucket. Its state machine pauses and invokes the step
 //! `begin` again, and [`decide`] says each time what comes next. A waiting run holds no lock. The queue only keeps
 //! the order; the locks alone ensure that two runs never work on one stack.
+//!
+//! A deploy stores its document before it has to wait, so that later runs cannot overtake it. The document has three
+//! stages: the run reads its assembly (`while_reading`), publishes its assets (`while_publishing`), and asks for its
+//! locks (`new`). `functions/save-state/src/locking/line.rs` reads and writes the documents.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -63,6 +67,7 @@ pub struct WaitingRun {
     #[serde(flatten)]
     pub position: Position,
     pub operation: RunOperation,
+    /// The stacks that the run wants. The list is empty while the run reads its assembly.
     pub stacks: Vec<RecordKey>,
     /// When the run asked for its stacks for the first time.
     pub since: Timestamp,
@@ -76,7 +81,8 @@ pub struct WaitingRun {
     /// Whether the run is still publishing its assets. It has its position already, but its timeout has not started.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_publishing: bool,
-    /// The execution or the tool that its [`WaitNotice`] names.
+    /// The execution or the tool for which the run waits. The [`WaitNotice`] is rewritten only when this document
+    /// changes, so this field keeps the notice up to date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
 }
@@ -131,8 +137,8 @@ impl WaitingRun {
         }
     }
 
-    /// Creates the document of a deploy that has not read its assembly yet. It may want any stack, so it blocks
-    /// others only for a short time.
+    /// Creates the document of a deploy that has not read its assembly yet. It may want any stack, and so blocks all
+    /// later runs. Its deadline is therefore `now`, which limits that to `GRACE_AFTER_DEADLINE`.
     pub fn while_reading(position: Position, now: Timestamp) -> Self {
         Self { until: now, ..Self::while_publishing(position, Vec::new(), now) }
     }
@@ -149,8 +155,9 @@ impl WaitingRun {
         Self { is_publishing: true, ..Self::new(position, RunOperation::Deploy, stacks, timeout, now) }
     }
 
-    /// Merges this new document with the one from the run's previous poll. The stacks are always the new ones. The
-    /// times stay, unless the run was still publishing.
+    /// Merges this new document with the one that the run has stored earlier. Each poll creates a new document with a
+    /// new deadline, so all fields but the stacks are taken from the earlier one. If that one is from the time of
+    /// publishing, the timeout starts only now, and only `superseded_by` is taken from it.
     #[must_use]
     pub fn continuing(self, earlier: &Self) -> Self {
         if earlier.is_publishing {
@@ -170,8 +177,8 @@ impl WaitingRun {
         self.position < other.position && self.superseded_by.is_none()
     }
 
-    /// Whether this run replaces another one that waits. A run that destroys is never replaced, because a
-    /// deploy does not do its work.
+    /// Whether this run supersedes an earlier deploy that waits. It has to include all stacks of that deploy. A destroy
+    /// is never superseded, because a deploy does not do its work.
     pub fn replaces(&self, other: &Self) -> bool {
         if !self.supersede || !other.is_ahead_of(self) {
             return false;
@@ -188,8 +195,8 @@ impl WaitingRun {
             return false;
         }
 
-        // A run that is still reading may want other stacks. So this run stops waiting for it at its own deadline,
-        // instead of failing.
+        // A run that is still reading may turn out to want none of these stacks. So at its own deadline, this run stops
+        // waiting for it, instead of failing.
         let may_want_the_same = other.is_reading() && now < self.until;
         let competes = self.common_stack(other).is_some() || may_want_the_same;
         competes && now < other.until + GRACE_AFTER_DEADLINE
@@ -266,6 +273,9 @@ impl WaitingRun {
 }
 
 /// Decides what a run does next to get its stacks.
+///
+/// This function makes no requests. The caller answers `Ask` and `TakeLocks`, and calls it again with what it has
+/// learnt, until it has the locks or gets `Wait` or `End`.
 ///
 /// `others` are the other waiting runs. `known_liveness` says for some of them whether Step Functions still runs them.
 /// `lock_error` is the error with which the run has just failed to take its locks, if it has tried.

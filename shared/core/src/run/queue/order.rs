@@ -3,6 +3,12 @@
 //!
 //! This order follows the references in the *state records*, which say what the deployed resources still use. Creates
 //! and updates follow the references in the templates instead, which is the order of the assembly.
+//!
+//! For example, the new template of `App` no longer imports a queue from `Base`, and both stacks drop their resources
+//! for it. The templates now imply no order, but the record of `App` still has the import, so `App` deletes first.
+//!
+//! `save-state` computes this order when it locks the stacks. An *edge* leads from a stack (the *user*) to a stack that
+//! it uses (the *producer*), and the user deletes first.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +41,8 @@ pub struct Uses {
     users: Vec<BTreeSet<usize>>,
     /// For each stack, those that it uses directly or through others.
     reach: Vec<BTreeSet<usize>>,
-    /// For each stack, 0 if nobody uses it, else one more than the highest rank of its users.
+    /// For each stack, 0 if nobody uses it, else one more than the highest rank of its users. Stacks of a lower rank
+    /// delete first.
     ranks: Vec<usize>,
 }
 
@@ -159,7 +166,8 @@ impl Uses {
 struct EdgesByKind {
     /// The stack imports from the other one.
     imports: IndexEdges,
-    /// In a destroy: the stack has got a resource from the other one by an unfinished move.
+    /// In a destroy: the stack has got a resource from the other one by an unfinished move. A destroy reverses such a
+    /// move, so the resource counts as one of the old stack.
     reversed_moves: IndexEdges,
     /// The stack uses a value of a resource of the other one, by whatever route.
     used_values: IndexEdges,
@@ -183,8 +191,8 @@ impl EdgesByKind {
             edges.add_resource_owners(stacks, records);
         }
 
-        // A destroy removes all exports before its first delete, so the edges of exported values keep the lowest
-        // priority there.
+        // A deploy gives exported values the priority of used values. A destroy removes all exports before its first
+        // delete, so there they keep the lowest priority.
         if operation != RunOperation::Destroy {
             edges.used_values.append(&mut edges.exported_values);
         }
@@ -224,7 +232,8 @@ impl EdgesByKind {
             self.moves.extend(edge_to(stacks, user, destination.stack.as_str(), region));
         }
 
-        // A destroy reverses an unfinished move, so the new stack uses a resource of the old one.
+        // A destroy reverses an unfinished move, so the new stack uses a resource of the old one. An `arrival` marks a
+        // resource that has moved in, and is `published` once the new stack has published its outputs.
         if operation == RunOperation::Destroy {
             let arrivals = record.resource_states().filter_map(|(_, state)| state.arrival());
             for arrival in arrivals.filter(|arrival| !arrival.published) {
@@ -233,8 +242,8 @@ impl EdgesByKind {
         }
     }
 
-    /// Lets the old stack of a reversed move still go first if it reads from the new stack or depends on it, unless a
-    /// resource of the new stack depends on a moved one.
+    /// Drops the edge of a reversed move if the old stack reads an output of the new stack or depends on it, so that
+    /// the old stack deletes first. The edge stays if a resource of the new stack depends on a moved one.
     fn drop_overruled_reversed_moves(&mut self, records: &[(usize, &Record)]) {
         self.reversed_moves.retain(|&(new_stack, old_stack)| {
             let opposite_edge = (old_stack, new_stack);
@@ -243,9 +252,9 @@ impl EdgesByKind {
             if !old_uses_new {
                 return true;
             }
-            records
-                .iter()
-                .any(|(stack_index, record)| *stack_index == new_stack && builds_on_arrivals(record))
+            records.iter().any(|(stack_index, record)| {
+                *stack_index == new_stack && depends_on_incoming_resource(record)
+            })
         });
     }
 
@@ -254,12 +263,14 @@ impl EdgesByKind {
     fn add_resource_owners(&mut self, stacks: &[RecordKey], records: &[(usize, &Record)]) {
         let region = |stack_index: usize| stacks.get(stack_index).map(|key| &key.region);
 
-        // First find the stack that has each resource (by its fingerprint), and each export name. A stack to which a
-        // resource has moved wins over a stack that has only exported it at some time.
+        // First find the stack that has each resource, and each export name. Records refer to the resources of other
+        // stacks by *fingerprints*, and `exposed` lists those that an export of the stack has ever referred to. Such a
+        // resource may have moved away since, so the stack to which it has moved wins.
         let mut owners = BTreeMap::new();
         let mut exporters = BTreeMap::new();
         for &(stack_index, record) in records {
-            let arrived = record
+            // These resources have come from another stack, and are not on their way to a further one.
+            let moved_in = record
                 .resource_states()
                 .chain(record.pending_resources())
                 .filter(|(_, state)| state.former_stack().is_some() && state.destination().is_none());
@@ -268,14 +279,15 @@ impl EdgesByKind {
                 owners.entry((region(stack_index), exposed_resource)).or_insert(stack_index);
             }
 
-            owners.extend(arrived.map(|(_, state)| ((region(stack_index), fingerprint(state)), stack_index)));
+            owners
+                .extend(moved_in.map(|(_, state)| ((region(stack_index), fingerprint(state)), stack_index)));
             exporters.extend(
                 record.reserved_names().into_iter().map(|name| ((region(stack_index), name), stack_index)),
             );
         }
 
-        // Then link each stack to the owners of the resources behind its imported values (`holds`) and its exported values
-        // (`origins`), and to the exporters of the names that it has imported through CloudFormation.
+        // Then link each stack to the owners of the resources behind its imported values (`holds`) and its exported
+        // values (`origins`), and to the exporters of the names that it has imported through CloudFormation.
         for &(stack_index, record) in records {
             for (edges, values) in [
                 (&mut self.used_values, holds::on_record(record)),
@@ -322,7 +334,7 @@ fn edge_to(stacks: &[RecordKey], user: usize, name: &str, region: &str) -> Optio
 }
 
 /// Whether one of a stack's own resources depends on one that is moving in.
-fn builds_on_arrivals(record: &Record) -> bool {
+fn depends_on_incoming_resource(record: &Record) -> bool {
     let arrivals: BTreeSet<&ResourceAddress> = record.arrived_resources().collect();
     let mut others =
         record.resource_states().chain(record.pending_resources()).filter(|(id, _)| !arrivals.contains(id));

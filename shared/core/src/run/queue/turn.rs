@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::run::{Document, document};
 
 /// The pass over the stacks of a run in which they take turns. After an alarm, `Restore` reverts the updates, and
-/// `Undo` then deletes what the run has created.
+/// `Undo` then deletes what the run has created. `waves::Pass` has the same passes for a large run, and also `Recover`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Phase {

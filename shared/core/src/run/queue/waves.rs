@@ -2,12 +2,16 @@
 //! Step Functions execution. Each wave is a child execution with up to 100 stacks.
 //!
 //! The state machine of such a run has empty lists of stacks, and a document in S3, the [`WaveQueue`], has them
-//! instead. [`WaveQueue::fill_payload`] puts the lists into the payload of a step, and [`WaveQueue::take_lists_from`] takes them
-//! out of its response. [`WaveQueue::next_wave`] picks the next stacks. For a small run,
-//! `statemachine/expressions.yaml` makes the same decisions.
+//! instead. `shared/aws/src/edge/large_runs.rs` hides that from the steps: it calls [`WaveQueue::fill_payload`] to put
+//! the lists into the payload of a step, and [`WaveQueue::take_lists_from`] to take them out of its response.
+//! [`WaveQueue::next_wave`] picks the next stacks. For a small run, `statemachine/expressions.yaml` makes the same
+//! decisions.
 //!
-//! A run goes over its stacks in *passes* (`Pass`), each of one or more waves. After each wave, `note_ends` updates the `Progress` of
-//! its stacks, which decides in which later passes they take part. A *row* is the summary of a stack for the result of the run.
+//! A run goes over its stacks in *passes* (`Pass`), each of one or more waves. After each wave, `note_ends` updates the
+//! `Progress` of its stacks, which decides in which later passes they take part. For example, a stack whose deletes
+//! have to wait for its consumers is `Held` after the pass `Deploy`, and `Done` after `CleanUp`.
+//!
+//! A *row* is the summary of a stack for the result of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,6 +74,7 @@ pub struct WaveQueue {
     stacks: IndexMap<String, Entry>,
     /// The stacks that have assets to publish.
     publish: Vec<StackRef>,
+    /// The pass of the latest wave. It is `None` before the first wave.
     pass: Option<Pass>,
 }
 
@@ -85,7 +90,8 @@ struct Entry {
     needs: Vec<String>,
     /// The position in the order of the clean-up.
     rank: usize,
-    /// The ids of the stacks whose records import from this one.
+    /// The ids of the stacks that use this one according to their state records. They clean up before this one. In
+    /// contrast, `needs` follows the templates.
     users: Vec<String>,
     /// The summary of the stack for the result of the run, once it has one.
     row: Option<StackSummary>,
@@ -137,7 +143,7 @@ impl Entry {
 enum Progress {
     /// It was not started, or has failed.
     None,
-    /// It is applied, and its clean-up waits for the others.
+    /// It is applied, and stays locked for a later pass: its clean-up, or a rollback after an alarm.
     Held,
     /// It is rolled back, and stays locked because the run watches alarms.
     Undone,
@@ -154,11 +160,14 @@ pub struct Item {
     pub r#ref: StackRef,
     /// The stacks of the same wave for which this stack waits.
     pub after: Vec<String>,
-    /// The stacks of the same wave that wait for this stack. This has nothing to do with the followers that a run redeploys.
+    /// The stacks of the same wave that wait for this stack. This has nothing to do with the followers that a run
+    /// redeploys.
     pub followers: Vec<String>,
-    /// In a clean-up: whether the stack may delete, as far as the earlier waves show.
+    /// In the pass `CleanUp`: whether the stack may delete resources, as far as the earlier waves show. If not, its
+    /// deletes wait for the next run.
     pub cleaned: bool,
-    /// In a rollback: whether a stack of an earlier wave may still use the new resources of this stack.
+    /// In the pass `Undo`: whether a stack of an earlier wave may still use the new resources of this stack. If so,
+    /// they are not deleted.
     #[serde(rename = "isNeeded", skip_serializing_if = "std::ops::Not::not")]
     pub is_needed: bool,
 }
@@ -188,8 +197,9 @@ struct LockedStack {
 }
 
 impl WaveQueue {
-    /// Returns the queue for a response that has the `levels` of a run, if the run needs one. A run that only publishes has no
-    /// steps for single stacks, so their number does not matter.
+    /// Creates the queue from a response that has the `levels` of a run. Returns `None` for any other response, and for
+    /// a run that is small enough to do without waves. A run that only publishes assets has no steps for single stacks,
+    /// so their number does not matter.
     pub fn from_response(execution: &str, response: &Value, per_wave: usize) -> Result<Option<Self>> {
         let Some(levels) = response.get("levels") else { return Ok(None) };
         let stack_count = count_stacks(levels);
@@ -234,6 +244,8 @@ impl WaveQueue {
     pub fn take_lists_from(&mut self, response: &mut Value) -> Result<()> {
         take_list(response, "levels");
         for stack in take_list(response, "stacks") {
+            // `begin` returns each stack with its place in the order of the clean-up. Other steps return just its
+            // reference.
             let LockedStack { r#ref, rank, users } = match stack.get("ref") {
                 Some(_) => parse(&stack)?,
                 None => LockedStack { r#ref: parse(&stack)?, rank: 0, users: Vec::new() },
@@ -268,19 +280,22 @@ impl WaveQueue {
         Ok(())
     }
 
-    /// Notes how the stacks of a wave have ended.
+    /// Records how the stacks of the latest wave have ended. It has to be called before the next wave is picked,
+    /// because it reads the results as those of the current pass.
     pub fn note_ends(&mut self, ends: Vec<StackEnd>) -> Result<()> {
         let pass = self.pass;
         for end in ends {
             let Some(r#ref) = end.r#ref else { continue };
             let entry = self.entry(&r#ref.key())?;
+            let stays_locked = end.held.is_some();
+            let has_finished_deletes = end.cleaned_up.is_some();
             entry.progress = match (pass, end.succeeded) {
-                (Some(Pass::Deploy), true) if end.held.is_some() => Progress::Held,
-                (Some(Pass::Deploy), false) if end.held.is_some() => Progress::Undone,
+                (Some(Pass::Deploy), true) if stays_locked => Progress::Held,
+                (Some(Pass::Deploy), false) if stays_locked => Progress::Undone,
                 (Some(Pass::Restore), _) => Progress::Held,
                 (Some(Pass::Undo), true) => Progress::Undone,
-                (Some(Pass::Undo), false) if end.held.is_none() => Progress::None,
-                (Some(Pass::Deploy), true) if end.cleaned_up.is_none() => Progress::Applied,
+                (Some(Pass::Undo), false) if !stays_locked => Progress::None,
+                (Some(Pass::Deploy), true) if !has_finished_deletes => Progress::Applied,
                 (Some(Pass::CleanUp), false) => Progress::Applied,
                 (_, true) => Progress::Done,
                 (_, false) => entry.progress,
@@ -349,9 +364,11 @@ impl WaveQueue {
         let (after, in_earlier_waves): (Vec<String>, Vec<String>) =
             predecessors.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
 
+        // A failed predecessor skips no stack in a rollback or clean-up. There, `is_needed` and `cleaned` tell the
+        // stack not to delete.
         let may_start = match pass {
             Pass::Restore | Pass::Undo | Pass::CleanUp => true,
-            Pass::Recover | Pass::Deploy | Pass::Destroy => self.are_all_applied(&in_earlier_waves),
+            Pass::Recover | Pass::Deploy | Pass::Destroy => self.have_all_succeeded(&in_earlier_waves),
         };
         if !may_start {
             return None;
@@ -370,11 +387,12 @@ impl WaveQueue {
     /// Whether a stack may delete: all stacks that depend on it are applied, and its users in earlier waves are cleaned
     /// up.
     fn may_delete(&self, dependents: &[String], earlier_users: &[String]) -> bool {
-        self.are_all_applied(dependents)
+        self.have_all_succeeded(dependents)
             && earlier_users.iter().all(|id| self.progress_of(id) == Progress::Done)
     }
 
-    fn are_all_applied(&self, ids: &[String]) -> bool {
+    /// Whether the deploy, or the destroy, of each of these stacks has succeeded. Its clean-up may still be open.
+    fn have_all_succeeded(&self, ids: &[String]) -> bool {
         ids.iter()
             .all(|id| matches!(self.progress_of(id), Progress::Held | Progress::Applied | Progress::Done))
     }

@@ -5,10 +5,15 @@
 //! *complete* if all its stacks were deployed successfully. A *redeploy* only repeats the stored templates, and is
 //! never an attempt.
 //!
-//! The log lists the newest run first. Each run has written a history entry in the stacks that it has `changed`. The
-//! field `before` of an entry says what the run has found: a *revision* (the templates and settings of an earlier
-//! deploy), no deployed stack (`New`), or a stack without a revision (`Other`). The `owner` of a run is a digest of
-//! its app, or of its caller if the app has no name.
+//! An incomplete run is no attempt either if it was *confirmed*: run 1 fails, the user removes the part that failed
+//! from the app, and the next deploy finds nothing to change. The state after run 1 is then the wanted one.
+//!
+//! The log lists the newest run first. The summary of a run has all of its stacks, and says in which ones its plan had
+//! `changes`. In contrast, `changed` has the stacks that the run has reached, and in which it has written a history
+//! entry. The `owner` of a run is a digest of its app, or of its caller if the app has no name.
+//!
+//! The field `before` of an entry says what the run has found: a *revision* (the templates and settings of an earlier
+//! deploy), no deployed stack (`New`), or a stack without a revision (`Other`).
 
 use std::collections::BTreeSet;
 
@@ -45,7 +50,7 @@ pub trait LogReader {
 pub struct Attempts<'l> {
     /// The newest attempt, as a pair of the run and its summary.
     pub last: ReadRun<'l>,
-    /// The newest comes first.
+    /// The incomplete runs before `last`. The newest comes first.
     pub earlier: Vec<ReadRun<'l>>,
 }
 
@@ -111,7 +116,8 @@ impl<'l> Attempts<'l> {
     }
 
     /// Returns the latest run before the known attempts that has changed one of their stacks, together with its own
-    /// retries. Returns `None` if one of these runs is complete, or belongs to another app.
+    /// retries. Returns `None` if there is no further attempt: there is no such run, or one of these runs is complete,
+    /// confirmed, or of another app.
     async fn preceding_incomplete_runs<R: LogReader>(
         &self,
         named: &NamedStacks,
@@ -216,7 +222,8 @@ impl<'l> Attempts<'l> {
         self.all().map(|(run, _)| run.point(is_before)).collect()
     }
 
-    /// Returns one run that stands for all attempts. It describes each stack as the earliest attempt found it.
+    /// Returns one run that stands for all attempts. It is the last attempt, plus the stacks that the earlier ones have
+    /// changed. `is_new` and `depended_on` describe a stack before the deploy, so they come from the earliest attempt.
     pub fn merged(&self) -> (LoggedRun, DeploySummary) {
         let (last_run, last_summary) = &self.last;
         let mut merged_run = LoggedRun::clone(last_run);
@@ -306,8 +313,9 @@ impl<'l> Attempts<'l> {
         run.is_deploy().then_some(run)
     }
 
-    /// Returns a clause with the command that rolls back `run`. The command omits the stacks that later runs, other
-    /// than these attempts, have changed.
+    /// Returns a clause with the command that rolls back `run`, or an empty string if there is no such command. A
+    /// rollback omits the stacks that later runs, other than these attempts, have changed. A destroy is not suggested
+    /// if it has such a stack.
     async fn advice_to_roll_back<R: LogReader>(
         &self,
         run: &LoggedRun,
@@ -496,9 +504,10 @@ fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<RunEntry<'l>> {
 
 /// Whether all stacks of a run were deployed successfully.
 ///
-/// Normally the log has a marker for that. The histories of the stacks decide for a run that ended before it wrote
-/// the marker, and for a run of an earlier version of cdkd, which writes none. If they leave a doubt, a run that should have
-/// written the marker (`marks_completion`) counts as incomplete, and one of an earlier version as complete.
+/// Normally the log has a completion marker for that, which is all that `Log::is_marked_complete` checks. This function
+/// also reads the histories of the stacks, because a run may end before it writes the marker, and earlier versions of
+/// cdkd write none. If the histories leave a doubt, a run that should have written the marker (`marks_completion`)
+/// counts as incomplete, and one of an earlier version as complete.
 pub(super) async fn is_complete<R: LogReader>(
     run: &LoggedRun,
     summary: &DeploySummary,
@@ -517,8 +526,8 @@ pub(super) async fn is_complete<R: LogReader>(
     }
 
     for RunEntry { stack, key, next_entry } in entries_of(run, log) {
-        // The caller may ask about only some of the stacks. Followers (stacks that are redeployed to get new values)
-        // are always checked, because no summary lists them.
+        // Skip the stacks that the caller has removed from `run.changed` because it does not ask about them. Followers
+        // (stacks that are redeployed to get new values) are never in `changed`, and are always checked.
         if key.occasion != RunKind::Follow && !run.changed.contains(stack) {
             continue;
         }
@@ -533,7 +542,8 @@ pub(super) async fn is_complete<R: LogReader>(
             continue;
         }
 
-        // The revision is unchanged. That is a failure, unless the run has deployed the same revision again.
+        // The revision is unchanged. That is a failure, unless the run has deployed the same revision again. An entry
+        // has no revision if its run was to remove the stack, which leaves `Before::New`.
         let stored = reader.read_entry(stack, key).await?;
         let wanted_revision = stored.entry.revision.map_or(Before::New, Before::Revision);
         if wanted_revision != key.before || stored.is_rolled_back || summary.marks_completion {
@@ -554,7 +564,8 @@ fn was_not_reached(stack: &LoggedStack, run: &LoggedRun, log: &Log) -> bool {
     has_older_entry || was_created_by_other_run
 }
 
-/// Returns the state of a stack from the body of its record, in the form in which a history entry describes it.
+/// Returns the state of a stack now, in the form in which the next run would record it as `before`. `body` is its state
+/// record, or `None` if it has none.
 pub(super) fn present_revision(stack: &RecordKey, body: Option<&[u8]>) -> Before {
     let Some(body) = body else { return Before::New };
     let Ok(record) = Record::parse(body, stack) else { return Before::Other };

@@ -31,6 +31,9 @@ pub struct CommitSearch<'s> {
 impl CommitSearch<'_> {
     /// Replaces a commit in a value of `rollbackTo` with the name of its run. Any other value is returned unchanged.
     ///
+    /// A commit may have been deployed several times. `COMMIT` means its newest complete deploy, and `COMMIT~1` (the
+    /// suffix `BEFORE`) the state before its oldest deploy.
+    ///
     /// # Errors
     /// Returns `CannotRollBack` unless one run covers all stacks that were deployed from the commit.
     pub async fn resolve<R: LogReader>(
@@ -43,6 +46,7 @@ impl CommitSearch<'_> {
         let commit = rollback_to.trim_end_matches(BEFORE).to_ascii_lowercase();
         let may_be_commit =
             commit.len() >= MIN_COMMIT_DIGITS && commit.bytes().all(|digit| digit.is_ascii_hexdigit());
+        // The name of a run may look like a commit too, and then it wins.
         if !may_be_commit || log.find(rollback_to).is_ok() {
             return Ok(rollback_to.to_owned());
         }
@@ -64,7 +68,8 @@ impl CommitSearch<'_> {
         Ok(chosen_run.point(is_before).name())
     }
 
-    /// Returns the runs that have deployed one of the named stacks from a commit, the newest first.
+    /// Returns the runs that have deployed one of the named stacks from a commit, the newest first. A stack does not
+    /// count if the run had it only as a dependency.
     async fn deploys_of<'l, R: LogReader>(
         &self,
         commit: &str,
@@ -88,6 +93,8 @@ impl CommitSearch<'_> {
         if !run.is_deploy() || run.changed.is_empty() {
             return false;
         }
+        // The `owner` of a run is a digest of its app name. `owner_of` ignores its second argument, the caller, if the
+        // app has a name.
         match (self.app, &run.owner) {
             (Some(app), Some(owner)) if self.stacks.patterns.is_empty() => *owner == owner_of(Some(app), ""),
             _ => true,

@@ -27,12 +27,14 @@ pub struct PartialDeploy {
     pub claims: Claims,
     /// The stacks that the run has deployed successfully.
     pub finished: BTreeSet<RecordKey>,
+    /// The stacks that the run has not reached, or that still have their earlier revision.
     pub unfinished: BTreeSet<RecordKey>,
     /// How these stacks are rolled back.
     pub way_back: Option<WayBack>,
 }
 
 /// Returns the commit from which the present revision of a stack was deployed, also if a rollback has brought it back.
+/// Returns `None` if the history no longer has that deploy, or the deploy has named no commit.
 ///
 /// # Errors
 /// Returns the errors of the reader.
@@ -44,7 +46,8 @@ pub async fn live_commit<R: LogReader>(
     let Some(history) = log.histories.get(stack) else { return Ok(None) };
     let live_revision = present_revision(stack, reader.read_record(stack).await?.as_deref());
 
-    // The state after each run is the state that the next run found.
+    // Walk from the newest entry to the oldest. An entry does not say what its run has left behind, but the next run
+    // has found exactly that.
     let mut revision_after_run = &live_revision;
     for key in history.entries.iter().rev() {
         if *revision_after_run == live_revision && key.occasion == RunKind::Deploy {
@@ -124,8 +127,8 @@ async fn is_covered_by_later_deploys<R: LogReader>(
         }
     }
 
-    // Deploys that found nothing to change count too. A run at the end of time makes `is_confirmed` look at all of
-    // them.
+    // Deploys that found nothing to change count too, but they are not in `log.runs`. `is_confirmed` looks at those
+    // between two runs, so a made-up run at the end of time makes it look at all later ones.
     let end_of_log = LoggedRun { at: Timestamp::MAX, ..run.clone() };
     is_confirmed(run, summary, &end_of_log, log, reader).await
 }
@@ -158,7 +161,8 @@ async fn as_partial_deploy<R: LogReader>(
         let live_revision = present_revision(&stack, reader.read_record(&stack).await?.as_deref());
 
         // The stack has either the revision of this run, or still the earlier one. A stack with a third revision is
-        // ignored.
+        // ignored. Only a successful deploy changes the revision, so a stack with the earlier one may still have
+        // changes of this run, unless the run has rolled them back.
         let wanted_revision = stored.entry.revision.map_or(Before::New, Before::Revision);
         if !stored.is_rolled_back && live_revision == wanted_revision {
             has_live_changes = true;

@@ -7,6 +7,9 @@
 //! 1. [`target`] finds the run that the input means, and [`attempts`] the incomplete runs that are undone with it.
 //! 2. [`selection`] decides which stacks go back, and to which revisions.
 //! 3. [`resources`] decides which physical resources each stack gets, and `moves` which of them have to move back.
+//!
+//! `functions/read-assembly/src/rollback.rs` takes these steps, and `request` is its way into the first. The moves
+//! are decided later, in `resolve`.
 
 pub mod attempts;
 pub mod commits;
@@ -56,7 +59,8 @@ pub struct StackToRestore {
     pub record: Record,
     /// The revision to restore. It is `None` if the stack did not exist then, and so is destroyed.
     pub revision: Option<Revision>,
-    /// The history entries of the runs to roll back, the oldest first.
+    /// The history entries of the runs that this rollback is to undo, the oldest first. In contrast, the field
+    /// `is_rolled_back` of an entry says that its run has already undone its own changes, after a failure or an alarm.
     pub rolled_back: Vec<(EntryKey, StoredEntry)>,
 }
 
@@ -111,13 +115,14 @@ fn has_ssm_lookup(template: &Value) -> bool {
 }
 
 impl RollbackPoint {
-    /// Returns the entries of the runs that a rollback reverses. The key of the first names the revision to go
-    /// back to.
+    /// Returns the history entries that a rollback to this point undoes, the oldest first. The field `before` of the
+    /// first one names the revision to go back to.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the history may lack one of them.
     pub fn rolled_back<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
-        // The entry of the target run itself stays, unless the point is just before that run.
+        // A point lies just before or just after one run, the target run, and `is_of` recognizes the entry of that run.
+        // This entry stays unless the point is before the run.
         let is_kept =
             |entry: &EntryKey| if self.is_of(entry) { !self.is_before } else { entry.time() <= self.at };
         let (kept, rolled_back) = history.entries.split_at(history.entries.partition_point(is_kept));
@@ -151,13 +156,14 @@ impl RollbackPoint {
 /// What a rollback needs besides the earlier revisions of its stacks.
 #[derive(Default)]
 pub struct RollbackStacks {
-    /// The stacks that did not exist at the rollback point.
+    /// The stacks that did not exist at the rollback point, and so are destroyed.
     pub newer: Vec<(RecordKey, Record)>,
     pub resources_by_stack: BTreeMap<RecordKey, RollbackResources>,
-    /// The producers of each stack before the run that is rolled back. They take priority over `order` if both
-    /// together would form a cycle.
+    /// The stacks on which each stack depended before the target run, without using their values. The map is empty
+    /// unless the rollback returns to before that run. It takes priority over `order` if both together would form a
+    /// cycle.
     pub earlier_order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
-    /// The producers of each stack in the run to which the rollback refers.
+    /// The direct and indirect dependencies of each stack in the target run.
     pub order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
     pub notices: Vec<String>,
     pub warnings: Vec<String>,

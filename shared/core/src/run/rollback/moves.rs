@@ -3,6 +3,9 @@
 //!
 //! Resources are matched by their *identity*, the values that identify the physical resource. [`crate::run::moves`]
 //! calls [`moves_back`], and then makes these moves like any others.
+//!
+//! For example, a deploy has moved a table from the stack `App` to `Data`. The earlier deploy lists the identity of the
+//! table in `App`, but now the record of `Data` has it. So the rollback moves it back, instead of creating a new table.
 
 use indexmap::IndexMap;
 
@@ -20,6 +23,7 @@ pub(crate) struct RestoredStack<'s> {
     pub record: &'s Record,
     /// The types of the resources that the earlier templates have.
     pub wanted: &'s IndexMap<ResourceAddress, ResourceType>,
+    /// The identity of the resource that each address had in the earlier deploy.
     pub earlier_resources: &'s ResourceIdentities,
 }
 
@@ -72,8 +76,8 @@ impl MoveBack<'_> {
         )
     }
 
-    /// Returns the error for an impossible move. There is none for a resource without data, which can be created
-    /// again.
+    /// Returns the error for an impossible move. Returns `None` for a resource without data: the rollback then skips
+    /// the move, and the resource can be created again.
     pub fn refusal(&self, target: &RecordKey, why: &str) -> Option<Error> {
         if !holds_data(self.from.state.type_name()) {
             return None;
@@ -143,6 +147,7 @@ fn misplaced_resources<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<Misplace
             }
         }
         for (address, state) in stack.record.pending_resources() {
+            // A pending delete with a destination is only what a move to another stack has left in the old record.
             if state.destination().is_none() {
                 pending.push(Misplaced { is_pending: true, ..as_misplaced(address, state) });
             }

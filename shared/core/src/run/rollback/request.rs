@@ -18,7 +18,8 @@ use crate::revision::log::{Log, RollbackPoint};
 pub struct Target<'l> {
     pub attempts: Attempts<'l>,
     pub point: RollbackPoint,
-    /// Whether just the last deploy is rolled back.
+    /// Whether just the last deploy is rolled back: the input says `previous`, or names the point before the first
+    /// attempt of that deploy.
     pub is_last_deploy: bool,
 }
 
@@ -66,7 +67,8 @@ impl<'l> Target<'l> {
         Self { point: attempts.first().point(is_before), attempts, is_last_deploy: true }
     }
 
-    /// Returns the rollback that adds the other stacks of the deploy to the named ones, if any of them has changed since.
+    /// Returns the rollback that adds the other stacks of the deploy to the named ones. Returns `None` if none of the
+    /// other stacks has changed since the rollback point.
     pub fn with_other_stacks(&self, named: &NamedStacks, log: &Log) -> Option<WiderRollback> {
         let (_, summary) = self.attempts.merged();
 

@@ -5,6 +5,8 @@
 //! earlier resources by their *identities*, the values that identify a physical resource. An entry of an earlier
 //! version of cdkd has no such list. Then the resources are traced through the changes of the rolled-back runs, as
 //! far as these leave no doubt.
+//!
+//! Moves between stacks are always traced, whether or not a stack has such a list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,11 +103,14 @@ impl StackToRestore {
         self.revision.as_ref()?.templates.get(&path)?["Resources"][logical_id.as_str()]["Type"].as_str()
     }
 
-    /// Returns the resources of the earlier deploy, if the history or the record lists them.
+    /// Returns the resources of the earlier deploy, or `None` if neither the history nor the record lists them.
     fn listed_earlier_resources(&self) -> Option<ResourceIdentities> {
+        // A stack without a revision did not exist at the rollback point.
         if self.revision.is_none() {
             return Some(ResourceIdentities::new());
         }
+        // The oldest run to undo has `found` the earlier resources. If no run has changed the stack since the point,
+        // they are those of its last successful deploy.
         match self.rolled_back.first() {
             Some((_, first)) => first.found.clone(),
             None => published_resources(&self.record),
@@ -194,8 +199,8 @@ impl<'p> Replay<'p> {
         replay
     }
 
-    /// Returns the trace of the resource that is now at a location. It is empty if no rolled-back run has touched the
-    /// location.
+    /// Returns the trace of the resource that is now at a location. If no rolled-back run has touched the location, the
+    /// trace has that same location and no step.
     fn trace(&self, present_location: &ResourceLocation) -> Trace {
         match self.traces.iter().find(|(location, _)| location == present_location) {
             Some((_, trace)) => trace.clone(),
@@ -311,7 +316,7 @@ impl<'p> Replay<'p> {
 
     /// Returns what became of a resource when it last left a stack: it was deleted, retained or moved. Moves between
     /// stacks of the rollback are skipped, because what happened in the new stack matters.
-    fn removal(&self, identity: &str) -> Option<&'p Removal> {
+    fn last_removal(&self, identity: &str) -> Option<&'p Removal> {
         for (_, stored) in self.entries.iter().rev() {
             let Some(removal) = stored.removed.get(identity) else { continue };
             let is_move_within_rollback =
@@ -328,7 +333,7 @@ impl<'p> Replay<'p> {
         log.histories.contains_key(&self.record_key(stack_name))
     }
 
-    /// Returns the resources of the earlier deploy that have left the records and stayed in AWS, by their ids.
+    /// Returns the resources of the earlier deploy that have left the records and stayed in AWS, by their addresses.
     fn retained(
         &self,
         stack_name: &StackName,
@@ -340,7 +345,7 @@ impl<'p> Replay<'p> {
             if self.owned_identities.contains(identity) {
                 continue;
             }
-            let state = match self.removal(identity) {
+            let state = match self.last_removal(identity) {
                 Some(Removal::Retained(state)) => state,
                 // The new stack was destroyed together with its history, so the resource may still exist. The plan
                 // looks for it.
@@ -349,8 +354,8 @@ impl<'p> Replay<'p> {
             };
 
             let mut state = (**state).clone();
-            // An `Address` means that an adoption had left the resource in the CloudFormation stack. Retaining the resource has
-            // taken it out of that stack, so its state must not name the stack any more.
+            // A state has an `Address` if an adoption had left the resource in the CloudFormation stack. Retaining the
+            // resource has taken it out of that stack, so its state must not name the stack any more.
             if Address::from_state(&state).is_some() {
                 state.leave_stack();
             }
@@ -387,8 +392,8 @@ impl<'p> Replay<'p> {
         }
     }
 
-    /// Returns the identities of the resources of a stack that a rolled-back run has created, and whose recorded
-    /// states do not name their origin.
+    /// Returns the identities of the resources of a stack that a rolled-back run has created. A resource with an
+    /// `origin` is left out, because its recorded state already says which run has brought it.
     fn created(&self, stack_name: &StackName) -> BTreeSet<String> {
         let mut identities = BTreeSet::new();
         for RecordedResource { present_location, state, trace } in self.recorded_resources() {
@@ -400,8 +405,8 @@ impl<'p> Replay<'p> {
         identities
     }
 
-    /// Returns an error for each resource that has moved to a stack outside of the rollback, and so would be created
-    /// a second time.
+    /// Returns an error for each resource that has moved to a stack outside of the rollback, and so would be created a
+    /// second time. A move to a stack that has been destroyed since is not refused, nor is that of an attachment.
     fn refusals_of_departures(
         &self,
         stack_name: &StackName,
@@ -413,7 +418,7 @@ impl<'p> Replay<'p> {
             if self.owned_identities.contains(identity) || rollback_resources.retained.contains_key(id) {
                 continue;
             }
-            let Some(Removal::Moved { to, .. }) = self.removal(identity) else { continue };
+            let Some(Removal::Moved { to, .. }) = self.last_removal(identity) else { continue };
             if !self.has_history(&to.stack, log) || self.is_attachment(stack_name, id) {
                 continue;
             }
@@ -487,7 +492,10 @@ impl<'p> Replay<'p> {
         let mut errors = Vec::new();
         for resource in self.recorded_resources() {
             let has_arrived = resource.trace.original.stack != resource.present_location.stack;
-            if has_arrived && !self.is_handled_by_former_stack(&resource) && !self.is_kept(&resource) {
+            if has_arrived
+                && !self.is_handled_by_former_stack(&resource)
+                && !self.is_in_some_stack_after_rollback(&resource)
+            {
                 errors.push(self.refusal_of_arrival(&resource, point, log));
             }
         }
@@ -506,8 +514,9 @@ impl<'p> Replay<'p> {
         is_disposable || !former_stack.has_resource_list()
     }
 
-    /// Whether some stack has a moved resource after the rollback.
-    fn is_kept(&self, resource: &RecordedResource<'_>) -> bool {
+    /// Whether a stack still has this moved resource after the rollback: a list of earlier resources has it, or the
+    /// earlier template of its present stack has a resource of its type at its address.
+    fn is_in_some_stack_after_rollback(&self, resource: &RecordedResource<'_>) -> bool {
         if self.stacks.values().any(|stack| stack.lists_resource(resource.state)) {
             return true;
         }
@@ -515,7 +524,8 @@ impl<'p> Replay<'p> {
         let location = &resource.present_location;
         let Some(stack) = self.stacks.get(&location.stack) else { return false };
         let had_address = stack.earlier_type(location.address()) == Some(resource.state.type_name());
-        // If a rolled-back run has created a resource here, it is not the one that had moved here.
+        // If the stack has a list, that list lacks the resource, so the template alone proves nothing. The exception is
+        // a resource that a rolled-back run has created here, which is not the one that had moved here.
         let is_created_here = resource.trace.last_step == Some(Operation::Create);
         had_address && (is_created_here || !stack.has_resource_list())
     }

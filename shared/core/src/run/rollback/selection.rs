@@ -39,7 +39,8 @@ pub struct RollbackScope<'a> {
     pub point: RollbackPoint,
     /// The points before the [attempts](super::attempts) that are merged into `run`.
     pub attempts: Vec<RollbackPoint>,
-    /// Whether only the last deploy is rolled back. Then only the stacks that it has changed take part.
+    /// Whether the input says `previous`. Then only the stacks that the last deploy has changed take part. Unlike
+    /// `Target::is_last_deploy`, this is false if the input names that same deploy.
     pub is_last: bool,
     pub named: NamedStacks,
     /// The name of the app in whose folder the command runs.
@@ -77,7 +78,8 @@ fn shares_owner_or_stack(run: &LoggedRun, other: &LoggedRun) -> bool {
 }
 
 impl<'a> RollbackScope<'a> {
-    /// Whether the target deploy has changed a stack. Unless only the last deploy is rolled back, its unchanged stacks count too.
+    /// Whether a stack belongs to the target deploy. For `previous`, only the stacks that it has changed do. Otherwise
+    /// all stacks of its summary do.
     fn is_in_target_deploy(&self, key: &RecordKey) -> bool {
         if self.run.changed.contains(key) {
             return true;
@@ -97,7 +99,8 @@ impl<'a> RollbackScope<'a> {
         self.is_last && !self.run.changed.contains(key) && history.entries.iter().any(is_between)
     }
 
-    /// Whether a stack of the target deploy existed at the rollback point.
+    /// Whether a stack of the target deploy existed at the rollback point. The target deploy creates a stack that
+    /// `is_new`, and removes one that `leaves`.
     const fn existed_at_point(&self, stack: &LoggedStack) -> bool {
         if self.point.is_before { !stack.is_new } else { !stack.leaves }
     }
@@ -106,8 +109,9 @@ impl<'a> RollbackScope<'a> {
         !self.named.patterns.is_empty()
     }
 
-    /// Returns the stacks that were created after the rollback point, each with the run that created it. They may
-    /// have [joined](Self::has_joined) the target deploy.
+    /// Returns the stacks that were created after the rollback point, each with the run that created it. The caller
+    /// reads the summary of that run, and asks [`Self::has_joined`] whether the rollback includes the stack. The list
+    /// is empty for `previous` and for named stacks, where no stack joins.
     pub fn creators(&self) -> Vec<(&'a RecordKey, &'a LoggedRun)> {
         if self.is_last || self.has_named_stacks() {
             return Vec::new();
@@ -299,7 +303,8 @@ impl<'a> RollbackScope<'a> {
             return false;
         }
 
-        // A stack of another app is rolled back if only this app has deployed it since, as a dependency.
+        // Another app owns the stack. It is left alone only if that app or a third one has deployed it since the
+        // rollback point. The target app may have deployed it as a dependency, and those deploys are rolled back.
         rolled_back.iter().any(|(entry, _)| entry.occasion.is_deploy() && !self.is_by_target_app(entry))
     }
 
@@ -317,14 +322,14 @@ impl<'a> RollbackScope<'a> {
         }
 
         // A stack without an app counts, unless the target deploy had it only as a dependency.
-        let is_chosen = in_target_deploy.is_none_or(|stack| !stack.is_dependency);
+        let is_not_mere_dependency = in_target_deploy.is_none_or(|stack| !stack.is_dependency);
         if present_app.is_none() {
-            return is_chosen;
+            return is_not_mere_dependency;
         }
 
         // The caller's app is accepted only for a deploy from before the app had a name, or for named stacks.
         // Otherwise the rollback of a pull request, started in the folder of the app, would roll back production.
-        let predates_app_name = self.summary.app.is_none() && is_chosen;
+        let predates_app_name = self.summary.app.is_none() && is_not_mere_dependency;
         present_app == self.app && (predates_app_name || self.has_named_stacks())
     }
 
@@ -361,7 +366,8 @@ impl<'a> RollbackScope<'a> {
         .hint("name the stacks to roll back, or run the command in the folder of the app that was deployed"))
     }
 
-    /// Returns the revision to which a stack goes back, or `None` if it did not exist. `first` is its first entry that is rolled back.
+    /// Returns the revision to which a stack goes back, or `None` if it did not exist. `first` is the oldest of its
+    /// entries that are rolled back.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the stack existed without a revision.
@@ -389,8 +395,8 @@ impl<'a> RollbackScope<'a> {
         warnings
     }
 
-    /// Returns the stacks that existed at the rollback point, and have no history. They have been destroyed,
-    /// unless they have a record.
+    /// Returns the stacks that existed at the rollback point, and have no history now. A destroy deletes the history,
+    /// so the caller has to look for a record to tell whether they have been destroyed.
     pub fn without_history(&self) -> Vec<RecordKey> {
         let keys =
             self.summary.stacks.iter().filter(|stack| self.existed_at_point(stack)).map(LoggedStack::key);

@@ -26,7 +26,8 @@ struct ResourceNames {
     /// The construct or attribute that an identifier stands for, such as `Data/Files.Arn`. This also covers destroyed
     /// stacks, and producers outside of the run.
     identifiers: Identifiers,
-    /// The resources with a `Deny` statement, for the changes of permissions.
+    /// The physical ids of the resources whose policies deny something. An IAM identity that loses one of them gains
+    /// permissions, and the plan says so.
     ids_of_denying_resources: BTreeSet<String>,
     /// What the handlers of custom resources have returned.
     handler_values: view::HandlerValues,
@@ -39,8 +40,9 @@ impl Deployment {
         difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect()
     }
 
-    /// Returns the consumers of the shown exports as `Stack (region)`, by export name. An error of the scan is
-    /// ignored here, because the checks of the plan report it.
+    /// Returns the deployed stacks that import the shown exports now, as `Stack (region)`, by export name. In contrast,
+    /// `importers_in` returns those that will import an export after the run. An error of the scan is ignored here,
+    /// because the checks of the plan report it.
     fn consumers(&self, external: &ExternalState<'_>) -> BTreeMap<String, Vec<String>> {
         let key = self.stack.key();
         let shown_exports = self.shown_exports();
@@ -54,6 +56,7 @@ impl Deployment {
             by_export.entry(consumer.export.into()).or_default().push(consumer.key.to_string());
         }
 
+        // The records cover only the stacks of cdkd. `external.importers` has those that CloudFormation manages.
         let Some(Ok(cloudformation_scan)) = external.importers.get(key) else { return by_export };
         for importer in &cloudformation_scan.consumers {
             let importer_label = format!("{} in CloudFormation", importer.key);
@@ -69,7 +72,7 @@ impl RunPlan<'_> {
         // The view of one stack may name the resources of others, so those of all stacks are collected first.
         let names = self.resource_names(external);
         let edges = Edges::on_record(&external.records);
-        let stranded = self.stranded_snapshots();
+        let stranded_snapshots = self.stranded_snapshots();
         let mut views = Vec::new();
         for stack in &self.stacks {
             let mut context = match &stack.work {
@@ -87,19 +90,22 @@ impl RunPlan<'_> {
             context.needs_saved_plan = self.guards.needs_saved_plan(stack.key());
             context.hotfixes = external.hotfixes.get(stack.key()).cloned().unwrap_or_default();
             context.readers = self.affected_readers(stack, external);
+            // A stack that `leaves` is gone after the run. Its view names the other stacks that still depend on it
+            // through `addDependency` (`EdgeKind::Order`).
             if stack.reason().leaves() {
                 context.dependents = self.outside_dependents(stack.key(), &edges, &[EdgeKind::Order]);
             }
 
             let mut view = view::view(stack.plan(), &context);
-            // Creating or removing a stack is a change, even if the stack has no resources.
+            // Creating or removing a stack is a change, even if the stack has no resources. An adopted stack has a new
+            // record too, but it already exists in CloudFormation.
             let is_created = stack.deployment().is_some_and(|deployment| {
                 deployment.stack.record.is_new() && deployment.stack.stack.inputs.config.adopted.is_none()
             });
 
             view.changes |= is_created || stack.reason().leaves();
             view.needs_saved_plan &= view.changes || stack.plan().has_steps();
-            view.warnings.extend(warnings_of(&stranded, stack.key()));
+            view.warnings.extend(warnings_of(&stranded_snapshots, stack.key()));
             view.warnings.extend(self.warnings_of_alarms(stack));
             if self.config.action() == Action::Rollback {
                 view::mask_restored_secrets(&mut view, stack.plan());
@@ -157,14 +163,15 @@ impl RunPlan<'_> {
     fn deployment_view_context(&self, deployment: &Deployment, external: &ExternalState<'_>) -> ViewContext {
         let Deployment { stack, planned } = deployment;
         let key = stack.key();
+        // `claims` are the export names that the stack does not own yet.
         let changes_exports =
             !planned.difference().claims.is_empty() || !deployment.shown_exports().is_empty();
         let moves = self.moves.decided.iter().filter(|moved| moved.leaves(key) || moved.enters(key));
-        let offered = self.moves.offered.iter().filter(|offer| offer.leaves(key));
+        let suggested_moves = self.moves.offered.iter().filter(|offer| offer.leaves(key));
         let ambiguous = self.moves.ambiguities.iter().filter(|ambiguity| ambiguity.key == *key);
         ViewContext {
             moves: moves.map(|moved| self.shown_move(moved)).collect(),
-            offered: offered.map(|offer| self.shown_move(offer)).collect(),
+            offered: suggested_moves.map(|offer| self.shown_move(offer)).collect(),
             ambiguous: ambiguous
                 .map(|ambiguity| AmbiguousMove::new(&ambiguity.type_name, &ambiguity.from, &ambiguity.to))
                 .collect(),
