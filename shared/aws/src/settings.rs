@@ -123,8 +123,9 @@ impl Settings {
         (*region != self.region).then(|| format!("cdkd-responses-{}-{region}", self.account))
     }
 
-    /// Returns the facts that decide through which API the resources of a stack are provisioned. Both the installation and a deploy can
-    /// switch off direct calls to services.
+    /// Returns the facts that decide through which API the resources of a stack are provisioned. Both the installation
+    /// and a deploy can switch off direct calls to services. If `config` is `None` or is not that of a deploy, only the
+    /// installation decides.
     pub fn routing(&self, key: &RecordKey, config: Option<&RunConfig>) -> Routing {
         let deploy = config.and_then(|config| config.deploy().ok());
         let run_allows_service_calls = deploy.is_none_or(|deploy| deploy.options.service_calls);

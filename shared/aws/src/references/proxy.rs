@@ -1,6 +1,6 @@
 //! Creates, updates and deletes the [proxy stack](cdkd_core::references::proxy) of a stack: a small CloudFormation
 //! stack of the same name that mirrors its exports and imports, so that stacks in CloudFormation and cdkd can import
-//! from each other. The requests use the execution role `cdkd-exec`.
+//! from each other. The function `provision` calls this module. The requests use the execution role `cdkd-exec`.
 //!
 //! Source: AWS CloudFormation API Reference, and User Guide, "Get exported outputs from a deployed CloudFormation stack".
 
@@ -30,6 +30,7 @@ pub struct ProxyStack<'s> {
 
 /// A proxy stack on which CloudFormation has no operation in progress.
 struct IdleProxy {
+    /// The stack as `DescribeStacks` returns it.
     description: Value,
     /// The exports, outputs and imports in its template.
     content: Proxy,
@@ -58,8 +59,7 @@ impl ProxyStack<'_> {
         invocation.aws.acting_service_apis().stack(&key.region, key.stack.as_str())
     }
 
-    /// Sends a request about the proxy stack. It may be retried, because CloudFormation refuses a second create or
-    /// update.
+    /// Sends a request about the proxy stack. The request may be sent twice, so `action` has to be harmless to repeat.
     async fn ask(&self, action: &'static str, mut input: Value) -> std::result::Result<Value, Failure> {
         let Session { invocation, key, .. } = self.session;
         input["StackName"] = json!(key.stack);
@@ -100,6 +100,7 @@ impl ProxyStack<'_> {
                 return Err(Error::new(Code::ServiceUnavailable, message));
             }
         };
+        // Such a stack only has a change set that was never executed. cdkd creates proxy stacks without change sets.
         if description["StackStatus"] == "REVIEW_IN_PROGRESS" {
             return Err(not_a_proxy(key));
         }
@@ -109,6 +110,7 @@ impl ProxyStack<'_> {
         let response = response.map_err(|failure| self.error_for(failure, "read"))?;
         let template: Value =
             response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
+        // The template names the installation that owns the proxy stack by its state prefix.
         if !proxy::is_proxy(&template) || proxy::owner(&template) != Some(&invocation.settings.prefix) {
             return Err(not_a_proxy(key));
         }
@@ -119,19 +121,21 @@ impl ProxyStack<'_> {
         }))
     }
 
-    /// Fails with `DeployedByCloudFormation` if CloudFormation has another stack of this name.
+    /// Fails with `DeployedByCloudFormation` if CloudFormation has a stack of this name that is not a proxy stack of
+    /// this installation.
     pub async fn check(&self) -> Result<()> {
         self.read_when_idle().await.map(drop)
     }
 
     /// Applies `change` to the content of the proxy stack, which may create or delete the stack. Returns its outputs as
-    /// `DescribeStacks` lists them.
+    /// `DescribeStacks` lists them, or `Null` if there is no stack or it has no outputs.
     ///
     /// Fails with `StackHasActiveImportsError` if that changes or removes an export in use.
     pub async fn change(&self, change: &dyn Fn(&Proxy) -> Proxy) -> Result<Value> {
         let Session { invocation, key, .. } = self.session;
 
-        // The first round sends the request, and the next round checks its result.
+        // The first round sends the request. The next round applies `change` to the new content, and succeeds if that
+        // changes nothing any more. So a second application of `change` must have no further effect.
         let mut has_sent_change = false;
         loop {
             let existing_stack = self.read_when_idle().await?;
@@ -157,7 +161,8 @@ impl ProxyStack<'_> {
             if has_sent_change {
                 let error = self.failed_change_error().await;
                 if has_failed_to_create {
-                    // The next run tries again if this fails.
+                    // A stack that failed to create can only be deleted. If this delete fails, the next run sends it
+                    // again.
                     let _deleted = self.driver().delete().await;
                 }
                 return Err(error);
@@ -196,6 +201,8 @@ impl ProxyStack<'_> {
         };
 
         let Err(failure) = request_result else { return Ok(RequestOutcome::Sent) };
+        // A stack with unadopted resources may be busy with a change of those, so the request has to be sent again. Any
+        // other stack is taken to be busy with an earlier try of this request.
         if !unadopted.is_empty() && failure.stack_message() == StackMessage::Busy {
             return Ok(RequestOutcome::StackBusy);
         }

@@ -31,9 +31,9 @@ pub(crate) struct Assumed {
 }
 
 impl Invocation {
-    /// Returns an invocation that reads records with the credentials of a role, and does nothing else. In
-    /// another account it reads the bucket `cdkd-state-{account}` and the prefix `cdkd`. The role is assumed
-    /// once per process.
+    /// Returns an invocation that reads records with the credentials of a role, and does nothing else. In another
+    /// account it reads the bucket `cdkd-state-{account}` and the prefix `cdkd`. The process keeps the credentials, and
+    /// assumes the role again only when they are about to expire.
     ///
     /// Fails with `AccessDenied`, which says what trust or permission is missing.
     pub(crate) async fn as_reader_role(&self, role: &RoleArn) -> Result<Self> {
@@ -118,6 +118,7 @@ impl Invocation {
 /// Explains why a role could not be assumed. If STS has refused the request, the hint names the missing trust.
 fn assume_role_error(failure: Failure, role: &RoleArn) -> Error {
     let is_client_error = matches!(failure.status, Some(400..=499));
+    // A network error, a server error or throttling says nothing about the role's trust policy.
     if !is_client_error || failure.throttled() {
         return failure.into_error(&format!("assume the role {role}"));
     }

@@ -54,7 +54,8 @@ impl SecretReader {
         concealed
     }
 
-    /// Like [`Self::conceal_data`], for attributes that refer to secrets. Returns `None` if these secrets cannot be read.
+    /// Does the same as [`Self::conceal_data`] for attributes that have references instead of plaintexts, and resolves
+    /// these first. Returns `None` if one of the secrets cannot be read, or if `attributes` is not an object.
     pub async fn conceal_attributes(
         &self,
         attributes: &Node,
@@ -94,6 +95,7 @@ impl SecretReader {
 
     /// Resolves the references in a text, and returns the result in Base64. This is the value of an `Fn::Base64` of concealed attributes.
     pub(super) async fn encode(&self, text: &Text) -> Result<Fetched> {
+        // `read_secrets` calls this function in turn, and a recursive future has to be boxed.
         let reading: Pending<'_, _> = Box::pin(self.read_secrets(text.secrets().collect::<Vec<_>>()));
         reading.await?;
 
@@ -101,9 +103,11 @@ impl SecretReader {
         Ok(Fetched { plain: Plaintext::new(STANDARD.encode(resolved_text.reveal())), version: None })
     }
 
-    /// Applies `edit` to a store, which is created if it does not exist. If `edit` adds nothing to an empty store, no request is sent.
+    /// Applies `edit` to a store, which is created if it does not exist, and returns the result of the last
+    /// application. `edit` runs first on an empty store. If it adds nothing there, no request is sent. Otherwise it
+    /// runs again on the actual content, once for each try of the write.
     async fn edit_store<T>(&self, name: &str, edit: impl Fn(&mut AttributeStore) -> T) -> Result<T> {
-        // Try the edit on an empty store first. Most resources have nothing to store.
+        // Most resources have nothing to store, and this trial spares them the read of the secret.
         let mut store = AttributeStore::new(name, "");
         let edit_result = edit(&mut store);
         // `Plaintext` wipes the content, which is not needed here.
@@ -170,6 +174,7 @@ impl SecretReader {
         wipe(&mut input);
         written?;
 
+        // The cache gets the new content, because a read from Secrets Manager may still return the previous one.
         let secret = SecretVersion::current(self.region.clone(), name);
         let fetched = Fetched { plain: content, version: Some(new_version_id) };
         self.whole_secrets.borrow_mut().insert(secret, Rc::new(fetched));

@@ -52,7 +52,8 @@ impl SecretReader {
         Ok(comparisons)
     }
 
-    /// Returns the texts whose values in AWS differ from the current values of their secrets. The secrets must have been read before.
+    /// Returns the texts whose values in AWS differ from the current values of their secrets. The caller must have read
+    /// the secrets, for example with `try_read`. A text with a secret that has not been read is skipped.
     pub fn outdated_texts(
         &self,
         comparison: &SecretComparison<'_>,
@@ -79,7 +80,8 @@ impl SecretReader {
         comparison.outdated(&current)
     }
 
-    /// Returns a text with its secrets resolved, or `None` if one of them cannot be read.
+    /// Returns a text with its secrets resolved, or `None` if one of them cannot be read. A retryable failure to read a
+    /// secret is returned as an error instead.
     pub(super) async fn live_form(&self, text: &Text) -> Result<Option<Plaintext>> {
         if !self.try_read(text.secrets()).await? {
             return Ok(None);
@@ -91,6 +93,7 @@ impl SecretReader {
     /// never matches, because it could stand for any secret.
     fn is_masked_form(&self, recorded: &Text, value: &Plaintext) -> bool {
         let stored = recorded.stored().unwrap_or_default();
+        // The record cannot match if it has no `***` that hides an unknown secret, or has no text beside the secrets.
         if !has_bare_mask(recorded) || !Pattern::new(&stored).has_text() {
             return false;
         }

@@ -4,6 +4,9 @@
 //! into request bodies, and lends them to the [`Redactor`] that removes them from responses. [`LookupService`] answers a template's
 //! lookups of values that are not secret, such as SSM parameters and availability zones.
 //!
+//! A `SecretReader` is used in two steps. `read_secrets` fetches the values into a cache. `body` and `redact` use only
+//! that cache: `body` fails for a secret that has not been read, and `redact` does not remove it.
+//!
 //! This crate wipes a plaintext from memory as soon as it is no longer needed. It cannot wipe the copies that
 //! the SDK and the HTTP client make. The bodies of requests and responses, and the inputs from which they are
 //! made, are freed without being overwritten. They stay readable in the memory of the process until something
@@ -54,8 +57,8 @@ pub struct SecretReader {
     account: Account,
     /// The region of the stack.
     region: Region,
-    /// The names of the stack's attribute stores when the invocation began. Such a store is a secret in Secrets Manager in which cdkd
-    /// keeps the secret attributes of one resource.
+    /// The names of the attribute stores in the record with which this reader was created. Such a store is a secret in
+    /// Secrets Manager in which cdkd keeps the secret attributes of one resource.
     own_stores: BTreeSet<String>,
     run: Run,
     /// The value of each reference that has been read. If the reference names a JSON key, this is only the value of that key.
@@ -117,10 +120,11 @@ impl SecretReader {
         }
     }
 
-    /// Reads secrets. Returns the versions of those that have one, by the names of the secrets.
+    /// Reads secrets into the cache. Returns the id of each version that was read, by `Secret::name`. A generated
+    /// secret has no version, and is left out.
     ///
-    /// Fails with `SecretNotFound`, with `IntrinsicResolutionRefusalError` if a secret belongs to another
-    /// account, with `AccessDenied`, or if a service does not answer.
+    /// Fails with `SecretNotFound`, with `IntrinsicResolutionRefusalError` if a secret belongs to another account, with
+    /// `AccessDenied`, or if a service does not answer.
     pub async fn read_secrets<'s>(
         &self,
         secrets: impl IntoIterator<Item = &'s Secret>,
@@ -138,7 +142,8 @@ impl SecretReader {
         }
     }
 
-    /// Reads secrets in the same versions with which an earlier call was made.
+    /// Reads secrets into the cache in the `versions` that `read_secrets` returned for an earlier call to AWS. The body
+    /// of that call can then be built again, even if a secret has been rotated since.
     pub async fn read_versions<'s>(
         &self,
         secrets: impl IntoIterator<Item = &'s Secret>,
@@ -196,6 +201,7 @@ impl SecretReader {
         }
 
         let tokens = dynamic_reference::find_all(&secret.token);
+        // A token without a dynamic reference is only a mask, which does not say where the value can be read.
         let token = tokens.first().ok_or_else(|| masked_value_error(secret))?;
         let reference = reference::parse(token)?;
         let region = self.region_to_read_from(secret, &reference)?;
@@ -226,7 +232,7 @@ impl SecretReader {
     /// Returns the region in which a reference is looked up. Refuses a plain name from another account, because it would be
     /// looked up in this account.
     fn region_to_read_from(&self, secret: &Secret, reference: &Reference<'_>) -> Result<Region> {
-        // Only an ARN has a home, which is its account and region.
+        // A reference by ARN is read in the ARN's region, whichever account it is in. `home` is `None` for a name.
         if let Some(home) = reference.home() {
             return home.region.parse();
         }
@@ -295,7 +301,8 @@ impl SecretReader {
         Ok(fetched)
     }
 
-    /// Returns an attribute that a custom resource has returned with `NoEcho`. Another stack gets it only in the same execution
+    /// Returns an attribute that a custom resource has returned with `NoEcho`. The resource's own stack can read it in
+    /// any run. Another stack can read it only in the run in which the handler has returned it
     /// (`docs/contributing/decisions/secrets.md#generated-secrets-are-read-on-demand`).
     async fn no_echo_attribute(&self, minted: &GeneratedSecret, region: Region) -> Result<Fetched> {
         let GeneratedSecret { type_name, identifier, attribute } = minted;
@@ -313,7 +320,9 @@ impl SecretReader {
         };
 
         let (execution, response_data) = store.response(call).ok_or_else(|| not_stored_error(minted))?;
-        if execution != self.run.execution && !self.own_stores.contains(store_name) {
+        let is_from_this_run = execution == self.run.execution;
+        let is_from_this_stack = self.own_stores.contains(store_name);
+        if !is_from_this_run && !is_from_this_stack {
             return Err(not_stored_error(minted));
         }
 
@@ -350,10 +359,11 @@ impl SecretReader {
         Ok(Fetched { plain: Plaintext::new(plain), version: None })
     }
 
-    /// Returns the JSON of a node with the plaintexts of its secrets, which must have been read before.
-    /// `finish` can change the JSON before it becomes text.
+    /// Returns the JSON of a node with the plaintexts of its secrets. The caller must have read them with
+    /// `read_secrets` or `read_versions`, and passes the `versions` of that read. `finish` can change the JSON before
+    /// it becomes text.
     ///
-    /// Fails with `InternalError` if a value is not known.
+    /// Fails with `InternalError` if a value is not known, or if a secret has not been read.
     pub fn body(
         &self,
         node: &Node,
@@ -422,7 +432,8 @@ impl SecretReader {
         if fetched.version == requested.version { Some(Rc::clone(fetched)) } else { None }
     }
 
-    /// Lends all plaintexts to a [`Redactor`] for the time of `use_redactor`.
+    /// Calls `use_redactor` with a [`Redactor`] for all plaintexts that have been read. Use this for messages, and
+    /// `redactor_for` for the properties and attributes of a resource.
     pub fn redact<T>(&self, use_redactor: impl FnOnce(&Redactor) -> T) -> T {
         self.with_known_secrets(|secrets| use_redactor(&Redactor::new(secrets.iter().copied())))
     }
@@ -596,8 +607,9 @@ pub struct LookupService {
 }
 
 impl LookupService {
-    /// Gives the parameters of a stack their values, and looks up those of SSM types. `record` is the record
-    /// of the stack, `stack_id` is its `AWS::StackId`, and `lookups` are those with which it is evaluated later.
+    /// Gives the parameters of a stack their values, and looks up those of SSM types. `record` is the record of the
+    /// stack, and `stack_id` is its `AWS::StackId`. The answers are added to `lookups`, which the returned stack keeps
+    /// for the evaluation of its template.
     ///
     /// Fails as [`StackInputs::bind`], [`BoundStack::new`] and [`Self::look_up`].
     pub async fn bind(
@@ -663,8 +675,8 @@ impl LookupService {
         Ok(has_lookups)
     }
 
-    /// Makes one lookup, and returns it with its answer. If the SSM parameter does not exist and `lookups` tolerates
-    /// that, it is noted there, and the result is `None`.
+    /// Makes one lookup, and returns it with its answer. If the SSM parameter does not exist and `lookups` allows
+    /// missing parameters, this adds it to the missing ones there and returns `None`.
     async fn answer_unless_missing(
         &self,
         region: &Region,
@@ -715,7 +727,8 @@ impl LookupService {
         self.ssm_parameter(&region, token.reference, text).await
     }
 
-    /// Looks up an SSM parameter. `token` is the text that refers to it in the template.
+    /// Looks up an SSM parameter without decrypting it. For a `SecureString`, the answer only says that it is a secret.
+    /// `token` is the text that refers to the parameter in the template, for errors.
     async fn ssm_parameter(&self, region: &Region, name: &str, token: &str) -> Result<LookupResult> {
         let decrypt = false;
         let parameter = read_parameter(&self.aws, region, name, decrypt, token).await.map_err(|error| {

@@ -53,6 +53,7 @@ struct ReferenceTarget {
 struct ReadSecret<'s> {
     secret: &'s Secret,
     json_key: Option<String>,
+    /// The entry in the cache of `SecretValues`, which `read_one` has filled.
     history: Rc<OnceCell<History>>,
 }
 
@@ -77,19 +78,23 @@ impl History {
             };
             if !plain.is_empty() {
                 let plain = Zeroizing::new(plain);
-                searched.push(SearchedValue { secret: secret.clone(), plain, is_newest: Some(value.newest) });
+                searched.push(SearchedValue {
+                    secret: secret.clone(),
+                    plain,
+                    is_newest: Some(value.is_newest),
+                });
             }
         }
         searched
     }
 
-    /// If the reference `secret` names one field of a JSON secret, returns the other fields of each version. They are
+    /// If the reference `secret` names one field of a JSON secret, returns the other fields of each version, which are
     /// searched for too.
     fn other_fields(&self, secret: &Secret) -> Vec<SearchedValue> {
         let mut fields = Vec::new();
         for value in &self.values {
             for (field, plain) in fields_beside(secret, value.plain.reveal()) {
-                fields.push(SearchedValue { secret: field, plain, is_newest: Some(value.newest) });
+                fields.push(SearchedValue { secret: field, plain, is_newest: Some(value.is_newest) });
             }
         }
         fields
@@ -100,7 +105,8 @@ impl History {
 struct VersionValue {
     version: String,
     plain: Plaintext,
-    newest: bool,
+    /// Whether this is the secret's `AWSCURRENT` version, or the parameter's version with the highest number.
+    is_newest: bool,
 }
 
 /// A text to search for.
@@ -114,6 +120,7 @@ struct SearchedValue {
 /// Reads the values of secrets, each secret once.
 pub struct SecretValues {
     aws: Rc<Aws>,
+    /// Several references can point to the same secret. They share a cell, so concurrent reads fetch it only once.
     histories: RefCell<BTreeMap<SecretLocation, Rc<OnceCell<History>>>>,
 }
 
@@ -197,8 +204,9 @@ impl SecretValues {
         Ok(Some(ReadSecret { secret, json_key, history }))
     }
 
-    /// Answers the lookups of `{{resolve:ssm:…}}` references that the evaluation of a template has asked for. The parameters must have
-    /// been read before.
+    /// Answers the lookups of `{{resolve:ssm:…}}` references that the evaluation of a template has asked for. This
+    /// sends no request: a parameter that `read_all` has not read gets no answer, and neither does any other kind of
+    /// lookup.
     pub fn looked_up(&self, asked: &BTreeSet<Lookup>, region: &Region) -> Vec<(Lookup, LookupResult)> {
         let mut answers = Vec::new();
         for lookup in asked {
@@ -216,15 +224,16 @@ impl SecretValues {
         let Ok(Some(target)) = locate(parameter, region) else { return None };
         let histories = self.histories.borrow();
         let history = histories.get(&target.location)?.get()?;
-        let newest = history.values.iter().find(|value| value.newest)?;
+        let newest = history.values.iter().find(|value| value.is_newest)?;
         if history.is_secret {
             return Some(LookupResult::Secret);
         }
         Some(LookupResult::Text(newest.plain.reveal().to_owned()))
     }
 
-    /// Whether a secret has a version whose value was not searched for. Returns `true` if that cannot be determined, so that the
-    /// stacks are examined again and the error is reported there.
+    /// Whether a secret has got a new version since the search that `searched_versions` describes. Returns `false` if
+    /// the secret has been deleted. Returns `true` if the check fails for another reason, so that the stacks are
+    /// examined again and the error is reported there.
     pub async fn has_new_version(&self, searched_versions: &SecretVersions) -> bool {
         // Only a parameter that is not a `SecureString` has no list of versions, and its values are not searched for.
         let Some(versions) = &searched_versions.versions else { return false };
@@ -264,13 +273,13 @@ impl SecretValues {
         let client = SecretsManager::new(&self.aws.config, &location.region);
         let reads = client.versions(&location.id).await?.into_iter().map(|version| {
             let client = &client;
-            let newest = version.is_current();
+            let is_newest = version.is_current();
             let id = version.version_id;
             async move {
                 match client.value(&location.id, None, Some(&id)).await {
                     Ok(response) => {
                         let plain = Plaintext::new(response.secret_string.unwrap_or_default());
-                        Ok(Some(VersionValue { version: id, plain, newest }))
+                        Ok(Some(VersionValue { version: id, plain, is_newest }))
                     }
                     // AWS has deleted the version in the meantime.
                     Err(failure) if is_missing(&failure) => Ok(None),
@@ -292,12 +301,12 @@ impl SecretValues {
             history.values.push(VersionValue {
                 version: parameter.version.to_string(),
                 plain,
-                newest: false,
+                is_newest: false,
             });
         }
         let version_number = |value: &VersionValue| value.version.parse::<i64>().unwrap_or_default();
         if let Some(last) = history.values.iter_mut().max_by_key(|value| version_number(value)) {
-            last.newest = true;
+            last.is_newest = true;
         }
         Ok(history)
     }
@@ -328,8 +337,8 @@ fn locate(secret: &Secret, region: &Region) -> Result<Option<ReferenceTarget>> {
     if secret.minted.is_some() {
         return Ok(None);
     }
-    // An attribute store is a secret with the attributes of a custom resource. Of its values, only credentials are
-    // searched for. The others may be harmless, and the handler may return them again.
+    // A *kept* value is in an attribute store, the secret in which cdkd keeps attributes of a custom resource. One
+    // that is not known to be a credential is skipped: it may be harmless, and the handler may return it again.
     if attribute_store::is_kept(secret) && !attribute_store::is_kept_credential(secret) {
         return Ok(None);
     }

@@ -71,6 +71,7 @@ enum Setting {
     PublicAccessBlock,
     Versioning,
     Encryption,
+    /// The whole bucket policy to write, which replaces any existing one.
     Policy(Value),
 }
 
@@ -120,7 +121,11 @@ impl<'a> Bucket<'a> {
     }
 
     /// Returns the response to a request, or an error that names the bucket.
-    fn check<T>(&self, response: SdkResult<T, impl ProvideErrorMetadata>, doing: &str) -> Result<T> {
+    fn or_bucket_error<T>(
+        &self,
+        response: SdkResult<T, impl ProvideErrorMetadata>,
+        doing: &str,
+    ) -> Result<T> {
         response.map_err(|error| self.error_for(Failure::from_sdk(&error), doing))
     }
 
@@ -133,7 +138,7 @@ impl<'a> Bucket<'a> {
     ) -> Result<Option<T>> {
         match response {
             Err(error) if Failure::from_sdk(&error).code == absent_code => Ok(None),
-            response => self.check(response, doing).map(Some),
+            response => self.or_bucket_error(response, doing).map(Some),
         }
     }
 
@@ -158,30 +163,31 @@ impl<'a> Bucket<'a> {
         }
     }
 
-    /// Writes the settings that the bucket lacks. Returns whether there were any.
+    /// Writes the settings that the bucket lacks, or all settings with `force`. Returns whether it has written any
+    /// `Setting`. The tag, the lifecycle rules and EventBridge do not count for that.
     async fn configure(&self, is_new: bool, force: bool) -> Result<bool> {
         if is_new && self.purpose == Purpose::Assets {
             self.tag_as_own().await?;
         }
 
         // The settings are read even for a new bucket. S3 gives it some by itself, and service control policies often deny writing those.
-        let missing = if force { self.wanted_settings() } else { self.missing_settings().await? };
+        let to_write = if force { self.wanted_settings() } else { self.missing_settings().await? };
 
-        // The lifecycle rule is written first. A later run that finds all other settings can then assume that it
-        // exists.
-        if self.purpose == Purpose::Responses && !missing.is_empty() {
+        // `missing_settings` does not read the lifecycle rule. So the rule is written before the settings, and a later
+        // run that finds no setting missing can assume that the rule exists.
+        if self.purpose == Purpose::Responses && !to_write.is_empty() {
             self.expire_after_a_day().await?;
         }
 
-        // Old versions expire only if cdkd enables versioning for the first time. With `force`, the settings were not
-        // read, so that is certain only for a new bucket.
-        let enables_versioning = missing.contains(&Setting::Versioning);
+        // cdkd lets old versions expire only if it is the first to enable versioning. With `force`, the settings were
+        // not read, so that is certain only for a new bucket.
+        let enables_versioning = to_write.contains(&Setting::Versioning);
         let may_have_had_versioning = force && !is_new;
         if enables_versioning && !may_have_had_versioning {
             self.expire_old_versions().await?;
         }
 
-        for setting in &missing {
+        for setting in &to_write {
             match setting {
                 Setting::PublicAccessBlock => self.block_access().await?,
                 Setting::Versioning => self.enable_versioning().await?,
@@ -192,7 +198,7 @@ impl<'a> Bucket<'a> {
         if self.purpose == Purpose::State {
             self.enable_event_bridge().await?;
         }
-        Ok(!missing.is_empty())
+        Ok(!to_write.is_empty())
     }
 
     /// Lets S3 delete every object after a day.
@@ -250,8 +256,8 @@ impl<'a> Bucket<'a> {
 
         let request = self.s3.put_bucket_lifecycle_configuration().bucket(self.name);
         let request = request.lifecycle_configuration(rules.build().map_err(build_error)?);
-        self.check(request.expected_bucket_owner(self.account).send().await, "set the lifecycle rules of")
-            .map(drop)
+        let response = request.expected_bucket_owner(self.account).send().await;
+        self.or_bucket_error(response, "set the lifecycle rules of").map(drop)
     }
 
     fn wanted_settings(&self) -> Vec<Setting> {
@@ -297,19 +303,20 @@ impl<'a> Bucket<'a> {
             .build();
         let request = self.s3.put_public_access_block().bucket(self.name).expected_bucket_owner(self.account);
         let response = request.public_access_block_configuration(block).send().await;
-        self.check(response, "block public access to").map(drop)
+        self.or_bucket_error(response, "block public access to").map(drop)
     }
 
     async fn enable_versioning(&self) -> Result<()> {
         let enabled = VersioningConfiguration::builder().status(BucketVersioningStatus::Enabled).build();
         let request = self.s3.put_bucket_versioning().bucket(self.name).expected_bucket_owner(self.account);
-        self.check(request.versioning_configuration(enabled).send().await, "enable versioning for").map(drop)
+        let response = request.versioning_configuration(enabled).send().await;
+        self.or_bucket_error(response, "enable versioning for").map(drop)
     }
 
     async fn set_policy(&self, policy: &Value) -> Result<()> {
         let request = self.s3.put_bucket_policy().bucket(self.name).expected_bucket_owner(self.account);
         let response = request.policy(policy.to_string()).send().await;
-        self.check(response, "set the policy of").map(drop)
+        self.or_bucket_error(response, "set the policy of").map(drop)
     }
 
     /// Whether the bucket exists.
@@ -366,7 +373,7 @@ impl<'a> Bucket<'a> {
         let tag = Tag::builder().key(key).value(value).build().map_err(build_error)?;
         let tagging = Tagging::builder().tag_set(tag).build().map_err(build_error)?;
         let request = self.s3.put_bucket_tagging().bucket(self.name).expected_bucket_owner(self.account);
-        self.check(request.tagging(tagging).send().await, "tag").map(drop)
+        self.or_bucket_error(request.tagging(tagging).send().await, "tag").map(drop)
     }
 
     /// Whether this asset bucket has the tag that says that cdkd has created it.
@@ -434,7 +441,7 @@ impl<'a> Bucket<'a> {
             ServerSideEncryptionConfiguration::builder().rules(rule).build().map_err(build_error)?;
         let request = self.s3.put_bucket_encryption().bucket(self.name).expected_bucket_owner(self.account);
         let response = request.server_side_encryption_configuration(configuration).send().await;
-        self.check(response, "encrypt").map(drop)
+        self.or_bucket_error(response, "encrypt").map(drop)
     }
 
     fn arn(&self) -> String {
@@ -460,12 +467,13 @@ impl<'a> Bucket<'a> {
         let request =
             self.s3.put_bucket_notification_configuration().notification_configuration(configuration);
         let response = request.bucket(self.name).expected_bucket_owner(self.account).send().await;
-        self.check(response, "enable EventBridge notifications for").map(drop)
+        self.or_bucket_error(response, "enable EventBridge notifications for").map(drop)
     }
 
     async fn notifications(&self) -> Result<GetBucketNotificationConfigurationOutput> {
         let request = self.s3.get_bucket_notification_configuration().bucket(self.name);
-        self.check(request.expected_bucket_owner(self.account).send().await, "read the notifications of")
+        let response = request.expected_bucket_owner(self.account).send().await;
+        self.or_bucket_error(response, "read the notifications of")
     }
 
     /// Reads the settings of the bucket. Those that are not set are `None`.
@@ -489,7 +497,7 @@ impl<'a> Bucket<'a> {
 
     async fn read_versioning(&self) -> Result<Option<String>> {
         let request = self.s3.get_bucket_versioning().bucket(self.name).expected_bucket_owner(self.account);
-        let response = self.check(request.send().await, "read the versioning of")?;
+        let response = self.or_bucket_error(request.send().await, "read the versioning of")?;
         Ok(response.status.map(|status| status.as_str().to_owned()))
     }
 
@@ -527,7 +535,7 @@ impl<'a> Bucket<'a> {
             return Ok(None);
         }
         let request = self.s3.get_bucket_location().bucket(self.name).expected_bucket_owner(self.account);
-        let location = self.check(request.send().await, "read the region of")?;
+        let location = self.or_bucket_error(request.send().await, "read the region of")?;
         let events = self.notifications().await?;
         let current = self.read_settings().await?;
 
@@ -565,7 +573,7 @@ impl<'a> Bucket<'a> {
     /// Lists up to 1,000 versions of objects and delete markers.
     async fn first_page_of_versions(&self) -> Result<Vec<ObjectIdentifier>> {
         let request = self.s3.list_object_versions().bucket(self.name).expected_bucket_owner(self.account);
-        let page = self.check(request.send().await, "list the objects of")?;
+        let page = self.or_bucket_error(request.send().await, "list the objects of")?;
 
         let mut versions = Vec::new();
         for version in page.versions.unwrap_or_default() {
@@ -586,7 +594,7 @@ impl<'a> Bucket<'a> {
             )
         })?;
         let request = self.s3.delete_objects().bucket(self.name).expected_bucket_owner(self.account);
-        let response = self.check(request.delete(delete).send().await, "empty")?;
+        let response = self.or_bucket_error(request.delete(delete).send().await, "empty")?;
 
         // The request succeeds even if S3 refuses to delete some of the versions.
         let Some(error) = response.errors.unwrap_or_default().into_iter().next() else { return Ok(()) };
@@ -613,7 +621,9 @@ impl<'a> Bucket<'a> {
 /// The settings of an existing bucket.
 #[derive(Debug, Default)]
 struct CurrentSettings {
+    /// `Enabled` or `Suspended`, or `None` if versioning has never been enabled.
     versioning: Option<String>,
+    /// The algorithm of the default encryption, such as `AES256` or `aws:kms`.
     algorithm: Option<String>,
     kms_key: Option<String>,
     bucket_key: bool,

@@ -41,8 +41,9 @@ pub struct StackCatalog {
     pub locks: Vec<(RecordKey, String)>,
 }
 
-/// The key of a record, its `ETag` and its extract. There is no `ETag` if the record could not be read, or is at the
-/// old location of format version 1.
+/// The key of a record, its `ETag`, and its extract or the error of reading it. Without an `ETag`, the extract is not
+/// cached. That is so if the record could not be read, is at the old location of format version 1, or may not be the
+/// version that cdkd wrote last.
 pub type Read = (RecordKey, Option<String>, Result<RecordReferences>);
 
 /// The extract of a record that was read successfully.
@@ -70,7 +71,7 @@ pub enum DeletedRecords<'g> {
     AllOthers,
 }
 
-/// What the records of a region say about references.
+/// The extracts of the records of a region. `References`, in contrast, is the content of the cache `references.json`.
 #[derive(Debug)]
 pub struct RegionReferences {
     pub region: Region,
@@ -169,13 +170,11 @@ impl CatalogStore {
         self.aws.store.get(bucket, &object_key).await.ok().flatten()
     }
 
-    /// Returns what the records of a region say about references.
+    /// Returns the extracts of the records of a region. An extract comes from `cache` if that has it with the listed
+    /// `ETag`. All other records are read, and those that no longer exist are left out.
     ///
-    /// Records whose `ETag` is in `references.json` are not read, because it has what they say. All others
-    /// are read. Those that no longer exist are left out.
-    ///
-    /// `listed` are the records of the region in the order of the listing, with their `ETag`s. `cache` is the
-    /// region's `references.json`.
+    /// `listed` are the records of the region in the order of the listing, with their `ETag`s. `cache` is the region's
+    /// `references.json`.
     pub fn extracts<'f>(
         &'f self,
         region: &'f Region,
@@ -247,7 +246,7 @@ impl CatalogStore {
             Err(error) => return Err(Box::pin(self.state.lost_records().with_remedy(key, error)).await),
         };
 
-        // A record is doubtful if it may not be the version that cdkd wrote last.
+        // Nothing suggests that somebody has overwritten this record, so its versions need not be listed.
         if !loaded.is_doubtful {
             return Ok(Some(Extract::new(loaded.etag, &loaded.record)));
         }
@@ -256,7 +255,8 @@ impl CatalogStore {
             Ok(Some(last_written)) => Extract::uncacheable(&last_written),
             // Nobody has overwritten the record.
             Ok(None) => Extract::new(loaded.etag, &loaded.record),
-            // The Lambda functions that only select stacks have no permission to list versions.
+            // The Lambda functions that only select stacks have no permission to list versions. They use the record
+            // unchecked, and keep it out of the cache.
             Err(error) if error.code() == Code::BucketUnavailable => Extract::uncacheable(&loaded.record),
             Err(error) => return Err(error),
         };
@@ -274,6 +274,8 @@ impl CatalogStore {
         deleted: DeletedRecords<'_>,
     ) -> Result<References> {
         let object_key = extract::object_key(&self.settings.prefix, region);
+        // If another writer is faster, `change_derived` calls the closure again with the new document. The closure
+        // returns the body to write, or `None` to write nothing.
         let mut updated_references = References::default();
         self.state
             .change_derived(&object_key, async |body| {
@@ -319,7 +321,7 @@ fn update_cache(cache: &mut References, read_records: &[Read], deleted: DeletedR
     for (key, etag, extract) in read_records {
         has_changed |= match (etag, extract) {
             (Some(etag), Ok(extract)) => cache.set(key, etag, extract),
-            // Nothing is known about a record that could not be read.
+            // A record that could not be read, or has no `ETag`, cannot be cached. The next scan reads it again.
             _ => cache.remove(&key.stack),
         };
     }

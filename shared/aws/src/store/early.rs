@@ -34,8 +34,8 @@ impl RunDocuments<'_> {
         })
     }
 
-    /// Reads the signal that a producer writes when its deploy ends, and with `needs_values` also the values that it
-    /// offers.
+    /// Reads the signal that a producer writes when its deploy ends. Without a signal, the producer is still pending.
+    /// The status then has the values that it offers, which are read only if `needs_values` is true.
     async fn producer_status(&self, key: &RecordKey, needs_values: bool) -> Result<ProducerStatus> {
         let signal_name = Phase::Deploy.name::<Signal>();
         let read_signal = self.read_own_named::<Signal>(key, &signal_name);

@@ -3,8 +3,8 @@
 //! steps.
 //!
 //! The invocation checks that its run has the lock. It then writes a *fence*: a journal entry that says until when the
-//! invocation may work. It waits for the fences of earlier invocations to end, and reads the state records. Nothing
-//! renews the fence during these steps, so each access to the records has a time limit.
+//! invocation may work. It waits for the fences of earlier invocations to end, and reads the state records. The
+//! session begins its regular renewals of the fence only afterwards, so each access to the records has a time limit.
 
 use std::cell::Cell;
 
@@ -27,7 +27,7 @@ use crate::store::stack_records::StackRecordStore;
 /// What an invocation knows after it has entered a stack.
 pub(super) struct EnteredStack {
     pub entered: Entered,
-    /// The state records, if they were read in time.
+    /// The state records, or `None` if their read has failed or was too slow. The session then reads them itself.
     pub records: Option<StackRecordStore>,
 }
 
@@ -43,8 +43,9 @@ pub(super) async fn enter(
     Ok(EnteredStack { entered, records: effects.into_records() })
 }
 
-/// Enters a stack for the first time after the run has `taken` its lock. If the stack had a lock (`taken.over`) or a journal already, its
-/// records are also rewritten.
+/// Enters a stack for the first time after the run has `taken` its lock. If the stack had a lock (`taken.over`) or a
+/// journal already, an earlier invocation may still have a write of the records under way. The records are then
+/// rewritten, so that this write fails.
 pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, taken: &Taken) -> Result<EnteredStack> {
     let journal_hint = None;
     let effects = EnteringEffects::new(invocation, lease, Mode::TakeOver, journal_hint);
@@ -52,13 +53,14 @@ pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, taken: &Ta
     Ok(EnteredStack { entered, records: effects.into_records() })
 }
 
+/// Which machine runs. This decides how the records are read, and how long that may take.
 #[derive(Clone, Copy)]
 enum Mode {
     /// A slow read of the records is given up when the fence is due for renewal. The session repeats the read later,
     /// while it renews the fence.
     Enter,
-    /// The records may be read and written until the fence ends. A record that somebody has deleted or overwritten is
-    /// refused first, because writing it would make the wrong content the latest version.
+    /// The records may be read and written until the fence ends. The read fails if somebody has deleted or overwritten
+    /// a record, because a rewrite would make the wrong content look like the version that cdkd wrote last.
     TakeOver,
 }
 
@@ -116,7 +118,8 @@ impl<'a> EnteringEffects<'a> {
     async fn rewrite_records(&self) -> Result<()> {
         let mut records_guard = self.records.lock().await;
         let (records, stack_id) = records_guard.as_mut().ok_or_else(|| unknown(&Effect::Rewrite))?;
-        // Resources that are only in the journal get their first record here, which has to be marked as cdkd's.
+        // An earlier run may have died before it wrote any record, so that its resources are only in the journal. This
+        // write then creates the record, which has to be marked as cdkd's and not as that of another tool.
         note_first_deploy(records, stack_id);
         self.within_time_limit(Box::pin(records.rewrite())).await
     }

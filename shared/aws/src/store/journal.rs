@@ -48,27 +48,27 @@ pub async fn read_journal_with_hint(
         Box::pin(read_probable_last(invocation, &folder, next_number_hint))
     );
 
-    let mut unread = Vec::new();
+    let mut left_to_read = Vec::new();
     for object in listed? {
         if let Some(number) = journal::number(&folder, &object.key) {
-            unread.push(ListedObject { number, etag: object.etag });
+            left_to_read.push(ListedObject { number, etag: object.etag });
         }
     }
 
     // The object that was read ahead counts only if the listing shows it last, with the same `ETag`.
     let mut bodies = Vec::new();
     if let Some((number, object)) = probable_last
-        && unread.last() == Some(&ListedObject { number, etag: object.etag })
+        && left_to_read.last() == Some(&ListedObject { number, etag: object.etag })
     {
-        unread.pop();
+        left_to_read.pop();
         bodies.push((number, object.body));
     }
 
     // The journal is read backwards in growing groups until a checkpoint is found. Usually the previous invocation has
     // left one in the last object.
     let mut group_size = 1;
-    while !unread.is_empty() && !has_checkpoint(&bodies) {
-        let newest_group = unread.split_off(unread.len().saturating_sub(group_size));
+    while !left_to_read.is_empty() && !has_checkpoint(&bodies) {
+        let newest_group = left_to_read.split_off(left_to_read.len().saturating_sub(group_size));
         let mut older_bodies = read_bodies(invocation, &folder, &newest_group).await?;
         older_bodies.extend(bodies);
         bodies = older_bodies;
@@ -97,6 +97,7 @@ async fn read_probable_last(
     let number = next_number_hint?.checked_sub(1)?;
     let bucket = &invocation.settings.state_bucket;
     let object_key = journal::key(folder, number);
+    // Unlike `get`, this does not list the key after a 404. The caller is listing the journal anyway.
     match invocation.aws.store.get_version(bucket, &object_key, None).await {
         Ok(Some(object)) => Some((number, object)),
         Ok(None) | Err(_) => None,
@@ -131,9 +132,10 @@ pub struct Writer {
     fence_end: Cell<Timestamp>,
     /// The entries that wait for the next write.
     queue: RefCell<Vec<Entry>>,
-    /// The content of the journal, with all entries that were stored.
+    /// The content of the journal, with all entries that were stored or passed to `append_later`.
     content: RefCell<Journal>,
-    /// How many entries have been passed to `append` so far.
+    /// How many entries have been passed to `append` so far. Those of `append_later` are not counted, because nobody
+    /// waits for them.
     appended_entry_count: Cell<u64>,
     /// How many of those entries are stored.
     stored_entry_count: Cell<u64>,
@@ -179,6 +181,7 @@ impl Writer {
         self.content.borrow().checkpoint()
     }
 
+    /// Whether the journal has a call to AWS with an intent, but no outcome.
     pub(super) fn has_open_calls(&self) -> bool {
         !self.content.borrow().open.is_empty()
     }
@@ -200,10 +203,11 @@ impl Writer {
         self.write_queued(entries).await
     }
 
-    /// Stores entries together with the next ones. They are lost if the invocation dies before that.
+    /// Queues entries without writing them. The next `append` or renewal of the fence stores them, and they are lost if
+    /// the invocation dies before that.
     pub fn append_later(&self, entries: Vec<Entry>) {
-        // The entries are applied at once, so that a checkpoint includes them even before they are stored. `write_queued` applies them
-        // again, so only entries for which that is harmless may be passed, such as the request token of a call.
+        // The entries are applied at once, so that a checkpoint includes them even before they are stored.
+        // `write_batch` applies them again, so that has to be harmless, as it is for the request token of a call.
         for entry in &entries {
             self.content.borrow_mut().apply(entry.clone());
         }
@@ -278,8 +282,11 @@ impl Writer {
         self.write_queued(Vec::new()).await
     }
 
-    /// Renews a lease that has not been used yet. If the lease had already ended, the lock is checked again: another
-    /// run may have locked the stack, finished and removed the journal, so that the renewal met no conflict.
+    /// Renews the fence of a session that has waited, without renewals, while other stacks were being entered.
+    ///
+    /// If the fence has ended during that wait, the lock is checked too. A renewal normally fails if anybody else has
+    /// written to the journal. But another run may have locked the stack, finished and removed the journal, and then
+    /// the renewal succeeds.
     pub(super) async fn resume(&self) -> Result<()> {
         let fence_end = self.fence_end.get();
         self.renew_if_due().await?;
@@ -290,7 +297,8 @@ impl Writer {
         drive(&effects, self.lease.hold()).await.map(drop)
     }
 
-    /// Renews the fence again and again. Returns the error with which the lease ends.
+    /// Renews the fence whenever that is due. It returns only if a renewal fails or is too late, with the error. The
+    /// session runs it alongside its work, and drops it when the work is done.
     pub(super) async fn keep_lease(&self) -> Error {
         loop {
             let now = settings::now();
