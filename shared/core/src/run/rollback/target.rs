@@ -3,6 +3,9 @@
 //! The key of a run in the log shows only its time, name and a digest of its *owner* (the app, or the caller if the
 //! app has no name). All else is in its summary, which costs a read. So the search first narrows the runs by their
 //! keys. It never guesses: if several apps could be meant, it lists them and refuses.
+//!
+//! `Target::find` in `request.rs` calls this module. The log lists the newest run first, and `changed` has the stacks
+//! in whose histories a run has an entry.
 
 use std::collections::BTreeSet;
 
@@ -66,8 +69,8 @@ impl Log {
         )))
     }
 
-    /// Returns the stacks that a run has changed, or was about to change. The latter have no history entry of the run
-    /// if they were destroyed since, or never created.
+    /// Returns the stacks that a run has changed, or was about to change. In contrast, `run.changed` has only the
+    /// stacks with a history entry of the run, and so lacks those that were destroyed since, or never created.
     fn touched_stacks(&self, read: &ReadRun<'_>) -> BTreeSet<RecordKey> {
         let (run, summary) = read;
         let mut stacks = run.changed.clone();
@@ -175,6 +178,7 @@ impl LastDeploy {
             self.check_has_one_app(&last, log, reader).await?;
         }
 
+        // Only `Anybody` limits the search for attempts to the named stacks. The default means all stacks.
         let named = if self.deployer == Deployer::Anybody { &self.stacks } else { &NamedStacks::default() };
         let attempts = Attempts::up_to(last, named, log, reader).await?;
         self.check_is_not_rolled_back(log, &attempts, reader).await?;
@@ -203,12 +207,14 @@ impl LastDeploy {
 
     /// Returns the deploys that may match, judging by their keys in the log. The newest comes first.
     fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
-        // The *horizon* of an app is the time since which its histories have all of its runs. `are_past` says that a
-        // run is older than that, and in no history.
+        // Old history entries get trimmed. The *horizon* of an app is the time since which its histories still have all
+        // of its runs. `are_past` says that a run is older than that, and in no history. Here each stack with a history
+        // counts as deployed.
         let is_still_deployed = true;
         let horizons = log.horizons(|_| is_still_deployed);
         let recorded_since = self.stacks.recorded_since(log);
-        // A run has no entry in a stack that it has failed to create, or that has been destroyed since.
+        // A run has no entry in a stack that it has failed to create, or that has been destroyed since. Neither can be
+        // so for a run that is newer than the beginning of the histories of all named stacks.
         let may_lack_entry = |run: &LoggedRun| {
             let may_have_failed = !log.is_marked_complete(run);
             let may_be_destroyed = run.changed.is_empty() && !horizons.are_past(run);
@@ -227,10 +233,11 @@ impl LastDeploy {
             let has_changed_named_stack = self.has_changed_named_stack(run);
 
             // Likely runs are always candidates. Runs that merely may match are added only up to the limit.
-            let is_likely = has_changed_named_stack && (made_by == MadeBy::Deployer || is_newest_of_owner);
-            let is_possible =
+            let is_likely_match =
+                has_changed_named_stack && (made_by == MadeBy::Deployer || is_newest_of_owner);
+            let is_possible_match =
                 candidates.len() < MAX_SUMMARIES_SEARCHED && (has_changed_named_stack || may_lack_entry(run));
-            if is_likely || is_possible {
+            if is_likely_match || is_possible_match {
                 candidates.push(run);
             }
         }
@@ -253,6 +260,8 @@ impl LastDeploy {
                 }
             }
             (Deployer::Caller(name), Some(owner)) if *owner == owner_of(None, name) => MadeBy::Deployer,
+            // A run of an earlier version of cdkd has no owner. And the owner of an app with a name does not show the
+            // caller, so a caller may have made a run with any other owner.
             _ => MadeBy::Unknown,
         }
     }

@@ -41,7 +41,7 @@ impl WayBack {
     pub const DETAIL: &str = "wayBack";
 
     /// Finds how to undo a run and its earlier attempts in the named stacks. Returns `None` if there is nothing to
-    /// undo.
+    /// undo, because they have changed none of these stacks, or the changed ones no longer exist.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -74,6 +74,7 @@ impl WayBack {
             return Self::destroy(merged_summary.keys(), attempts, log, reader).await;
         }
 
+        // A stack without a history is left out, because a rollback that names it would be refused.
         let mut stacks = BTreeSet::new();
         for key in merged_run.changed {
             if named.have(&key) && log.histories.contains_key(&key) {
@@ -135,7 +136,8 @@ impl WayBack {
     }
 }
 
-/// Returns the logical ids of the existing resources that a run has added to a stack, unless it has rolled that back.
+/// Returns the logical ids of the existing resources that a run has imported into a stack. The list is empty if the run
+/// has undone its own changes, after a failure or an alarm.
 pub(super) fn imported_ids(stored: &StoredEntry) -> Vec<String> {
     if stored.is_rolled_back {
         return Vec::new();

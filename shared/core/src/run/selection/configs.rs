@@ -82,7 +82,8 @@ impl StackSettings<'_> {
     /// Returns the settings that the assembly gives to a stack.
     fn config_of_assembly(&self, stack: &SelectedStack) -> StackConfig {
         let key = stack.key();
-        // `unnamed_stage` is the stage of a stack if the input names no stack of that stage. It is needed only if the plan is shown.
+        // `unnamed_stage` is the stage of a stack if the input names no stack of that stage. It is needed only if the
+        // plan is shown.
         let is_plan_shown = self.input.options.dry_run || self.input.stop_to_ask;
 
         StackConfig {
@@ -100,7 +101,8 @@ impl StackSettings<'_> {
         }
     }
 
-    /// Returns the app to which a stack of an upload belongs after the run.
+    /// Returns the app to which a stack belongs after the run, or `None` if the run has no uploaded app with a name. A
+    /// deployed stack that is only a dependency keeps the app that it has on record, even if that is none.
     fn owning_app(&self, stack: &SelectedStack) -> Option<AppMembership> {
         if let Some(record) = self.deployed_dependency(stack) {
             return record.deploy()?.app;
@@ -145,12 +147,13 @@ impl StackSettings<'_> {
         let input = self.input;
 
         config.existing = input.existing.resources_for(stack.names());
-        // In a rollback, the resources that the input names are already in `rollback_resources`.
+        // `existing` are the resources to import. A rollback has already put those that the input names into
+        // `retained`, from where it reuses them, so they are not imported a second time.
         if let Some(rollback_resources) = &config.rollback_resources {
             config.existing.retain(|address, _| !rollback_resources.retained.contains_key(address));
         }
 
-        // Only the app that owns a stack may change its alarms.
+        // A deployed dependency that belongs to another app keeps its alarms. Any other stack gets those of the input.
         let owner = self.deployed_dependency(stack).and_then(Record::deploy).and_then(|deploy| deploy.app);
         if owner.is_none_or(|owner| input.app_name.as_ref() == Some(&owner.name)) {
             config.new_triggers.clone_from(&input.rollback_triggers);

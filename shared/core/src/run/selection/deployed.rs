@@ -40,14 +40,16 @@ pub struct DeployedRevision {
     /// The names of the resources that cdkd stops managing: those removed from the templates, and the abandoned
     /// leftovers.
     pub forgotten: Vec<String>,
-    /// A resource of the revision that a failed run has deleted.
+    /// A resource of the revision that a failed run has deleted. A redeploy would create it again, so the stack cannot
+    /// follow.
     pub(super) deleted: Option<ResourceAddress>,
     /// The destinations of the unfinished moves out of the stack.
     pub(super) departed: Vec<ResourceLocation>,
 }
 
 impl DeployedRevision {
-    /// Describes a stack by its revision. The resources that `forget` names are removed from the templates.
+    /// Describes a stack by its revision. `forget` names the resources that cdkd is to stop managing. A live one is
+    /// removed from the templates. A leftover is in no template, so it goes into `given_up` instead.
     pub fn new(key: &RecordKey, record: &Record, mut revision: Revision, forget: &[String]) -> Result<Self> {
         let mut member = Member::repeating(key, record, &revision);
         member.given_up =

@@ -33,7 +33,8 @@ impl FollowerSearch {
         Self { producers, seen: selected.clone(), frontier: selected }
     }
 
-    /// Returns the next consumers, or `None` when the search is over.
+    /// Returns the consumers of the `frontier` that were not returned before, or `None` when the search is over. The
+    /// search goes on only from those that the caller passes to `include_consumers_of`.
     pub fn next_consumers(&mut self) -> Option<Vec<RecordKey>> {
         let frontier = std::mem::take(&mut self.frontier);
         let consumers = self.producers.consumers_of(&frontier);
@@ -103,6 +104,8 @@ impl RunStacks {
                 Some(obstacle) => obstacle,
                 None => return Ok(Some(revision.clone())),
             },
+            // The stack has no usable revision, or this version of cdkd cannot read its state. That does not fail the
+            // run, but any other error does.
             Some(Err(error)) if is_lacking(error) || error.code() == Code::UnsupportedStateVersion => {
                 error.message().to_owned()
             }

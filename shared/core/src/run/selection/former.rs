@@ -107,6 +107,7 @@ impl<'m> MovesOfRegion<'m> {
         let mut sources: BTreeMap<RecordKey, BTreeSet<RecordKey>> = BTreeMap::new();
         for (from, to) in source_target_pairs {
             let source = RecordKey::new(from, self.region.clone());
+            // `selection.app` has all stacks of the app, also those that are not selected.
             if !selection.app.contains(&source) {
                 sources.entry(source).or_default().insert(RecordKey::new(to, self.region.clone()));
             }
@@ -114,8 +115,8 @@ impl<'m> MovesOfRegion<'m> {
         sources
     }
 
-    /// Whether the run needs a former stack: the mapping moves resources out of it, or it has an unfinished move with
-    /// a selected stack.
+    /// Whether the run needs a former stack: the mapping moves resources out of it, an earlier run has begun to empty
+    /// it (`concerns` covers both), or it has an unfinished move with a selected stack.
     fn needs_stack(&self, former_name: &StackName, former_record: &Record, selection: &Selection) -> bool {
         if self.mapping.concerns(former_name, former_record) {
             return true;
@@ -140,12 +141,14 @@ impl<'m> MovesOfRegion<'m> {
         if !input.prune || !is_of_this_app {
             return false;
         }
+        // A stack that joins the run only for an unfinished move is pruned like any other that has left the app.
         if !self.mapping.concerns(former_name, former_record) {
             return true;
         }
 
-        // For a stack that is renamed as a whole, `refusals_of_former_stacks` decides about the rest. A stack with termination
-        // protection may only be emptied by moves.
+        // The rest is pruned only if the mapping moves single resources, and all of them to selected stacks. For a
+        // stack that is renamed as a whole, `refusals_of_former_stacks` decides about the rest. A stack with
+        // termination protection may only be emptied by moves.
         self.mapping.only_takes_parts(former_name, &self.selected_names()) && !deploy.termination_protection
     }
 

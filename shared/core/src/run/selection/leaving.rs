@@ -1,8 +1,9 @@
 //! Adds the stacks that a deploy removes: those that are pruned, renamed or emptied, or that did not exist at the
 //! point to which a rollback returns.
 //!
-//! Such a *leaving* stack joins the deploy with an empty template. Some of its resources may move to other stacks,
-//! and the rest are deleted in the order of a destroy.
+//! Such a *leaving* stack joins the deploy with an empty template. Some of its resources may move to other stacks, and
+//! the rest are deleted in the order of a destroy. Its reason is `StackReason::Leaving` if it is to be destroyed, and
+//! `MoveSource` if it joins only so that its resources can move. `StackReason::leaves` is true for both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,12 +95,14 @@ impl RunStacks {
     ) -> Result<()> {
         for stack in emptied {
             let key = stack.key();
+            // The stack has already joined the run as a former or pruned stack.
             if self.members.contains_key(&key) {
                 continue;
             }
             let Some(record) = deployed.records.get(&key) else { continue };
 
-            // The app still has the empty stack, so it may be pruned even if its record names no app.
+            // A stack whose record names an app is left to `add_pruned`, which runs first. The app still has this empty
+            // stack, so it may also be pruned if its record names no app.
             let is_pruned = input.prune && record.deploy().is_none_or(|deploy| deploy.app.is_none());
             let after = self.app_stacks_in_stage(&stack.stage);
             let may_leave = is_pruned || input.moves.auto;
@@ -127,7 +130,8 @@ impl RunStacks {
         Ok(())
     }
 
-    /// Returns the stacks of a stage that the run deploys from the uploaded app.
+    /// Returns the stacks of a stage that the run deploys from the uploaded app. These are the ones that are not in
+    /// `members`.
     fn app_stacks_in_stage(&self, stage: &str) -> BTreeSet<RecordKey> {
         let in_stage = self.selection.stacks.iter().filter(|stack| stack.stage == stage);
         in_stage.map(SelectedStack::key).filter(|key| !self.members.contains_key(key)).collect()

@@ -27,14 +27,17 @@ pub struct Member {
     /// The app that owns the stack.
     pub app: Option<AppMembership>,
     pub depends_on: BTreeSet<RecordKey>,
+    /// The table that redirects the references to assets in its templates.
     pub assets: AssetRedirections,
     /// The names of the leftovers (resources that an earlier run failed to delete) that the stack stops trying to
     /// delete.
     pub given_up: Vec<String>,
-    /// The digest of its revision, if the run repeats the one that is deployed.
+    /// In a redeploy, the digest of the revision that is deployed again. It is compared with the revision that is
+    /// stored once the stack is locked.
     pub repeated_revision: Option<Digest>,
-    /// The revision that the record named at the selection. If it is set, the run fails if another run has deployed
-    /// the stack since.
+    /// In a rollback or a prune, the revision that the record named at the selection. The run fails if the record names
+    /// another one once the stack is locked. An empty string expects a record without a revision, and `None` expects
+    /// nothing.
     pub expected_revision: Option<String>,
     /// In a rollback, the values of the parameters.
     pub restored_parameters: Option<Map<String, Value>>,

@@ -13,7 +13,9 @@
 //! | its template has become empty | `leaving.rs` |
 //! | it uses values of the run, and the input asks to redeploy such *followers* | `followers.rs` |
 //!
-//! `read-assembly` reads what [`SourceStacks`] asks for into [`DeployedStacks`], and then calls [`select_stacks`].
+//! This module cannot read the state bucket itself. So `read-assembly` first asks [`SourceStacks`] what is needed
+//! (`needs_references`, `possibly_leaving`, then `possible_followers`), reads that into [`DeployedStacks`], and then
+//! calls [`select_stacks`].
 
 mod configs;
 mod deployed;
@@ -55,7 +57,7 @@ pub struct SourceStacks<'s> {
     pub input: &'s DeployInput,
     pub account: &'s Account,
     pub selection: Selection,
-    /// What is known about the stacks that come from their revisions.
+    /// The settings of the stacks that come from their revisions. A stack of an uploaded app has no entry.
     pub members: Members,
     pub records: Records,
     /// The deployed stacks whose templates have no resources any more. They are not in `selection`.
@@ -66,7 +68,7 @@ pub struct SourceStacks<'s> {
 /// All stacks of a run.
 pub struct RunStacks {
     pub selection: Selection,
-    /// What is known about the stacks that do not come from an uploaded app.
+    /// The settings of the stacks that do not come from an uploaded app. In contrast, `selection` has all stacks.
     pub members: Members,
     pub records: Records,
     pub inherited: InheritedParameters,
@@ -130,6 +132,7 @@ impl<'s> SourceStacks<'s> {
         }
 
         let mut search = FollowerSearch::new(&self.selection, &deployed.references);
+        // The stacks that may leave are not in the selection yet, but their consumers may follow too.
         let newer = self.rollback.iter().flat_map(|rollback| &rollback.newer);
         for key in deployed.records.keys().chain(newer.map(|(key, _)| key)) {
             search.include_consumers_of(key.clone());
@@ -137,7 +140,8 @@ impl<'s> SourceStacks<'s> {
         Some(search)
     }
 
-    /// Returns the name of the app, if the run has to look for the stacks that have left it.
+    /// Returns the name of the app, if the run has to look for the stacks that have left it. That does not mean that
+    /// they are destroyed, which only `--prune` does.
     fn app_to_prune(&self) -> Option<&'s str> {
         let input = self.input;
         let deploys_app = matches!(input.source, AssemblySource::Upload(_)) && !input.options.publish_only;
@@ -147,6 +151,7 @@ impl<'s> SourceStacks<'s> {
         if deploys_app && is_of_interest { input.app_name.as_deref() } else { None }
     }
 
+    /// Whether the deployed stacks that use values of the run are redeployed with it (`onExportChange: follow`).
     fn consumers_follow(&self) -> bool {
         let options = &self.input.options;
         options.on_export_change == OnExportChange::Follow

@@ -34,6 +34,8 @@ impl RunStacks {
         account: &Account,
         deployed: &DeployedStacks<'_>,
     ) -> Result<()> {
+        // Only a run with an uploaded app gets here, so its only `members` so far are those that `add_former` has
+        // added.
         let move_sources = self.members.keys().cloned().collect();
         let mut pruning = Pruning::new(app, input.prune, &self.selection, &move_sources);
         pruning.note_new_stacks(&self.selection, &deployed.references);
@@ -51,6 +53,7 @@ impl RunStacks {
 
             let Some((reason, after)) = decision.joins else { continue };
             let stack = LeavingStack { key: key.clone(), record: record.clone(), after };
+            // The only other reason is `MoveSource`.
             if reason == StackReason::Leaving {
                 pruned.push(stack);
             } else {

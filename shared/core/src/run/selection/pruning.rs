@@ -4,7 +4,10 @@
 //! destroyed if the run deploys its CDK stage. Otherwise it gets a notice, or moves its resources if it looks
 //! renamed. `docs/guides/previews.md` has the details.
 //!
-//! The order of calls is: `new`, `note_new_stacks`, `keep_for_moves` (only with `--moves auto`), `candidates`, and then
+//! For example, an app drops `Dev/Old` and `Prod/Old`. Then `deploy 'Dev/*' --prune` destroys the first, and only
+//! prints a notice for the second.
+//!
+//! `pruned.rs` calls `new`, `note_new_stacks`, `keep_for_moves` (only with `--moves auto`), `candidates`, and then
 //! `decide` for each candidate. An [`Extract`] is the short form of a state record, with its app and its references.
 
 use std::collections::BTreeSet;
@@ -31,7 +34,8 @@ pub(crate) struct Pruning<'p> {
     stacks_to_deploy: Vec<(RecordKey, &'p str)>,
     /// The stacks that are in the run already, because their resources move.
     move_sources: &'p BTreeSet<RecordKey>,
-    /// The stacks outside of the run that may be the new names of others, each with its stage.
+    /// The stacks of the app that have no record and are not selected, each with its stage. They may be the new names
+    /// of others. The list is empty without `--moves auto`.
     unselected_new_stacks: Vec<(&'p RecordKey, &'p str)>,
     /// Whether the input has `--moves auto`.
     has_auto_moves: bool,
@@ -75,8 +79,8 @@ impl<'p> Pruning<'p> {
             selection.stacks.iter().filter(|stack| !recorded_keys.contains(&stack.key())).collect();
     }
 
-    /// Prevents the pruning of stacks whose resources `--moves auto` might move to a new stack that is not
-    /// selected.
+    /// Records that the input has `--moves auto`, and which new stacks are not selected. A stack that has left is then
+    /// not pruned if its resources might move to one of those in a later deploy.
     pub(crate) fn keep_for_moves(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
         let recorded_or_selected =
             records.iter().map(|(key, _)| *key).chain(self.stacks_to_deploy.iter().map(|(key, _)| key));
@@ -115,8 +119,8 @@ impl<'p> Pruning<'p> {
 
         let mut notices = Vec::new();
         for (key, record) in records {
-            let is_unowned =
-                record.is_ok_and(|extract| extract.app.is_none()) && key.stack.root() == key.stack;
+            let is_root_stack = key.stack.root() == key.stack;
+            let is_unowned = record.is_ok_and(|extract| extract.app.is_none()) && is_root_stack;
             let is_in_app = self.app_stacks.iter().any(|app_stack| app_stack.stack == key.stack)
                 || self.move_sources.contains(*key);
             let is_named_after_stage = prefixes.iter().any(|prefix| key.stack.as_str().starts_with(prefix));
@@ -145,7 +149,8 @@ impl<'p> Pruning<'p> {
         })
     }
 
-    /// `stage` is the stage of the stack that has left, and `stacks_of_stage` are those that the run deploys in it.
+    /// Decides what becomes of a stack that has left. `stage` is its stage, and `stacks_of_stage` are the stacks that
+    /// the run deploys in it.
     fn outcome(
         &self,
         key: &RecordKey,
@@ -252,13 +257,13 @@ impl Outcome<'_> {
 /// name of the stack. So the template must have one of the recorded resources with data, or most of all resources.
 fn is_renamed(record: &Record, template: &[u8]) -> bool {
     let template: Value = serde_json::from_slice(template).unwrap_or_default();
-    let recorded: Vec<_> = record.resource_states().filter(|(id, _)| id.stack().is_empty()).collect();
-    let still_in_template: Vec<_> = recorded
+    let root_resources: Vec<_> = record.resource_states().filter(|(id, _)| id.stack().is_empty()).collect();
+    let still_in_template: Vec<_> = root_resources
         .iter()
         .filter(|(id, state)| template["Resources"][id.as_str()]["Type"] == state.type_name())
         .collect();
     still_in_template.iter().any(|(_, state)| holds_data(state.type_name()))
-        || 2 * still_in_template.len() > recorded.len()
+        || 2 * still_in_template.len() > root_resources.len()
 }
 
 #[cfg(test)]

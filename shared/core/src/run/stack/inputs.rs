@@ -53,10 +53,12 @@ impl StackInputs {
         self.documents.iter().map(|(path, body)| (path, body.as_slice()))
     }
 
-    /// Whether a parameter may get its value from the record.
+    /// Whether a parameter may get its previous value from the record, so that the caller has to read the record for
+    /// `bind`.
     pub fn needs_record(&self) -> bool {
         let given = &self.config.parameters;
         self.template.parameters.iter().any(|(name, parameter)| {
+            // A parameter that `is_fetched` has a type of the form `AWS::SSM::Parameter::Value<…>`.
             let may_be_recorded = !parameter.no_echo && !parameter.is_fetched();
             let is_given = given.run.contains_key(name) || given.manifest.contains_key(name);
             may_be_recorded && !is_given
@@ -72,6 +74,9 @@ impl StackInputs {
         let as_json_values = |values: &IndexMap<String, String>| {
             values.iter().map(|(name, value)| (name.clone(), Value::String(value.clone()))).collect()
         };
+        // A parameter without a given value keeps its previous one. In a rollback, that is the value of the earlier
+        // revision (`restored`). Otherwise it is the recorded value, or else that of a stack whose resources move into
+        // this one (`inherited`).
         let mut previous = Map::new();
         if let Some(restored) = &self.config.parameters.restored {
             previous.clone_from(restored);
@@ -151,6 +156,7 @@ impl BoundStack {
             assets: &self.inputs.config.templates.assets,
             lookups: &self.lookups,
         };
+        // `unread` opens the tree without the values that it reads from other stacks.
         StackTree::unread(root, stack_id)
     }
 

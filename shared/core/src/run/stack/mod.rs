@@ -61,15 +61,16 @@ pub struct DeployedTemplates {
     pub proxy: Option<ProxySettings>,
     /// The notification topics. They are unknown if an earlier version of cdkd has deployed the stack.
     pub notification_arns: Option<Vec<String>>,
-    /// The paths of the templates that this run does not change. The list is empty unless `is_stored` is true.
+    /// The paths of the templates that this run does not change, so that the stored revision already has them. The list
+    /// is empty unless `is_stored` is true.
     pub same: Vec<StackPath>,
     /// Whether the revision is a document of its own, which a rollback could deploy again.
     pub is_stored: bool,
 }
 
 impl DeployedTemplates {
-    /// `is_stored` is false for a revision that was reconstructed from the templates that an earlier version of cdkd
-    /// has kept.
+    /// Parses the templates of a revision. `is_stored` is false for a revision that was reconstructed from the
+    /// templates that an earlier version of cdkd has kept.
     pub fn new(inputs: &StackInputs, revision: &Revision, is_stored: bool) -> Self {
         let key = &inputs.key;
         let unchanged_documents =
@@ -111,7 +112,8 @@ pub struct UnplannedStack {
     pub routing: Routing,
     /// The text from which the ids of new nested stacks are made.
     seed: String,
-    /// What each template reads from other stacks, by its path. [`UnplannedStack::check`] returns it.
+    /// What each template reads from other stacks, by its path. It is empty until the caller stores the result of
+    /// [`UnplannedStack::check`] here. In contrast, `reads` returns the sum for the whole tree.
     pub own_reads: IndexMap<StackPath, Reads>,
     /// Whether the run may change the value of an export that stacks outside of it import.
     pub on_export_change: OnExportChange,
@@ -261,7 +263,8 @@ impl UnplannedStack {
         reads_of_tree
     }
 
-    /// Returns the paths of the nested stacks that the run will create.
+    /// Returns the paths of the nested stacks that the run will create. `own_reads` must have been filled, because its
+    /// keys are the paths of all templates.
     pub fn new_nested(&self) -> impl Iterator<Item = &StackPath> {
         self.own_reads.keys().filter(|path| self.is_new_nested_stack(path))
     }
@@ -270,9 +273,11 @@ impl UnplannedStack {
         if path.is_root() || self.record.resource(path).is_some() {
             return false;
         }
-        // A nested stack does not count as new if an interrupted run has emptied it and left its record behind.
+        // The parent does not list the nested stack, so it is new. The exception is one that an interrupted run has
+        // emptied, and whose own record it has left behind.
         let has_own_record = self.nested.contains_key(path);
-        !has_own_record || self.record.addresses().any(|id| id.is_inside(&path.address()))
+        let has_resources = || self.record.addresses().any(|id| id.is_inside(&path.address()));
+        !has_own_record || has_resources()
     }
 
     /// Returns the records by their paths. The root record includes the resources of the nested stacks.
@@ -298,7 +303,8 @@ impl UnplannedStack {
         paths
     }
 
-    /// Returns the record at a path, if there is one.
+    /// Returns the record at a path as it was read, if there is one. To compare exports with the template, use the
+    /// method `before` instead.
     fn record_at(&self, path: &StackPath) -> Option<&Record> {
         if path.is_root() { self.on_record.then_some(&self.record) } else { self.nested.get(path) }
     }
@@ -333,9 +339,9 @@ impl UnplannedStack {
         Ok(names_by_stack)
     }
 
-    /// Whether the stack can skip the *handshake*, in which it records its imports and exports and checks them
-    /// against other stacks. That is so if its imports are already recorded, no export changes, and no step can use
-    /// an imported value.
+    /// Whether the stack can skip the *handshake*, in which it records its imports and exports and checks them against
+    /// other stacks. That is so if its imports are already recorded, no export changes, no step can use an imported
+    /// value, and nothing is deleted that another stack may use. Such a stack may still have steps.
     pub fn is_idle(&self, planned: &Planned) -> bool {
         let keeps_references = planned
             .parts

@@ -36,7 +36,8 @@ pub struct StackChanges {
     pub difference: Difference,
     /// What the stack reads from others, as its record will list it.
     pub reads: imports::Reads,
-    /// The outputs and exports whose values no step can change or remove.
+    /// The names of the outputs and exports whose values no step can change or remove. `new` leaves the set empty, and
+    /// `set_certain` fills it.
     pub certain: BTreeSet<String>,
 }
 
@@ -76,8 +77,9 @@ impl Planned {
     pub fn new(plan: Plan, parts: IndexMap<StackPath, StackChanges>, record: &Record) -> Self {
         let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
 
-        // Collect the deleted resources that an export has ever referred to, and relate them to the withdrawn exports.
-        // `inferred` has the resources that recorded exports seem to come from, where the record does not list them.
+        // Collect the deleted resources that an export has ever referred to (`exposed`), and relate them to the
+        // withdrawn exports. `inferred` has the resources that recorded exports seem to come from, where the record
+        // does not list them.
         let deleted = DeletedResources::exposed(plan.steps(), record)
             .with_withdrawn_exports(&withdrawn)
             .with_moved_exports(&withdrawn, &plan.inferred);
@@ -101,8 +103,8 @@ impl Planned {
         difference_of_tree
     }
 
-    /// Returns the exports that stacks of the tree give up, so that other stacks of the tree may use the names
-    /// (requirement E29).
+    /// Returns the exports whose names stacks of the tree give up, so that other stacks of the tree may use them
+    /// (requirement E29). An export that is withdrawn only because its resource is replaced or deleted keeps its name.
     pub fn dropped(&self) -> DroppedExports {
         let mut dropped = DroppedExports::new();
         for (path, part) in &self.parts {

@@ -40,8 +40,9 @@ impl UnplannedStack {
         plan.publishes = self.has_to_publish(&tree, &plan, &parts);
 
         self.add_removed_nested_stacks(&tree, &deleted, &mut parts);
-        note_moving_exports(&mut parts);
+        mark_moving_exports(&mut parts);
         if self.on_export_change == OnExportChange::Refuse {
+            // This refuses nothing yet. It marks the changed exports, so that cdkd scans for their importers.
             for part in parts.values_mut() {
                 part.difference.refuse_changes();
             }
@@ -52,7 +53,9 @@ impl UnplannedStack {
         Ok(planned)
     }
 
-    /// Returns the steps that turn the resources on record into those of the templates.
+    /// Returns the steps that turn the resources on record into those of the templates. Two kinds of existing resources
+    /// are taken over instead of created: `adopted` are those of a CloudFormation stack that the run adopts as a whole,
+    /// and `existing` are single ones that the input imports.
     fn plan_resources(&self, tree: &StackTree<'_>, imported: &Imported) -> Result<Plan> {
         let mut plan = stack_plan::build_with_options(
             tree,
@@ -78,17 +81,19 @@ impl UnplannedStack {
         plan.restored_responses.clone_from(&self.restored_responses);
         plan.stored_templates.clone_from(&self.deployed.same);
 
+        // The plan so far deletes all that the templates no longer have. `keep_retired` takes out the deletes of what
+        // the retired exports need, and `spare_leftovers` those of the leftovers that have to stay.
         self.check_retired_imports(imported)?;
         plan.inferred = self.inferred_origins();
         self.keep_retired(tree, &mut plan)?;
         self.spare_leftovers(&mut plan);
 
-        self.note_exported_values(&mut plan);
+        self.mark_what_consumers_may_use(&mut plan);
         Ok(plan)
     }
 
-    /// Notes in the plan which resources and earlier values other stacks may still use through exports.
-    fn note_exported_values(&self, plan: &mut Plan) {
+    /// Marks in the plan which resources and earlier values other stacks may still use through exports.
+    fn mark_what_consumers_may_use(&self, plan: &mut Plan) {
         // Mark the steps whose resources an export has ever referred to.
         let exposure = Exposure::from_records(self.records().map(|(_, record)| record));
         exposure.mark(plan.applies.iter_mut().chain(&mut plan.deletes));
@@ -141,7 +146,7 @@ impl UnplannedStack {
             // A retired export that returns to the template may have the same value, but refer to other resources.
             certain.retain(|name| !retired.contains_key(name.as_str()));
 
-            // Find the resources that each output refers to, in the new template or in the deployed one.
+            // Find the resources that each output refers to, in the new template and in the deployed one together.
             let references_in = |template: &Template| {
                 listing.references(&template.output_references(&stack.conditions)).within(path)
             };
@@ -151,7 +156,7 @@ impl UnplannedStack {
             }
 
             let before = self.before(path).unwrap_or_else(|| self.empty_record(path));
-            note_exports_at_risk(plan, &before, &listing, &references);
+            add_exports_at_risk(plan, &before, &listing, &references);
 
             let reads = self.reads_to_record(path, imported);
             let mut changes = StackChanges::new(&before, listing, &references, deleted, reads);
@@ -234,9 +239,9 @@ impl UnplannedStack {
     }
 }
 
-/// Notes in each step which exports refer to its resource, and so are at risk if its update turns out to be a
+/// Adds to each step the exports that refer to its resource, and so are at risk if its update turns out to be a
 /// replacement. `listing` has the outputs that the stack will have, and `before` is its record.
-fn note_exports_at_risk(plan: &mut Plan, before: &Record, listing: &OutputEntries, references: &References) {
+fn add_exports_at_risk(plan: &mut Plan, before: &Record, listing: &OutputEntries, references: &References) {
     for step in &mut plan.applies {
         let mut exports_at_risk = DeletedResources::exports_at_risk(step, before, references);
         // The exports that the template no longer has are removed in any case, so they are not at risk.
@@ -247,7 +252,7 @@ fn note_exports_at_risk(plan: &mut Plan, before: &Record, listing: &OutputEntrie
 
 /// Marks the exports that move between the root stack and nested stacks. Such an export is not kept until the
 /// clean-up.
-fn note_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
+fn mark_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
     let exported: BTreeSet<ExportName> =
         parts.values().flat_map(|part| part.listing.export_names()).cloned().collect();
 
@@ -258,8 +263,9 @@ fn note_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
     }
 }
 
-/// Notes in a listing which outputs may change, and returns the keys of those that cannot. The likelihoods are, from the least to
-/// the most likely: `Unexpected`, `OnReplacement` (only if an update turns out to be a replacement), and `OnUpdate`.
+/// Adds the outputs that may change to `listing.may_change`, and returns the keys of those that cannot. The likelihoods
+/// are, from the least to the most likely: `Unexpected` (such as the address of a database), `OnReplacement` (only if
+/// an update turns out to be a replacement), and `OnUpdate` (such as the response of a custom resource).
 ///
 /// `evaluate` computes the outputs, and treats each value as unknown whose change is at least as likely as its
 /// argument. If that fails, all outputs are assumed to depend on these values.

@@ -21,7 +21,9 @@ use crate::state::tree::NESTED;
 use crate::state::{Deploy, Record};
 use crate::template::{StackTree, Template};
 
-/// Refuses to repeat a revision that is no longer the deployed one. It was read before the stack was locked (requirement E45).
+/// Refuses a redeploy whose revision is no longer the deployed one. The run has read the revision before it locked the
+/// stack (requirement E45), so another run may have come in between. `deployed` is the revision that was read under the
+/// lock. A run that is no redeploy passes.
 ///
 /// # Errors
 /// Returns `PlanOutdated`.
@@ -34,13 +36,15 @@ pub fn check_is_deployed(key: &RecordKey, config: &StackConfig, deployed: Option
     Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("run the command again"), key))
 }
 
-/// Returns the digest of the revision that a record names, or an empty string, as in
-/// [`StackConfig::expected_revision`].
+/// Returns the digest of the revision that a record names, as in [`StackConfig::expected_revision`]. An empty string
+/// means that there is no record, or that it names no revision.
 pub fn named_revision(record: Option<&Record>) -> String {
     record.and_then(|record| record.deploy()?.revision).map(|digest| digest.to_string()).unwrap_or_default()
 }
 
-/// Refuses a rollback or a prune of a stack that another run has deployed since it was decided.
+/// Refuses a rollback or a prune of a stack that another run has deployed since it was decided. These runs do not
+/// deploy the present revision, so, unlike `check_is_deployed`, this compares only the digest in the record. Any other
+/// run passes.
 ///
 /// # Errors
 /// Returns `PlanOutdated`.
@@ -53,8 +57,9 @@ pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&
 }
 
 impl UnplannedStack {
-    /// Whether the only purpose of the run is to revert drift. The drift was first *accepted* (written into the record), so that
-    /// deploying the same revision undoes it.
+    /// Whether the only purpose of the run is to revert drift. The drift was first *accepted* (written into the
+    /// record), so that deploying the same revision undoes it. The run must have none of the other reasons for a
+    /// redeploy: to follow new values, to set parameters, to release resources, or to recreate them.
     fn is_revert(&self) -> bool {
         let config = &self.stack.inputs.config;
         config.repeated_revision.is_some()
@@ -111,6 +116,8 @@ impl UnplannedStack {
     /// has failed before, or waits for one that has. `given_up` names the leftovers that the stack stops trying to delete.
     pub(crate) fn spare_leftovers(&self, plan: &mut Plan) {
         let given_up = &self.stack.inputs.config.given_up;
+        // A run that gives up a leftover or reverts drift spares all leftovers. One that releases resources spares only
+        // the stuck ones.
         if !given_up.is_empty() || self.is_revert() {
             return plan.spare(SparedLeftovers::all(&plan.deletes, &self.record, given_up));
         }
@@ -168,7 +175,7 @@ impl UnplannedStack {
 
     /// Whether the user has asked for a removal: by releasing the resource, or by changing parameters.
     fn is_requested_removal(&self, step: &Step, tree: &StackTree<'_>) -> bool {
-        // Other values of parameters may make conditions false.
+        // New values of parameters may make conditions false, so any removal counts as requested then.
         let parameters = &self.stack.inputs.config.parameters;
         if !parameters.run.is_empty() || parameters.ignores_previous {
             return true;
@@ -194,6 +201,7 @@ impl UnplannedStack {
             (Code::RevisionMismatch, "This command has to deploy")
         };
 
+        // If the last successful deploy had the resource, its template has it too, and only a condition can remove it.
         let why = if deploy.resources.contains_key(&step.id) {
             format!(
                 "a condition of that template now has a different result, so `{}` would be removed",

@@ -3,6 +3,9 @@
 //! With `onExportChange: follow`, the consumers of a run's exports and outputs join the run with their stored
 //! templates, so that they get the new values. They are locked, ordered and planned like all other stacks. A follower
 //! that uses no outdated value is not deployed after all.
+//!
+//! `run/selection/followers.rs` adds the followers with the help of `Producers`. The plan of the run then asks the
+//! methods at the end of this file whether each of them needs its deploy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,6 +72,7 @@ fn exporters_by_name<'a>(
         if !record.says_exports {
             continue;
         }
+        // `withdrawing` are the exports that a run has begun to remove.
         for name in record.exports.keys().chain(&record.withdrawing) {
             exporters.entry((&key.region, name)).or_default().push(key.clone());
         }
@@ -89,7 +93,8 @@ fn producers_of(consumer: &RecordKey, reads: &Reads, exporters: &Exporters<'_>) 
         producers.extend(RecordKey::parse(import.source_stack.as_str(), import.source_region.as_str()).ok());
     }
 
-    // An imported value may have been passed on through the exports of further stacks.
+    // An imported value may have been passed on through the exports of further stacks. `holds` lists those stacks for
+    // each resource behind the value.
     for imported_value in reads.holds.values().flatten() {
         for relaying_stack in imported_value.resources.values().flatten() {
             producers.extend(RecordKey::parse(relaying_stack.as_str(), consumer.region.as_str()).ok());
@@ -106,6 +111,8 @@ fn producers_of(consumer: &RecordKey, reads: &Reads, exporters: &Exporters<'_>) 
         }
     }
 
+    // An edge of the kind `Read` stands for `Fn::GetStackOutput`. A mere `addDependency` passes no value, and so makes
+    // no producer.
     for edge in Edge::from_reads(consumer, reads) {
         if edge.kind == EdgeKind::Read {
             producers.push(edge.producer);
@@ -117,8 +124,8 @@ fn producers_of(consumer: &RecordKey, reads: &Reads, exporters: &Exporters<'_>) 
 /// Returns a resource of the revision that a failed destroy or deploy has deleted. A redeploy would create it again,
 /// so such a stack does not follow. `record` includes the resources of nested stacks.
 pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<ResourceAddress> {
-    // In these two cases a resource may be missing: a moved resource goes back, and accepted drift is meant to be
-    // reverted.
+    // In two cases, a resource that the record lacks was not deleted by a failed run: it is in an unfinished move and
+    // goes back, or its absence is accepted drift, which a deploy is meant to revert.
     if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
         return None;
     }
@@ -140,6 +147,7 @@ pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<R
 
 impl UnplannedStack {
     /// Whether a record of the stack lists an import, or a read of an output, that its templates do not have.
+    /// `has_left_over_imports` checks only the imports.
     pub fn has_left_over_reads(&self) -> bool {
         let outputs_in_templates = self.reads().outputs;
         let is_in_templates = |recorded_read: &OutputRead| {
