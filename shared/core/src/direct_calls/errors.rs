@@ -5,7 +5,8 @@
 
 use super::Refusal;
 
-/// The code for a resource that is gone.
+/// The code with which cdkd's own code reports a resource that is gone. Only this code becomes `NotFound`. A service's
+/// code for a missing resource becomes `InvalidRequest`, unless the code of the type converts it first.
 pub(super) const NOT_FOUND: &str = "ResourceNotFound";
 /// The code for a resource that has accepted a change, but has failed to apply it.
 pub(crate) const NOT_STABILIZED: &str = "NotStabilized";
@@ -30,8 +31,8 @@ pub(super) const UNKNOWN_RESOURCE_CODES: &[&str] = &[
 /// Returns the error code of Cloud Control that means the same as the code of a service.
 pub fn handler_code(refusal: &Refusal) -> &'static str {
     match refusal.code.as_str() {
-        // An `InvalidRequest` about a policy is retried until IAM knows new principals. Retries cannot fix any other
-        // error in a document, so that keeps its own code.
+        // Retries cannot fix an error in a policy, so it keeps its own code. The exception is an error about a
+        // principal, which may be too new for IAM. That one becomes `InvalidRequest` in the last arm, and is retried.
         MALFORMED if !refusal.message.to_lowercase().contains("principal") => MALFORMED,
         ALREADY_EXISTS => ALREADY_EXISTS,
         "AccessDenied" | "AccessDeniedException" | "AuthorizationError" | "UnauthorizedOperation" => {

@@ -48,7 +48,8 @@ const SUPPORTED_TARGET_FIELDS: &[&str] = &[
 fn create(calls: &mut Calls<'_>, rule: &Value) -> OrStop<Value> {
     check_target_fields(rule)?;
     let bus_and_name = pick(rule, &["EventBusName", "Name"]);
-    // `PutRule` also changes a rule that somebody else has made.
+    // `PutRule` would silently overwrite a rule that somebody else has made. So an existing rule must have the tag of
+    // this create.
     if let Some(existing) =
         calls.try_call(Events.idempotent("DescribeRule"), Value::Object(bus_and_name), &[RULE_NOT_FOUND])?
     {
@@ -67,7 +68,7 @@ fn create(calls: &mut Calls<'_>, rule: &Value) -> OrStop<Value> {
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     check_target_fields(change.desired)?;
-    // A rule on another bus is another rule. Cloud Control says so.
+    // This file does not change tags. A rule on another bus is another rule, and Cloud Control says so.
     if change.affects_any(&["EventBusName", "Tags"]) {
         return Err(Stop::ByCloudControl);
     }

@@ -65,6 +65,7 @@ fn read(calls: &mut Calls<'_>, name: &str) -> OrStop<Value> {
     calls.call(Iam.idempotent("GetInstanceProfile"), json!({ "InstanceProfileName": name }))
 }
 
+/// Returns the names of the roles in a response that describes a profile.
 fn roles(response: &Value) -> Vec<Value> {
     items(&response["InstanceProfile"], "Roles").iter().map(|role| role["RoleName"].clone()).collect()
 }
@@ -72,7 +73,7 @@ fn roles(response: &Value) -> Vec<Value> {
 fn add_role(calls: &mut Calls<'_>, name: &str, role: &Value) -> OrStop<()> {
     let input = json!({ "InstanceProfileName": name, "RoleName": role });
     match calls.call_or_refusal(Iam.idempotent("AddRoleToInstanceProfile"), input)? {
-        // An update whose response was lost has added the role already.
+        // A profile can have only one role, so IAM also reports the limit if an earlier try has added this same role.
         Err(refusal) if refusal.code == "LimitExceeded" && roles(&read(calls, name)?).contains(role) => {
             Ok(())
         }

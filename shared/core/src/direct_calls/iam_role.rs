@@ -121,7 +121,8 @@ fn update_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     Ok(())
 }
 
-/// Deletes a role with its inline policies. IAM refuses to delete a role that has any, or attached ones.
+/// Detaches the managed policies, deletes the inline policies, and then deletes the role. IAM refuses to delete a role
+/// that has policies of either kind.
 fn delete(calls: &mut Calls<'_>, role_name: &str) -> OrStop<()> {
     let role_input = || json!({ "RoleName": role_name });
     let attached =

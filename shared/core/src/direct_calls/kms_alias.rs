@@ -38,7 +38,7 @@ fn exists(calls: &mut Calls<'_>, name: &str) -> OrStop<bool> {
     match calls.call_or_refusal(Kms.idempotent("DescribeKey"), json!({ "KeyId": name }))? {
         Ok(_) => Ok(true),
         Err(refusal) if refusal.code == "NotFoundException" => Ok(false),
-        // The policy of a key can hide the key, but not its aliases.
+        // The policy of the alias's key can deny `DescribeKey`, but it cannot hide the alias from `ListAliases`.
         Err(refusal) if refusal.code == "AccessDeniedException" => {
             is_listed(calls, name, json!({ "Limit": 100 }))
         }

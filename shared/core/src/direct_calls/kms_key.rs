@@ -39,7 +39,7 @@ fn create(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
     let id = key_id.as_str().unwrap_or_default();
     calls.created_id = Some(id.to_owned());
     if key["EnableKeyRotation"] == true {
-        // An earlier try may already have enabled the rotation and disabled the key.
+        // KMS refuses this for a disabled key. An earlier try has then enabled the rotation before it disabled the key.
         calls.call_tolerating(
             Kms.idempotent("EnableKeyRotation"),
             rotation_parameters(id, key),
@@ -65,7 +65,7 @@ fn create_key(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
 }
 
 /// Returns the id of the key that an earlier try of this create has made. KMS has neither client tokens nor a
-/// search for tags.
+/// search for tags, so this reads the tags of each key in the region.
 fn key_of_earlier_try(calls: &mut Calls<'_>) -> OrStop<Option<Value>> {
     let mut input = json!({ "Limit": 1000 });
     loop {

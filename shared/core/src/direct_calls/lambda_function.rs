@@ -58,14 +58,14 @@ const UPDATE_TIMEOUT: Timeout = Timeout {
      console",
 };
 
-/// The notes in a checkpoint, which say what the wait is for: this update (`SENT`), or another update that has blocked
-/// it (`BUSY`).
+/// The note in a checkpoint if Lambda has accepted this update, so that the wait is for its end.
 const SENT: &str = "sent";
+/// The note in a checkpoint if another update has blocked this one, so that the wait is for the end of the other.
 const BUSY: &str = "busy";
 
 /// The properties with which CloudFormation's resource handler does more than replace the code. Cloud Control updates
 /// such a function.
-const NEED_THE_HANDLER: [&str; 3] =
+const CLOUD_CONTROL_PROPERTIES: [&str; 3] =
     ["CapacityProviderConfig", "CodeSigningConfigArn", "PublishToLatestPublished"];
 
 /// The settings that Lambda gets directly, each with the value that it has if the template lacks it.
@@ -114,7 +114,7 @@ fn send_create(calls: &mut Calls<'_>, name: &str, input: Map<String, Value>) -> 
     };
     let is_name_taken =
         refusal.code == "ResourceConflictException" && refusal.message.contains("already exist");
-    if is_name_taken { must_be_of_earlier_try(calls, name) } else { Err(Stop::Refused(refusal)) }
+    if is_name_taken { check_owner_of_existing(calls, name) } else { Err(Stop::Refused(refusal)) }
 }
 
 /// Whether a new function can be used. Fails if Lambda has given up on it.
@@ -135,15 +135,16 @@ fn is_ready(calls: &mut Calls<'_>, name: &str) -> OrStop<bool> {
     }
 }
 
-/// Whether a pending function may still fail because its role is new. Lambda needs the role for the network interfaces
-/// of a function in a VPC (terraform-provider-aws issue 29828). Such a function is deleted and created again, and loses
-/// what other resources have added to it.
+/// Whether a resource is a function that may still fail while it is pending, because its role is new.
+/// Lambda needs the role for the network interfaces of a function in a VPC (terraform-provider-aws issue 29828). Such a
+/// function is deleted and created again, and would lose what other resources have added to it. So they must not use it
+/// before it is active.
 pub(crate) fn may_have_to_be_made_again(type_name: &str, properties: &Value) -> bool {
     type_name == NAME && properties.get("VpcConfig").is_some()
 }
 
 /// Fails unless the function that exists with this name was made by an earlier try of this create.
-fn must_be_of_earlier_try(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
+fn check_owner_of_existing(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
     if !calls.task.again {
         return Err(made_by_others());
     }
@@ -160,11 +161,13 @@ fn must_be_of_earlier_try(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
     calls.must_be_from_earlier_try(&existing["Tags"])
 }
 
+/// Updates the code and the settings in [`settings_with_defaults`], and hands any other change to Cloud Control.
+/// Returns the attributes that have changed, which are none.
 pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
     let supported: Vec<&str> =
         settings_with_defaults().iter().map(|(name, _)| *name).chain(["Code"]).collect();
     change.must_only_change(NAME, "FunctionName", &supported)?;
-    if NEED_THE_HANDLER.iter().any(|name| change.desired.get(name).is_some()) {
+    if CLOUD_CONTROL_PROPERTIES.iter().any(|name| change.desired.get(name).is_some()) {
         return Err(Stop::ByCloudControl);
     }
 
@@ -224,11 +227,13 @@ fn send_and_wait(
         |calls, note| has_update_ended(calls, change.identifier, note),
     )?;
 
-    // The code passes this second wait in any case, because waits are numbered by their order.
+    // Only a blocked update needs this second wait. But each poll runs the code again, and finds its checkpoint by
+    // counting the waits. So the wait is never skipped, and ends at once if there is nothing to send.
     calls.begin_and_wait(
         UPDATE_TIMEOUT,
         |calls| {
             if first_note != BUSY {
+                // The first wait has sent the update and seen it end.
                 return Ok(NO_NOTE);
             }
             change_existing(calls, action, input)?;
@@ -257,7 +262,7 @@ fn has_update_ended(calls: &mut Calls<'_>, name: &str, note: &str) -> OrStop<boo
     Ok(status == "Successful")
 }
 
-/// Calls an action that changes a function or an alias.
+/// Calls an action that changes a function or an alias. If that is missing, the task fails with `NotFound`.
 pub(super) fn change_existing(calls: &mut Calls<'_>, action: &'static str, input: Value) -> OrStop<Value> {
     calls.call_or_refusal(Lambda.idempotent(action), input)?.map_err(|refusal| match refusal.code.as_str() {
         "ResourceNotFoundException" => refused(NOT_FOUND, &refusal.message),
@@ -265,7 +270,8 @@ pub(super) fn change_existing(calls: &mut Calls<'_>, action: &'static str, input
     })
 }
 
-/// Returns the configuration of a function or of a version, or null if Lambda asks for fewer requests.
+/// Returns the configuration of a function or of a version, or null if the request is throttled. Null has no state, so
+/// the callers go on waiting.
 pub(super) fn read_configuration(calls: &mut Calls<'_>, name: &str) -> OrStop<Value> {
     // `GetFunctionConfiguration` would share a quota of 15 requests a second with all changes of functions.
     let input = json!({ "FunctionName": name });
@@ -286,7 +292,7 @@ pub fn log_group_of_function(type_name: &str, name: &str, properties: &Value) ->
 
 /// Returns the parameters that give a function its new code, or `None` if the old or the new code has to be left to Cloud Control.
 fn code_update_parameters(change: &Change<'_>) -> Option<Map<String, Value>> {
-    // Only checks that the old code is supported too.
+    // The old code is not sent, but it has to be supported too.
     supported_code_property(change.before)?;
     code_parameters(change.desired)
 }
@@ -307,8 +313,9 @@ fn supported_code_property(function: &Value) -> Option<&Map<String, Value>> {
     if has_only(code, &supported_members) { code.as_object() } else { None }
 }
 
-/// Returns the archive that CloudFormation makes of inline code, in Base64. There is none if the code uses the module that
-/// CloudFormation adds for custom resources (AWS CloudFormation User Guide, "cfn-response module").
+/// Returns the archive that CloudFormation makes of inline code, in Base64. Returns `None` for a runtime other than
+/// Node.js and Python, and if the code uses the module that CloudFormation adds for custom resources (AWS
+/// CloudFormation User Guide, "cfn-response module").
 fn zip_inline_code(code: &str, runtime: &str) -> Option<String> {
     let file_name_by_language = [("nodejs", "index.js"), ("python", "index.py")];
     let (_, file_name) =

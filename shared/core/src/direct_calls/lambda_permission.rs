@@ -37,7 +37,8 @@ fn create(calls: &mut Calls<'_>, permission: &Value) -> OrStop<Value> {
     input.insert("StatementId".to_owned(), json!(id));
 
     match calls.call_or_refusal(Lambda.action("AddPermission"), input.into())? {
-        // Only an earlier try has this id. Lambda has the same code for two changes of one policy at a time.
+        // The statement exists. Only an earlier try of this create has used this id, so that is a success. The message
+        // decides, because Lambda has the same code for two changes of one policy at a time.
         Err(refusal)
             if refusal.code == "ResourceConflictException" && refusal.message.contains("already exists") => {}
         Err(refusal) => {

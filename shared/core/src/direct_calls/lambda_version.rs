@@ -23,7 +23,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(delete),
 };
 
-/// Finds the latest version before the create, so that the create can tell whether its result is new.
+/// Finds the latest version before the create. The journal keeps the result, and the create gets it as `Task::latest`,
+/// so that it can tell whether its own result is new.
 pub(super) const LATEST: ExistenceCheck = ExistenceCheck { name: TYPE.name, find: latest };
 
 /// The same limit as CloudFormation's handler has. With `SnapStart`, a version may be pending for a quarter of an hour.
@@ -53,7 +54,8 @@ pub(crate) fn names_other_version(refusal: &str, arn: &str) -> bool {
 }
 
 fn create(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
-    // Most versions are active at once, and need no further request.
+    // Most versions are active at once, and need no further request. A poll skips the first closure, so there the flag
+    // stays false and the state is read.
     let is_known_as_active = Cell::new(false);
     let arn = calls.begin_and_wait(
         CREATE_TIMEOUT,
@@ -75,6 +77,7 @@ fn publish(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
     let published = calls.call(Lambda.action("PublishVersion"), pick(version, TYPE.properties).into())?;
 
     // If the function has not changed, Lambda returns its last version, which somebody else may have published.
+    // A new version has a higher number. `None`, for a function without versions, is lower than every number.
     let published_number = number_of(text(&published, "FunctionArn"));
     let latest_number_before = calls.task.latest.and_then(number_of);
     if published_number <= latest_number_before {

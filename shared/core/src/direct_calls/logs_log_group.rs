@@ -31,6 +31,7 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
 
     let created =
         calls.try_call(Logs.action("CreateLogGroup"), input, &["ResourceAlreadyExistsException"])?;
+    // If the log group exists already, its tags have to show that an earlier try of this create has made it.
     if created.is_none() {
         let existing = calls.call(Logs.idempotent("ListTagsForResource"), json!({ "resourceArn": arn }))?;
         calls.must_be_from_earlier_try(&existing["tags"])?;

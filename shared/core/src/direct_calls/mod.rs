@@ -12,7 +12,12 @@
 //! Each type has a file that makes its calls as plain sequential code, but does no I/O. [`next`] runs that code with
 //! the responses so far. `Calls::call` returns the next of these responses. If none is left, the code stops with the
 //! request to send, and later runs again from its beginning with one more response. So it is a pure function, and a run
-//! that has died makes the same calls again.
+//! that has died makes the same calls again. `shared/aws/src/providers/service_apis.rs` calls `next` in a loop, and
+//! sends the requests.
+//!
+//! For example, the create of a log group with a retention runs three times. Without responses, it stops at
+//! `CreateLogGroup`. With one response, it gets past that call and stops at `PutRetentionPolicy`. With two, it runs to
+//! its end.
 //!
 //! A request declares whether it may be sent twice: `Iam.idempotent("GetRole")` is repeated if its response is lost, and
 //! `Iam.action("CreateRole")` is not. `errors` translates a failure into a code of Cloud Control, by which `protocol::call` decides
@@ -110,20 +115,21 @@ pub struct Task<'t> {
     pub operation: Operation,
     pub account: &'t Account,
     pub region: &'t Region,
-    /// The identifier for Cloud Control. A create has none.
+    /// The identifier of the resource, in the form that Cloud Control uses. A create has none.
     pub identifier: &'t str,
     /// The properties that the resource has, and the attributes that AWS has set, as the record has them. A
     /// create has none.
     pub before: &'t Value,
     /// The properties that it shall have, with the name and the tags that cdkd gives it.
     pub desired: &'t Value,
-    /// Whether this is a repeat: an earlier try may have begun the task, and its response was lost.
+    /// Whether this is a repeat: an earlier try may have begun the task, and its response was lost. It does not mean
+    /// that [`next`] runs the code again with one more response.
     pub again: bool,
     /// For the create of a Lambda version: the ARN of the function's latest version before the first try (see `may_return_latest`).
     pub latest: Option<&'t str>,
     /// The value of the tag `cdkd:token`. It tells whether a resource was made by an earlier try of the same create.
     pub mark: &'t str,
-    /// Where the task goes on, if it has waited.
+    /// The wait at which the previous poll has stopped. It is `None` until the task has stopped at a wait.
     pub checkpoint: Option<&'t Checkpoint>,
 }
 
@@ -132,7 +138,8 @@ pub struct Task<'t> {
 pub enum Next {
     /// Send this request, and call again with its response appended to the others.
     Ask(ServiceRequest),
-    /// The same request again after a pause, because the service does not know the new resource yet.
+    /// Like `Ask`, but pause first. It is the previous request again, because the service does not know the new
+    /// resource yet.
     AskLater(ServiceRequest),
     /// The service is not done. `identifier` names the resource if a create has made it, and there is a `model` if its attributes are
     /// known already.
@@ -142,7 +149,8 @@ pub enum Next {
     /// `code` is one of Cloud Control, or `MalformedPolicyDocument`. `identifier` names the resource if it
     /// exists by now.
     Failed { identifier: Option<String>, code: &'static str, message: String },
-    /// This module does not know the type or one of its properties.
+    /// Cloud Control has to carry out the task, for example because this module does not know the type or one of its
+    /// properties. No request has been sent.
     ByCloudControl,
 }
 
@@ -173,6 +181,7 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
         Operation::Update => run_update(&mut calls, task),
         Operation::Delete => run_delete(&mut calls, task).map(|()| Value::Null),
     };
+    // `calls.responses` has only the responses that the code has not consumed.
     let has_sent_request = calls.responses.len() < responses.len();
     let is_create_without_id = task.operation == Operation::Create && calls.created_id.is_none();
 
@@ -253,6 +262,7 @@ fn full_update(task: &Task<'_>) -> Option<Update> {
     if service_type.removes_unknown_property(task.before) { None } else { service_type.update }
 }
 
+/// Returns the update from `EVERYDAY_UPDATES`. That function itself hands other changes to Cloud Control.
 fn everyday_update(type_name: &str) -> Option<EverydayUpdate> {
     let (_, update) = EVERYDAY_UPDATES.iter().find(|(name, _)| *name == type_name)?;
     Some(*update)
@@ -274,10 +284,11 @@ fn has_unknown_creator(responses: &[ServiceResult], last: &Refusal) -> bool {
     !says_exists(last) && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))
 }
 
-/// How resources of a type are created, changed and deleted. What is missing goes through Cloud Control.
+/// How resources of a type are created, changed and deleted. An operation that is `None` goes through Cloud Control,
+/// unless `EVERYDAY_UPDATES` covers it.
 struct ServiceType {
     name: &'static str,
-    /// The properties that the code knows.
+    /// The properties that the code knows. A resource with any other property is left to Cloud Control.
     properties: &'static [&'static str],
     /// Creates the resource and returns its attributes.
     create: Option<fn(&mut Calls<'_>, &Value) -> OrStop<Value>>,
@@ -370,8 +381,9 @@ const EXISTENCE_CHECKS: &[ExistenceCheck] = &[
     sns_subscription::EXISTENCE_CHECK,
 ];
 
-/// Whether a type has a check for an existing resource. The creates of other types refuse an existing resource that
-/// lacks their tag.
+/// Whether a type is in `EXISTENCE_CHECKS`, so that a read has to precede its create. The children of an API have a
+/// similar read, for which this is false: see `children::needs_vacancy`. The creates of most other types refuse an
+/// existing resource that lacks their tag.
 pub(crate) fn has_existence_check(type_name: &str) -> bool {
     EXISTENCE_CHECKS.iter().any(|check| check.name == type_name)
 }
@@ -412,7 +424,8 @@ pub fn types() -> impl Iterator<Item = (&'static str, &'static [&'static str])> 
     TYPES.iter().map(|known| (known.name, known.properties))
 }
 
-/// Whether this module knows the requests for resources of a type.
+/// Whether a type is in `TYPES`, so that at least some of its operations can be direct calls. [`creates`] also checks
+/// the properties.
 pub fn supports_type(type_name: &str) -> bool {
     TYPES.iter().any(|known| known.name == type_name)
 }
@@ -531,8 +544,9 @@ impl ServiceType {
         has_only(properties, self.properties)
     }
 
-    /// Whether the update removes a property that only Cloud Control knows. `before` also has the attributes, which no
-    /// update removes.
+    /// Whether the update removes a property that only Cloud Control knows. The caller has checked that all desired
+    /// properties are known, so an unknown one in `before` is being removed. But `before` also has the attributes,
+    /// which no update removes.
     fn removes_unknown_property(&self, before: &Value) -> bool {
         let Some(schema) = schema::lookup(self.name) else {
             return false;
@@ -553,13 +567,15 @@ const MAX_NOT_FOUND_RETRIES: u32 = 12;
 /// The calls of one task, with the responses so far.
 struct Calls<'c> {
     task: &'c Task<'c>,
+    /// The responses that the code has not consumed yet. Each call takes the next one.
     responses: std::slice::Iter<'c, ServiceResult>,
-    /// The identifier of the resource, once a create has made it. A later failure reports it, so that it can be cleaned
-    /// up.
+    /// The identifier of the resource, once a create has made it. The code of a type sets it before its further calls.
+    /// A failure then reports it, so that the resource can be cleaned up, and a call that does not find the resource
+    /// yet is repeated.
     created_id: Option<String>,
-    /// Its attributes, if they are known while the create still waits.
+    /// The attributes of the new resource, if they are known while the create still waits.
     early_attributes: Option<Value>,
-    /// How many waits the code has reached.
+    /// How often this pass of the code has reached `begin_and_wait`. That numbers the checkpoints.
     waits: u32,
 }
 
@@ -611,7 +627,7 @@ impl<'c> Calls<'c> {
         }
     }
 
-    /// Calls an action and returns its output.
+    /// Calls an action and returns its output. Any refusal fails the task.
     fn call(&mut self, action: Action, input: Value) -> OrStop<Value> {
         self.call_or_refusal(action, input)?.map_err(Stop::Refused)
     }
@@ -630,6 +646,7 @@ impl<'c> Calls<'c> {
             }
         }
 
+        // No response is left for this call, so the code stops, and the caller of `next` sends the request.
         let request = action.with(input);
         Err(if retries > 0 { Stop::AskLater(request) } else { Stop::Ask(request) })
     }
@@ -678,6 +695,7 @@ fn made_by_others() -> Stop {
     refused(ALREADY_EXISTS, "a resource with this name exists, and this deploy did not create it")
 }
 
+/// Returns a refusal that cdkd makes itself. `code` passes through [`handler_code`] like the code of a service.
 fn refused(code: &str, message: &str) -> Stop {
     Stop::Refused(Refusal { code: code.to_owned(), message: message.to_owned() })
 }

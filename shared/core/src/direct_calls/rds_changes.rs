@@ -41,15 +41,17 @@ impl<'d> Database<'d> {
         Self(response.pointer("/DBInstances/DBInstance").unwrap_or(&response["DBClusters"]["DBCluster"]))
     }
 
+    /// Whether RDS is applying a change right now. A change that is only pending does not count.
     pub fn is_changing(&self) -> bool {
         let status = self.0["DBInstanceStatus"].as_str().or(self.0["Status"].as_str()).unwrap_or_default();
         CHANGING.contains(&status) || status.starts_with("configuring-")
     }
 
     /// Returns the pending changes that an update of the `changed` properties would not cancel, each as a property and its pending
-    /// value, such as `AllocatedStorage 200`.
+    /// value, such as `AllocatedStorage 200`. That is the result if the database has 100 GiB, 200 are pending, and
+    /// `desired` asks for 100.
     pub fn pending_against(&self, changed: &[String], desired: &Value) -> Vec<String> {
-        let mut staying = Vec::new();
+        let mut uncancelled = Vec::new();
 
         for name in changed {
             let field = match name.as_str() {
@@ -63,12 +65,12 @@ impl<'d> Database<'d> {
 
             let wanted = &desired[name];
             // Cloud Control sends nothing for a value that equals the current one, so the pending value would stay.
-            let is_no_change = wanted.is_null() || loosely_equal(wanted, &self.0[field]);
-            if is_no_change && !loosely_equal(wanted, pending) {
-                staying.push(format!("{name} {text}"));
+            let sends_nothing = wanted.is_null() || loosely_equal(wanted, &self.0[field]);
+            if sends_nothing && !loosely_equal(wanted, pending) {
+                uncancelled.push(format!("{name} {text}"));
             }
         }
-        staying
+        uncancelled
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) const OF_TOPIC: ServiceType = ServiceType {
     update: Some(|calls, change| {
         set_topic_policy(calls, change.identifier, new_document(change.desired)?, NONE_IGNORED)
     }),
-    // A topic always has a policy.
+    // A topic always has a policy, so the delete restores the default one.
     delete: Some(|calls, arn| set_topic_policy(calls, arn, &default_topic_policy(arn), &["NotFound"])),
 };
 
@@ -76,6 +76,7 @@ fn is_custom_topic_policy(attribute: &Value) -> bool {
     policy.is_ok_and(|policy| policy["Id"] != DEFAULT_TOPIC_POLICY_ID)
 }
 
+/// Returns the policy that an update sets. An update without one is left to Cloud Control.
 fn new_document(policy: &Value) -> OrStop<&Value> {
     policy.get("PolicyDocument").ok_or(Stop::ByCloudControl)
 }

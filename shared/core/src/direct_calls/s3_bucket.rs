@@ -41,7 +41,7 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     },
 };
 
-/// What S3 says of a bucket without tags, and of one in another region.
+/// The refusals of `GetBucketTagging` which show that the bucket exists: it has no tags, or it is in another region.
 const BUCKET_EXISTS_CODES: &[&str] = &["NoSuchTagSet", "PermanentRedirect"];
 
 /// Converts a refused read to an error. A denial that does not blame a policy of this account means that another
@@ -116,12 +116,12 @@ fn to_api_encryption_rule(rule: &Value) -> Value {
     api_rule
 }
 
-/// Fails if somebody else has a bucket with this name.
+/// Creates the bucket without any settings, unless an earlier try has done so. Fails if somebody else has the name.
 fn create_unless_earlier_try_did(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
     match calls.call_or_refusal(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
         Err(refusal) if refusal.code == "NoSuchBucket" => create_bucket(calls, name),
-        // The name was free before the earlier try, so that try has created this bucket, and stopped before it set the
-        // tags.
+        // `EXISTENCE_CHECK` has found the name free before the earlier try. So that try has created this bucket, and
+        // stopped before it set the tags.
         Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.again => Ok(()),
         Err(refusal) if refusal.code == "NoSuchTagSet" => Err(made_by_others()),
         Err(refusal) => Err(error_for_refused_read(name, refusal)),

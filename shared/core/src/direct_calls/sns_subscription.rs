@@ -50,7 +50,8 @@ fn create(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Value> {
     // Otherwise the response has no ARN until the receiver has confirmed the subscription.
     input.insert("ReturnSubscriptionArn".into(), json!(true));
 
-    // Each poll subscribes again, because SNS may have returned the dead subscription of a deleted topic.
+    // The first closure runs only once, and the second at each poll. `Subscribe` is in the second, because SNS may have
+    // returned the dead subscription of a deleted topic, and then it has to be sent again.
     calls.begin_and_wait(
         CREATE_TIMEOUT,
         |_| Ok(NO_NOTE),
@@ -82,7 +83,7 @@ fn is_listed_by_topic(calls: &mut Calls<'_>, subscription: &Value, arn: &str) ->
     };
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
     match first_listed_arn(calls, "ListSubscriptionsByTopic", topic, is_this_subscription) {
-        // A topic of another account may allow nothing but to subscribe.
+        // A topic of another account may allow nothing but to subscribe. The subscription is then accepted unchecked.
         Err(Stop::Refused(refusal)) if refusal.code == "AuthorizationError" => Ok(true),
         found => found.map(|found| found.is_some()),
     }
@@ -95,6 +96,7 @@ pub(super) fn region(subscription: &Value) -> Option<Region> {
 
 /// Returns the ARN of an existing subscription that a create would take over.
 fn find(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Option<String>> {
+    // The caller normally runs this check in the topic's region (see `region_of_existence_check`).
     if let Some(region) = region(subscription)
         && region != *calls.task.region
     {
@@ -191,7 +193,7 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> OrStop<()> {
     let is_pending =
         |attribute: &Value| attribute["key"] == "PendingConfirmation" && attribute["value"] == "true";
     if items(&response, "Attributes").iter().any(is_pending) {
-        // SNS removes it after 48 hours, and not earlier (requirement P20).
+        // An unconfirmed subscription cannot be deleted. SNS removes it by itself after 48 hours (requirement P20).
         let message = format!("the subscription {arn} is pending confirmation");
         return Err(refused("InvalidRequest", &message));
     }

@@ -34,8 +34,8 @@ fn create(calls: &mut Calls<'_>, topic: &Value) -> OrStop<Value> {
     if let Some(tags) = topic.get("Tags") {
         input["Tags"] = tags.clone();
     }
-    // This also succeeds if the topic exists with the same tags. One of them is `cdkd:token`, so an earlier
-    // try has made the topic.
+    // `CreateTopic` also succeeds if the topic exists with the same tags, and is refused if they differ. One of the
+    // tags is `cdkd:token`, which is unique to this create. So a success never takes over somebody else's topic.
     match calls.call_or_refusal(Sns.action("CreateTopic"), input)? {
         Ok(made) => Ok(json!({ "TopicArn": made["TopicArn"] })),
         Err(refusal) if refusal.message.contains("already exists") => Err(made_by_others()),

@@ -55,6 +55,7 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> OrStop<Value> {
             return Ok(arn_and_url(calls, name, url));
         };
 
+        // The queue is not from this create. It is somebody else's, or a deleted one that SQS still reports.
         match probe_name(calls, input.clone(), &existing)? {
             Probe::NameOfDeletedQueue => {}
             Probe::MadeQueue => {
@@ -91,9 +92,11 @@ fn find_queue(calls: &mut Calls<'_>, name: &str) -> OrStop<Option<ExistingQueue>
 
 /// What [`probe_name`] has found.
 enum Probe {
+    /// The queue has been deleted, and SQS has not released its name yet.
     NameOfDeletedQueue,
     /// The name has just become free, so the probe has created the queue, without tags.
     MadeQueue,
+    /// Nothing shows that the queue has been deleted, so it counts as somebody else's.
     NameInUse,
 }
 
@@ -119,6 +122,7 @@ fn read_tags(calls: &mut Calls<'_>, url: &Value) -> OrStop<Option<Value>> {
 /// while a deleted queue of cdkd had some.
 fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value) -> OrStop<bool> {
     if earlier_tags[MARK].is_null() {
+        // The queue was not cdkd's, so a lack of tags would not show that it is a new one.
         return Ok(false);
     }
 

@@ -18,6 +18,7 @@ const UPDATE_TIMEOUT: Timeout = Timeout {
      nobody else is changing the state machine",
 };
 
+/// Updates the `DefinitionString`, and hands any other change to Cloud Control. Returns the attribute that has changed.
 pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
     change.must_only_change(NAME, "StateMachineName", &["DefinitionString"])?;
     let definition = &change.desired["DefinitionString"];
@@ -25,7 +26,7 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<S
         return Err(Stop::ByCloudControl);
     }
 
-    // Executions get the old definition for a moment.
+    // Executions get the old definition for a moment, so the update waits until the new revision is reported.
     let arn = change.identifier;
     let revision = calls.begin_and_wait(
         UPDATE_TIMEOUT,

@@ -81,12 +81,14 @@ impl ProviderKind {
         matches!(self, Self::Custom)
     }
 
-    /// Whether a call may use resources that its properties name only indirectly.
+    /// Whether a call may use resources that its properties name only indirectly. For example, the handler of a custom
+    /// resource may invoke another function. The step then waits for its indirect dependencies too.
     pub const fn has_hidden_dependencies(self) -> bool {
         matches!(self, Self::Custom)
     }
 
-    /// Whether a patch is applied to the model that AWS has, so that it sets lists as a whole and AWS validates the result.
+    /// Whether a patch is applied to the model that AWS has, so that it sets lists as a whole and AWS validates the
+    /// result. Callers also use this to ask whether Cloud Control's other limits apply, such as the size of a request.
     pub const fn patches_live_model(self) -> bool {
         matches!(self, Self::CloudControl)
     }
@@ -97,8 +99,8 @@ impl ProviderKind {
         matches!(self, Self::CloudControl)
     }
 
-    /// Whether AWS may still be creating the resource after cdkd has cancelled the call, or stopped polling it. Later
-    /// calls for that resource then have to expect conflicts.
+    /// Whether AWS may still be working on the resource after cdkd has cancelled the call, or stopped polling it. That
+    /// holds for any operation, not only for a create. Later calls for that resource then have to expect conflicts.
     pub const fn goes_on_with_creates(self) -> bool {
         matches!(self, Self::Service | Self::CloudControl)
     }
@@ -136,7 +138,8 @@ impl ProviderKind {
         matches!(self, Self::Custom | Self::TemporaryStack)
     }
 
-    /// Whether the resource is certainly unchanged after a call has failed with this code.
+    /// Whether the resource is certainly unchanged after a call has failed with this code. Only a temporary stack gives
+    /// that certainty. For all other providers the result is false, which means that the resource may have changed.
     pub fn has_rolled_back(self, operation: Operation, code: &str) -> bool {
         if self != Self::TemporaryStack {
             return false;
@@ -151,7 +154,8 @@ impl ProviderKind {
         matches!(self, Self::SingleResourceStack)
     }
 
-    /// Whether the provider has a way to read resources of a type.
+    /// Whether the type is no obstacle to a read. Only Cloud Control has types that it cannot read. Unlike
+    /// `can_read`, this is true for `Custom`, so it does not replace that check.
     pub fn can_read_type(self, type_name: &ResourceType) -> bool {
         self != Self::CloudControl || schema::lookup(type_name).is_some_and(|schema| schema.provisionable())
     }
