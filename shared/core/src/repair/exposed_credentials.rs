@@ -4,9 +4,12 @@
 //! A deploy or a scrub *conceals* such a credential: it moves the value to Secrets Manager, and records a reference instead. The
 //! resources that use the attribute get the same reference, so that the next plan does not see a change.
 //!
-//! The functions are called in this order: `resources_to_repair` finds both kinds of damage, [`uses_of_exposed`] tells how
-//! each credential is used, and [`with_concealed_attributes`] records the repaired attributes. `lifecycle` calls Secrets Manager, and
-//! its `reveal_keys` puts the plain texts back into object keys.
+//! A repair takes these steps:
+//!
+//! - `resources_to_repair` finds both kinds of damage.
+//! - [`uses_of_exposed`] tells how each credential is used.
+//! - `lifecycle` calls Secrets Manager, and its `reveal_keys` puts the plain texts back into object keys.
+//! - [`with_concealed_attributes`] returns the changes that record the repaired attributes.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +40,7 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
     let entry = record.resource_states().find(|(_, other)| other.is_same_resource(state));
     let Some((address, _)) = entry else { return Vec::new() };
 
-    let consuming_values = consuming_values(record, address);
+    let dependent_values = dependent_values(record, address);
     let resource_names: Value =
         record.resource_states().map(|(_, other)| names_in(other.type_name(), other.properties())).collect();
 
@@ -47,7 +50,7 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
         let is_in_name = strings(&resource_names).any(|text| text.contains(&credential));
         uses.push(UsedAttribute {
             visibility: if is_in_name { Visibility::Plain } else { Visibility::Secret },
-            delimiters: possible_delimiters(&credential, &consuming_values),
+            delimiters: possible_delimiters(&credential, &dependent_values),
             ..state.used_attribute(address.logical_id(), &name)
         });
     }
@@ -55,7 +58,7 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
 }
 
 /// Returns the recorded values in which an attribute of a resource may appear: the properties of its dependents, and the outputs.
-fn consuming_values(record: &Record, address: &ResourceAddress) -> Value {
+fn dependent_values(record: &Record, address: &ResourceAddress) -> Value {
     let mut values = Vec::new();
     for (_, state) in record.resource_states() {
         if depends_on(state, address) {
@@ -66,10 +69,11 @@ fn consuming_values(record: &Record, address: &ResourceAddress) -> Value {
     Value::Array(values)
 }
 
-/// Returns the characters at which the template may split a credential. There are none if nothing shows that it is split.
-fn possible_delimiters(credential: &str, consuming_values: &Value) -> BTreeSet<String> {
+/// Returns the characters at which the template may split a credential with `Fn::Split`. If a dependent has only
+/// `s3cr3t` of the credential `admin:s3cr3t`, the result is `:`. It is empty if no piece appears alone.
+fn possible_delimiters(credential: &str, dependent_values: &Value) -> BTreeSet<String> {
     let mut pieces = credential.split(|character: char| !character.is_alphanumeric());
-    let is_split = pieces.any(|piece| appears_alone(piece, credential, consuming_values));
+    let is_split = pieces.any(|piece| appears_alone(piece, credential, dependent_values));
     if !is_split {
         return BTreeSet::new();
     }
@@ -77,11 +81,11 @@ fn possible_delimiters(credential: &str, consuming_values: &Value) -> BTreeSet<S
 }
 
 /// Whether a piece of a credential appears in a text without the rest. A short piece does not count, because it may match by chance.
-fn appears_alone(piece: &str, credential: &str, consuming_values: &Value) -> bool {
+fn appears_alone(piece: &str, credential: &str, dependent_values: &Value) -> bool {
     if piece.len() <= 3 {
         return false;
     }
-    strings(consuming_values).any(|text| text.contains(piece) && !text.contains(credential))
+    strings(dependent_values).any(|text| text.contains(piece) && !text.contains(credential))
 }
 
 fn depends_on(state: &ResourceState, address: &ResourceAddress) -> bool {
@@ -115,7 +119,8 @@ pub fn with_concealed_attributes(
         changes.extend(dependent.changes_to_store(repaired));
     }
 
-    // The new references must not make a Lambda version or an API deployment look outdated.
+    // A Lambda version or an API deployment records a digest of the resources that it has captured. The new references
+    // change that digest, so it is renewed, or the next plan would take the snapshot for outdated.
     let mut after = before.clone();
     for change in &changes {
         change.apply(&mut after);

@@ -24,7 +24,8 @@ pub fn resources_to_read(record: &Record) -> Vec<(&ResourceAddress, &ResourceSta
     record.resource_states().filter(|(_, state)| !readable_masked_attributes(state).is_empty()).collect()
 }
 
-/// Restores the masked attributes from `models`, in the record in memory.
+/// Restores the masked attributes from `models`, in the record in memory. It sets `has_healed_attributes` if anything
+/// has changed, so that applying the plan also saves the record.
 pub(super) fn unmask(stack: &mut UnplannedStack, models: &BTreeMap<ResourceAddress, Value>) {
     for (address, model) in models {
         let Some(mut state) = stack.record.view(address).cloned() else { continue };
@@ -64,12 +65,12 @@ fn can_be_read(state: &ResourceState) -> bool {
 /// Restores the masked attributes that cannot contain a secret. This does not read any secret, so a plan can do it.
 fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Account, region: &Region) {
     // AWS can only repeat a secret that it was given: in the recorded properties, or in an update that has failed.
-    let has_secrets = !state.lifted().secrets().is_empty() || !state.last_sent().secrets().is_empty();
+    let was_given_secrets = !state.lifted().secrets().is_empty() || !state.last_sent().secrets().is_empty();
 
     let mut attributes = state.attributes();
     for name in readable_masked_attributes(state) {
         let (Some(masked), Some(live)) = (attributes.get_mut(&name), model.get(&name)) else { continue };
-        if !has_secrets || reveals_no_secret(live, masked, state, account, region) {
+        if !was_given_secrets || reveals_no_secret(live, masked, state, account, region) {
             masked.clone_from(live);
         }
     }
@@ -94,7 +95,8 @@ fn reveals_no_secret(
             continue;
         }
 
-        // Any other text must match the record, except for the account and the region.
+        // Any other text is safe only if the record already shows all of it but the account and the region. Both sides
+        // are masked alike, so `sqs.us-east-1` matches the recorded `sqs.***`.
         let expected = mask_account_and_region(text, account, region);
         if !json::strings(masked)
             .any(|recorded| mask_account_and_region(recorded, account, region) == expected)

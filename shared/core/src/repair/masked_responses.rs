@@ -24,7 +24,8 @@ use crate::state::{Record, ResourceState};
 use crate::template::Template;
 use crate::value::Node;
 
-/// Restores the responses in a stack. Those without a secret are repaired in the record in memory. Applying the plan repairs the rest.
+/// Recovers the masked responses in a stack, and adds each to `restored_responses`, which the deploy records. A
+/// response without a secret is also put into the record in memory at once.
 pub(super) fn restore_all(stack: &mut UnplannedStack) {
     let addresses: Vec<ResourceAddress> = stack.record.addresses().cloned().collect();
 
@@ -70,17 +71,20 @@ fn recover_response(
 
 /// A recorded value that may use an attribute, with the expression of the deployed template from which it was computed.
 struct PossibleUse<'u> {
+    /// This is `null` if the deployed template is not known, or has no such expression.
     expression: &'u Value,
     recorded: &'u Value,
 }
 
-/// Returns the attributes of a resource with their masks resolved, or `None` if nothing could be restored.
+/// Returns the attributes of a resource with their masks resolved, or `None` if nothing could be restored. `template`
+/// is the deployed template of the stack that the resource is in, if it is known.
 fn restored_attributes(
     address: &ResourceAddress,
     record: &Record,
     template: Option<&Template>,
 ) -> Option<Node> {
-    // An opaque provider leaves the resource to a third party, such as the handler of a custom resource.
+    // An *opaque* provider leaves the resource to a third party, such as the handler of a custom resource. Only such
+    // resources are repaired here. `masked_attributes` reads the attributes of others from AWS again.
     let state = record.view(address)?;
     if !choose(Subject::Existing(state)).is_opaque() {
         return None;
@@ -166,10 +170,11 @@ fn find_original<'u>(
 
     found_texts.retain(|text| pattern.matches(text) && !hides_its_value(text));
 
-    // Plain text is preferred, because the secret of a reference may have been rotated since. The exception is a value that is
-    // only a mask: `NoEcho` leaves that too, and plain text would then come from an earlier response.
+    // Plain text is preferred, because the secret of a reference may have been rotated since.
     let (plain, with_references): (BTreeSet<&str>, BTreeSet<&str>) =
         found_texts.into_iter().partition(|text| Pattern::new(text).gaps() == 0);
+    // The exception is an attribute that is only `***`. A response with `NoEcho` is recorded in that way on purpose,
+    // and a plain text would then come from an earlier response.
     let is_only_mask = !pattern.has_text();
     let candidates = if plain.is_empty() || is_only_mask { with_references } else { plain };
     if candidates.len() == 1 { candidates.first().copied() } else { None }
@@ -207,7 +212,8 @@ impl<'u> PossibleUse<'u> {
     }
 }
 
-/// Returns the part of a text that an expression has contributed to an `Fn::Join`, if all other parts are literal.
+/// Returns the part of a text that `get_att` has contributed to an `Fn::Join` with these `arguments`, if all other
+/// parts are literal. For `["/", ["api", get_att, "v1"]]` and the text `api/prod/v1`, that is `prod`.
 fn joined_part<'t>(arguments: &Value, get_att: Option<&Value>, mut text: &'t str) -> Option<&'t str> {
     let delimiter = arguments[0].as_str()?;
     let items = arguments[1].as_array()?;

@@ -15,8 +15,9 @@ use crate::stack_plan::changes::masked::undecided_pointers;
 use crate::state::Record;
 use crate::template::parse_document;
 
-/// Returns the record with the original values of its parameters, or `None` if there is nothing to repair. `deployed` has the
-/// saved templates and parameters of the last deploy, and `inputs` has those of the current one.
+/// Returns the record with the original values of its parameters, or `None` if no recorded value is rewritten or the
+/// run does not use the recorded values. `deployed` has the saved templates and parameters of the last deploy, and
+/// `inputs` has those of the current one. The Lambda function `resolve` calls this before it plans a stack.
 ///
 /// # Errors
 /// Returns `InvalidParameter` if a condition may depend on a value that cannot be recovered.
@@ -38,6 +39,8 @@ pub fn with_original_parameters(
 
     let current_template = top_level_template(inputs);
     for (name, value) in &mut recorded_deploy.parameters {
+        // Only a value that the deploy reuses is repaired: one without `NoEcho` that neither the input of the run nor
+        // the manifest of the assembly gives.
         let is_declared_plain =
             inputs.template.parameters.get(name).is_some_and(|declared| !declared.no_echo);
         let is_given =
@@ -73,18 +76,20 @@ fn original_value(
     deployed: &Revision,
     current_template: &Value,
 ) -> Result<Value> {
-    // That scrub did not rewrite short words in the revision (the saved templates and parameters).
+    // That scrub did not rewrite short words in the revision, so its saved parameters may still have the original.
     if let Some(value) = deployed.parameters.get(name).filter(|value| !is_rewritten(value)) {
         return Ok(value.clone());
     }
 
-    // It did rewrite the saved template. Where that has the same reference, the current template has the original text.
+    // Otherwise the scrub may have rewritten the same text in the saved template, for example in a `Default` or a
+    // condition. The current template then has the original text in that place.
     let Some(saved_template) = deployed.templates.get("") else { return Ok(recorded.clone()) };
     if let Some(original) = original_in_current_template(name, recorded, saved_template, current_template) {
         return Ok(original.clone());
     }
 
-    // If only the saved conditions compare with the rewritten value, the current conditions may get another result for it.
+    // The original is unknown. If the saved conditions contain the rewritten value and the current ones do not, a
+    // condition that was true may now be false, and resources could be deleted.
     if conditions_contain(saved_template, recorded) && !conditions_contain(current_template, recorded) {
         let message = format!(
             "cdkd cannot reuse the previous value of parameter `{name}`, on which a condition depends: the saved \

@@ -1,8 +1,13 @@
 //! Detects that the state record of a stack is *lost*: somebody has deleted it, damaged it, or replaced it with an old or foreign
 //! copy. A plan from such a record would create duplicates or delete the wrong resources. `docs/reference/storage.md` has the rules.
 //!
-//! The check has two stages, so that a normal deploy costs only one listing. [`is_doubtful`] and [`Traces::contradict`] look at what
-//! a run reads anyway. Only if one of them is suspicious does [`examine`] decide, from the S3 versions of the record.
+//! The check has two stages, so that a normal deploy costs only one listing. [`is_doubtful`] and [`Traces::contradict`]
+//! look at what a run reads anyway. Only if one of them is suspicious does [`examine`] decide, from the S3 versions of
+//! the record. `store/lost_records.rs` in `shared/aws` fetches these versions and calls it.
+//!
+//! For example, somebody deletes the `state.json` of a deployed stack. Its history entries and saved templates (its
+//! *traces*) are still in the bucket, which is suspicious. The last S3 version of the record still has resources, so
+//! the record is `Loss::Missing`.
 //!
 //! "The tool" is the separate npm tool `cdkd`, which may write and delete the same records legitimately.
 //!
@@ -116,9 +121,10 @@ pub fn missing_bucket_hint(bucket: &str) -> String {
 pub struct LostRecord {
     pub key: RecordKey,
     pub loss: Loss,
-    /// What the bucket has now.
+    /// The version that the bucket has now, or `None` if the record is missing.
     pub current: Option<StoredVersion>,
-    /// The last version that cdkd has written, if the bucket still has it.
+    /// The version that a restore brings back: the noncurrent version with the latest timestamp. It is `None` if the
+    /// bucket has none, or, for `Loss::Older`, none that is newer than the current record.
     pub last_written: Option<Record>,
 }
 
@@ -183,6 +189,7 @@ impl StoredVersion {
 /// The S3 versions of a record.
 #[derive(Clone, Debug, Default)]
 pub struct Versions {
+    /// The version that the bucket has now, or `None` if the record does not exist.
     pub current: Option<StoredVersion>,
     /// The most recent noncurrent versions, the newest first.
     pub earlier: Vec<StoredVersion>,
@@ -236,8 +243,9 @@ impl Versions {
         self.is_repeated || earlier_records.any(|earlier| earlier.written_at() == Some(written_at))
     }
 
-    /// Returns the latest of the earlier versions that are records of this stack. A copy of an old version keeps its timestamp.
-    fn last_written(&self, key: &RecordKey) -> Option<&Record> {
+    /// Returns the noncurrent version of this stack's record that has the latest timestamp in it. The order of S3 does
+    /// not decide, because an old version that somebody has put back is new to S3, but keeps its timestamp.
+    fn latest_noncurrent(&self, key: &RecordKey) -> Option<&Record> {
         let records = self.earlier.iter().rev().filter_map(StoredVersion::record);
         records.filter(|record| record.belongs_to(key)).max_by_key(|record| record.written_at())
     }
@@ -261,7 +269,8 @@ impl Traces {
         Self { key: key.clone(), prefix: prefix.to_owned(), history, objects }
     }
 
-    /// Whether the last deploy has failed.
+    /// Whether the last deploy has failed. A failed deploy writes a marker into the folder, and the next successful one
+    /// deletes it.
     pub fn has_failure(&self) -> bool {
         let marker = history::failure_marker(&self.key, &self.prefix);
         self.objects.iter().any(|(object_key, _)| *object_key == marker)
@@ -296,6 +305,8 @@ impl Traces {
             None => self.history.entries.last()?,
         };
 
+        // Each entry names the revision that the stack had before its run. So the revision of the last run is known
+        // only if the record names it.
         let mut known_revisions: BTreeSet<String> =
             self.history.entries.iter().map(|entry| key.revision(prefix, &entry.before)).collect();
         if let Some(revision) = root_record.and_then(recorded_revision) {
@@ -329,7 +340,8 @@ impl Traces {
         let Some(record) = root_record else { return self.has_failure() };
         let Some(entry) = self.entry_after_record(record) else { return false };
 
-        // A later run started from another revision than the one that the record names.
+        // The entry names the revision that its run has found in the record. If this record names another one, there
+        // has been a later record.
         match &entry.before {
             Before::Revision(revision) => recorded_revision(record).as_ref() != Some(revision),
             Before::New | Before::Other => false,
@@ -360,37 +372,39 @@ pub fn is_doubtful(key: &RecordKey, record: &Record, stored_at: Timestamp, has_n
 pub enum Evidence<'e> {
     /// The stack is not nested. `log` is set if the traces [need it](Traces::need_log).
     OfRoot { traces: &'e Traces, log: Option<&'e Log> },
-    /// The record of the parent names the stack.
+    /// The stack is nested, and the record of its parent lists it. `is_deployed_by_cdkd` says whether the record of the
+    /// top-level stack is intact.
     OfParent { is_deployed_by_cdkd: bool },
-    /// Only the versions are known.
+    /// The caller has only the S3 versions. A record that does not exist then never counts as missing.
     None,
 }
 
-/// Decides whether a record is lost.
+/// Decides whether a record is lost. It returns `None` if nothing is wrong with the record, or with its absence.
 pub fn examine(key: &RecordKey, versions: Versions, evidence: Evidence<'_>) -> Option<LostRecord> {
-    let last_written = versions.last_written(key);
-    let loss = find_loss(key, &versions, last_written, evidence)?;
+    let latest_noncurrent = versions.latest_noncurrent(key);
+    let loss = find_loss(key, &versions, latest_noncurrent, evidence)?;
 
     let version_to_restore = match versions.current_record() {
         // An outdated record is only worth replacing with a version that is newer.
         Some(current) if loss == Loss::Older => {
-            last_written.filter(|last| last.written_at() > current.written_at())
+            latest_noncurrent.filter(|last| last.written_at() > current.written_at())
         }
-        _ => last_written,
+        _ => latest_noncurrent,
     };
     let last_written = version_to_restore.cloned();
     Some(LostRecord { key: key.clone(), loss, current: versions.current, last_written })
 }
 
-/// Returns what is wrong with the current version, if anything. `last_written` is the noncurrent version with the latest timestamp.
+/// Returns what is wrong with the current version, if anything. `latest_noncurrent` is the noncurrent version with the
+/// latest timestamp.
 fn find_loss(
     key: &RecordKey,
     versions: &Versions,
-    last_written: Option<&Record>,
+    latest_noncurrent: Option<&Record>,
     evidence: Evidence<'_>,
 ) -> Option<Loss> {
     let Some(current) = &versions.current else {
-        return is_missing(versions, last_written, evidence).then_some(Loss::Missing);
+        return is_missing(versions, latest_noncurrent, evidence).then_some(Loss::Missing);
     };
     let record = match &current.content {
         Content::Record(record) => record,
@@ -400,9 +414,9 @@ fn find_loss(
 
     if !record.belongs_to(key) {
         Some(Loss::OfAnotherStack)
-    } else if is_emptied(record, last_written) {
+    } else if is_emptied(record, latest_noncurrent) {
         Some(Loss::Damaged)
-    } else if is_older(record, versions, last_written, evidence) {
+    } else if is_older(record, versions, latest_noncurrent, evidence) {
         Some(Loss::Older)
     } else {
         None
@@ -410,8 +424,8 @@ fn find_loss(
 }
 
 /// Whether somebody has edited all resources out of the last record. A tool that removes them on purpose renews the timestamp.
-fn is_emptied(record: &Record, last_written: Option<&Record>) -> bool {
-    let Some(last_version) = last_written else { return false };
+fn is_emptied(record: &Record, latest_noncurrent: Option<&Record>) -> bool {
+    let Some(last_version) = latest_noncurrent else { return false };
     let is_edit_of_last =
         last_version.is_intact() && !record.is_intact() && last_version.written_at() == record.written_at();
 
@@ -419,7 +433,7 @@ fn is_emptied(record: &Record, last_written: Option<&Record>) -> bool {
 }
 
 /// Whether a record that does not exist should exist.
-fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evidence<'_>) -> bool {
+fn is_missing(versions: &Versions, latest_noncurrent: Option<&Record>, evidence: Evidence<'_>) -> bool {
     // The tool may have deleted the record itself. It may also have written the last version, in a format that cdkd cannot
     // judge.
     let has_newer_format = |version: &StoredVersion| version.content == Content::OfNewerTool;
@@ -428,7 +442,7 @@ fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evid
     }
 
     // cdkd deletes a record only if it is empty, if the stack was never deployed, or if its resources have moved to other stacks.
-    match (evidence, last_written) {
+    match (evidence, latest_noncurrent) {
         (Evidence::None, _) => false,
         (Evidence::OfParent { is_deployed_by_cdkd }, last_version) => {
             is_deployed_by_cdkd && !last_version.is_some_and(Record::is_empty)
@@ -447,32 +461,34 @@ fn is_meant_to_stay(record: &Record, traces: &Traces) -> bool {
     if traces.has_failure() {
         return true;
     }
-    // A stack is dissolving while it is removed after it has left its app.
+    // A stack is dissolving while cdkd removes it, because it has left its app or its resources have moved to other
+    // stacks.
     deploy.deployed && !deploy.is_dissolving
 }
 
-/// Whether the current record is an outdated copy. `last_written` is the noncurrent version with the latest timestamp.
+/// Whether the current record is an outdated copy.
 fn is_older(
     record: &Record,
     versions: &Versions,
-    last_written: Option<&Record>,
+    latest_noncurrent: Option<&Record>,
     evidence: Evidence<'_>,
 ) -> bool {
     let Some(written_at) = record.written_at() else { return false };
 
-    if let Some(last_written) = last_written
-        && let Some(last_written_at) = last_written.written_at()
-        && last_written_at > written_at
+    if let Some(latest_noncurrent) = latest_noncurrent
+        && let Some(noncurrent_written_at) = latest_noncurrent.written_at()
+        && noncurrent_written_at > written_at
     {
-        // An earlier timestamp proves nothing, because the writer may have a slow clock. The record is outdated only if it repeats an
-        // earlier version, or if cdkd wrote it and the gap is too large for clock skew.
-        let exceeds_clock_skew = last_written_at > written_at + CLOCK_SKEW;
+        // An earlier timestamp alone proves nothing, because the writer may have a slow clock. The record is outdated
+        // only if it repeats an earlier version, or if cdkd wrote it and the gap is too large for clock skew.
+        let exceeds_clock_skew = noncurrent_written_at > written_at + CLOCK_SKEW;
         let is_behind =
             versions.is_earlier_version_back(written_at) || (exceeds_clock_skew && record.is_intact());
-        return is_behind && !last_written.has_same_content(record);
+        return is_behind && !latest_noncurrent.has_same_content(record);
     }
 
-    // The later versions may have been deleted, or a copy of the bucket may lack them.
+    // No version is newer than the record. But the newer ones may have been deleted, or a copy of the bucket may lack
+    // them, so the traces decide.
     match evidence {
         Evidence::OfRoot { traces, log } => {
             record.is_intact() && traces.prove_later_record(Some(record), log)

@@ -4,8 +4,11 @@
 //! Its key is made of its digest, and the record names that digest in the same write as the outputs. So a deploy that is rolled
 //! back or stopped before that write leaves the old revision in force. [`RevisionSource`] reads the revision of a record.
 //!
-//! `history` has an entry for each run that has begun to change a stack. `log` has the summaries of these runs, which outlive their
-//! stacks. `lost` notices a record that was deleted or overwritten, and `restore` brings it back.
+//! The submodules deal with the past of a stack:
+//!
+//! - `history` has, for each stack, an entry for each run that has begun to change it.
+//! - `log` has one summary for each of these runs, which outlives the stacks.
+//! - `lost` notices a record that was deleted or overwritten, and `restore` brings it back.
 
 pub mod history;
 pub mod log;
@@ -101,7 +104,7 @@ impl Revision {
         self.templates.get(path) == Some(&template)
     }
 
-    /// Returns the construct paths of the resources by their ids.
+    /// Returns the CDK construct paths of the resources by their addresses.
     pub fn construct_paths(&self) -> BTreeMap<ResourceAddress, String> {
         let mut paths = BTreeMap::new();
         for (nested, template) in &self.templates {
@@ -114,8 +117,8 @@ impl Revision {
         paths
     }
 
-    /// Returns the description from which a cloud assembly for this stack is made. It has no parameters, so a deploy uses the
-    /// recorded values.
+    /// Returns the description from which a cloud assembly for this stack is made, so that it can be deployed without
+    /// its app. The description has no parameter values, so a deploy uses those in the state record.
     pub fn description(&self) -> StackDescription {
         StackDescription {
             tags: self.tags.clone(),

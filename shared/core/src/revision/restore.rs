@@ -19,7 +19,8 @@ pub struct LossReport {
     #[serde(flatten)]
     pub key: RecordKey,
     pub problem: Loss,
-    /// Whether the state bucket lacks a version to restore. Earlier installations do not say.
+    /// Whether the state bucket lacks a version to restore. Earlier installations do not send this field, so it is
+    /// false in their reports.
     #[serde(default, rename = "noVersionLeft", skip_serializing_if = "std::ops::Not::not")]
     pub has_no_version_left: bool,
 }
@@ -51,7 +52,7 @@ impl LossReport {
 pub struct RestoreReport {
     #[serde(flatten)]
     pub loss: LossReport,
-    /// When cdkd wrote the restored version.
+    /// When cdkd wrote the restored version. It is `None` with `--accept`, which restores no version.
     pub written_at: Option<Timestamp>,
     /// The resources that are in the record again.
     pub restored: Vec<ResourceAddress>,
@@ -63,7 +64,8 @@ pub struct RestoreReport {
 #[derive(Clone, Debug)]
 pub struct RestoredRecord {
     pub record: Record,
-    /// Whether the record is deleted right after it is written. The empty version tells later runs that the absence is intended.
+    /// Whether the caller has to delete the record right after writing it, because the stack is to have no record. The
+    /// empty record stays as a noncurrent S3 version, and tells `lost::examine` that the absence is intended.
     pub is_deleted: bool,
     pub report: RestoreReport,
 }
@@ -101,8 +103,8 @@ impl RestoredRecord {
         Ok(Self { record, is_deleted: false, report })
     }
 
-    /// Accepts the current record, or its absence. Resources that other stacks manage are removed from it, because the
-    /// next deploy could delete them.
+    /// Accepts the current record, or its absence (`--accept`). Resources that other stacks manage are removed from it,
+    /// because the next deploy could delete them.
     ///
     /// # Errors
     /// Returns `InvalidState` if the record is damaged.
@@ -117,7 +119,8 @@ impl RestoredRecord {
         let mut record = lost.current_record().cloned().unwrap_or_else(|| Record::new(&lost.key));
         let of_other_stacks = remove_foreign_resources(&mut record, is_in_other_stack);
 
-        // If the record is a copy of another existing stack's record, nothing in it belongs to this stack, not even the exports.
+        // A record that names another stack, and has resources which another stack manages, is a copy of an existing
+        // stack's record. Nothing in it belongs to this stack, not even the exports.
         let is_copy = lost.loss == Loss::OfAnotherStack && !of_other_stacks.is_empty();
         if is_copy {
             record = Record::new(&lost.key);
@@ -134,7 +137,8 @@ impl RestoredRecord {
     }
 }
 
-/// Removes the resources that another stack manages from a record, and returns their addresses.
+/// Removes the resources and pending deletes that another stack manages from a record. It returns the addresses of the
+/// removed resources, but not those of the pending deletes.
 fn remove_foreign_resources(
     record: &mut Record,
     is_in_other_stack: impl Fn(&ResourceState) -> bool,

@@ -43,7 +43,8 @@ struct KeptTemplates {
     settings: Box<Revision>,
     /// The paths of the stack and of its nested stacks, parents first.
     paths: Vec<StackPath>,
-    /// Whether the record names a revision that no longer belongs to it.
+    /// Whether the record names a revision, but a checksum shows that another tool or an earlier cdkd has changed the
+    /// records since. If not, the record names no revision. This only selects the error for a missing template.
     has_stale_revision: bool,
 }
 
@@ -175,7 +176,8 @@ impl Location {
             None => return Self::Nowhere("no deploy of it has succeeded"),
         };
 
-        // A deploy that publishes a revision deletes the kept templates. So any that exist are newer than the revision.
+        // The record names no revision, or a stale one. A deploy that publishes a revision deletes the kept templates,
+        // so any that exist now come from a later deploy by an earlier version of cdkd.
         let settings = Box::new(Revision {
             parameters: deploy.parameters,
             tags: deploy.tags,
@@ -192,6 +194,7 @@ impl Location {
 /// Whether the revision that the records name still describes them. A record whose checksum does not match was written by another tool
 /// or an earlier cdkd, which do not update the revision.
 fn is_revision_trusted(records: &BTreeMap<&StackPath, &Record>) -> bool {
+    // Only the simulation switches safeguards off.
     records.values().all(|record| record.is_intact()) || !Safeguard::VerifyChecksum.is_on()
 }
 
@@ -211,8 +214,9 @@ pub fn is_lacking(error: &Error) -> bool {
 /// Whether an object in the [folder](RecordKey::templates) of a stack, or of one nested in it, can be deleted once these records
 /// are stored.
 ///
-/// Nothing is obsolete while the records have no valid revision. The search for leaked secrets may need the old templates to learn
-/// which secrets to look for.
+/// Nothing is obsolete while the records have no valid revision. The scrub may need the old templates to learn which
+/// secrets to look for. This function ignores the history, so the caller has to keep its entries and the revisions that
+/// they name.
 pub fn is_obsolete(records: &StackRecords, prefix: &str, object_key: &str) -> bool {
     let Some(digest) = records.revision() else { return false };
     if !records.is_intact() {

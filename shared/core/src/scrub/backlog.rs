@@ -37,9 +37,11 @@ impl Limit {
     }
 }
 
-/// The objects of a unit. Both lists have the order of the unit.
+/// The objects of a unit, divided by when they are examined. Both lists have the order of the unit.
 pub struct Division<'u> {
+    /// The objects of the current deploy, and as many others as fit into `RECENT`. They are examined first.
     pub recent: Vec<&'u StoredObject>,
+    /// All other objects. They are examined one `slice` at a time.
     pub backlog: Vec<&'u StoredObject>,
 }
 
@@ -64,7 +66,8 @@ impl<'u> Division<'u> {
         division
     }
 
-    /// Returns the slice of the backlog that begins at a position. It is empty only at the end.
+    /// Returns the slice of the backlog that begins at a position. It is empty only at the end, because an object above
+    /// the limit gets a slice of its own.
     pub fn slice(&self, start: usize) -> &[&'u StoredObject] {
         let rest = self.backlog.get(start..).unwrap_or_default();
         let length = SLICE.count_fitting(rest.iter().copied()).max(1);
@@ -89,6 +92,7 @@ fn objects_outside_current_deploy(unit: &Unit) -> Vec<(usize, &StoredObject)> {
 
     let mut others = Vec::new();
     for (position, object) in unit.objects.iter().enumerate() {
+        // Only the objects of the state bucket have versions. The documents of runs have none.
         let is_current_in_state_bucket = object.current && object.version.is_some();
         if !is_current_in_state_bucket || keys_of_earlier_deploys.contains(&object.key) {
             others.push((position, object));
@@ -102,7 +106,8 @@ fn objects_outside_current_deploy(unit: &Unit) -> Vec<(usize, &StoredObject)> {
 struct Priority {
     /// Objects that were never examined come first, so that a daily scrub has them all among the recent objects.
     was_examined: bool,
-    /// The documents of runs give no evidence.
+    /// The documents of runs come after those of the state bucket, because they give no evidence of where a text has
+    /// come from.
     is_document_of_run: bool,
     is_old_version: bool,
     newest_first: Reverse<Timestamp>,

@@ -28,8 +28,8 @@ pub struct SecretVersions {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
     pub region: String,
-    /// The ids. There are none if the secret did not exist. The field is missing if the reference leads to an ordinary
-    /// parameter, whose value is no secret.
+    /// The version ids. The list is empty if the secret did not exist. It is `None` if the reference leads to an
+    /// ordinary SSM parameter, whose value is no secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub versions: Option<Vec<String>>,
 }
@@ -59,11 +59,13 @@ impl SecretVersions {
 pub struct CleanStack {
     /// For each S3 key, the id of the newest examined version, or its `ETag`.
     pub objects: BTreeMap<String, String>,
+    /// The secrets for which the objects were searched. If one gets a new value, they have to be searched again.
     pub secrets: Vec<SecretVersions>,
 }
 
 impl CleanStack {
-    /// Remembers the objects of a stack. The versions of each object have to be ordered from newest to oldest.
+    /// Remembers the objects of a stack. The versions of each object have to be ordered from newest to oldest. The
+    /// documents of runs, which have no version, are left out, because `CleanStacks::runs_until` covers them.
     pub fn new<'o>(
         objects: impl IntoIterator<Item = &'o StoredObject>,
         secrets: Vec<SecretVersions>,

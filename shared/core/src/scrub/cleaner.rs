@@ -1,8 +1,12 @@
 //! Replaces the values of secrets (*plaintexts*) in a JSON value with dynamic references, and notes each as a [`Finding`] for the
 //! report. The scrub runs every stored document through this.
 //!
-//! If the template has a secret at the same path, the text is matched against the template. Otherwise it is searched for all
-//! known plaintexts. A plaintext stays if an [`Obstacle`] forbids its removal, for example because it is part of a physical id.
+//! If the template has a secret at the same path, the text is matched against the template. For example, the template
+//! has `db:{{resolve:ssm-secure:pw}}` and the record has `db:hunter2`, so `hunter2` is replaced with that reference. If
+//! the secret can no longer be read, the position alone decides.
+//!
+//! Any other text is searched for all known plaintexts. A plaintext stays if an [`Obstacle`] forbids its removal, for
+//! example because it is part of a physical id.
 //!
 //! The caller walks through its document with `Cleaner::enter` and `Cleaner::leave`. It passes values to
 //! `Cleaner::clean_node`, and names, which must not change, to `Cleaner::report_name`. In the end it takes the `findings`.
@@ -38,7 +42,8 @@ impl Finding {
         matches!(self.stays, Some(Obstacle::Chance | Obstacle::InOutput))
     }
 
-    /// Whether this is certainly a leak. Only then may the scrub delete old S3 versions and revisions that contain it.
+    /// Whether this is certainly a leak, whether or not it could be replaced. Only then may the scrub delete old S3
+    /// versions and revisions that contain it.
     pub fn is_certain(&self) -> bool {
         !self.is_by_chance() && self.stays != Some(Obstacle::OnlyLooksRandom)
     }
@@ -151,8 +156,9 @@ impl<'c> Cleaner<'c> {
         result
     }
 
-    /// Reports a digest that `hash_function` has computed from a plaintext, because a short secret could be guessed from it. Returns
-    /// the secret if the caller may replace the digest.
+    /// Reports `stored_digest` if `hash_function` computes it from a known plaintext, because a short secret could be
+    /// guessed from it. Returns the secret if the caller may replace the digest, and `None` if no plaintext has this
+    /// digest or the digest has to stay.
     pub fn report_digest(
         &mut self,
         stored_digest: &str,
@@ -442,7 +448,8 @@ impl<'c> Cleaner<'c> {
             let Some(secret) = self.secret_of(&found) else { continue };
             let part = text.get(found.range.clone()).unwrap_or_default();
 
-            // A plain word may occur in a template by chance, and so may a word inside of a longer word.
+            // A plain word or number, such as `postgres`, is not even reported where it may occur by chance: in a text
+            // that comes from a template, or inside of a longer word.
             let is_of_template = matches!(field, Field::Property(_) | Field::Written);
             if is_common(part) && (is_of_template || is_inside_word(text, &found.range)) {
                 continue;
@@ -457,7 +464,8 @@ impl<'c> Cleaner<'c> {
             }
 
             out.push(Piece::Plain(text.get(copied_until..found.range.start).unwrap_or_default().to_owned()));
-            // A reference stands for the plaintext as it is, and not for another form of it.
+            // A match that is not `exact` has the plaintext in another form, such as an encoded one. A reference would
+            // resolve to a different text, so such a match is masked. So is any value from AWS (see `Field::FromAws`).
             let can_be_reference = found.exact && !matches!(field, Field::FromAws);
             out.push(if can_be_reference { Piece::Secret(secret) } else { Piece::Plain(MASK.to_owned()) });
             copied_until = found.range.end;
@@ -465,8 +473,9 @@ impl<'c> Cleaner<'c> {
         out.push(Piece::Plain(text.get(copied_until..).unwrap_or_default().to_owned()));
     }
 
-    /// Returns the secret to which a plaintext belongs. If several secrets have it, it is the first one, and the next
-    /// deploy of the stack corrects the record if it was another.
+    /// Returns the secret to which a plaintext belongs. A match has no `secret` if the plaintexts of several secrets
+    /// are equal or overlap. The first one is then returned, and the next deploy of the stack corrects the record if it
+    /// was another.
     fn secret_of(&self, found: &Found<'_>) -> Option<Secret> {
         if let Some(secret) = found.secret {
             return Some(secret.clone());
@@ -477,6 +486,7 @@ impl<'c> Cleaner<'c> {
 
     /// Whether the current property, or a part of it, is fixed when the resource is created, or says how a secret is generated.
     fn is_create_only(&self, schema: &TypeSchema) -> bool {
+        // The path is like `resources.Db.properties.Password`, and the schema knows only what follows `properties`.
         let after_properties =
             self.path.iter().rposition(|segment| segment == "properties").map_or(0, |index| index + 1);
         let path = PropertyPath::new(self.path.get(after_properties..).unwrap_or_default().iter().cloned());

@@ -90,7 +90,8 @@ fn clean_in_place(value: &mut Value, cleaner: &mut Cleaner<'_>) {
     }
 }
 
-/// Returns a text without its plaintexts, or `None` if it has none.
+/// Returns a text without its plaintexts, or `None` if nothing was replaced. The text may then still have a plaintext
+/// that has to stay.
 fn cleaned_text(text: &str, cleaner: &mut Cleaner<'_>) -> Option<String> {
     let node = Node::text(text);
     let replaced = cleaner.clean_node(node.clone(), None, Field::Written);

@@ -31,7 +31,8 @@ use crate::secrets::redactor::{Sensitivity, may_be_public, may_be_returned_id, m
 use crate::state::{Record, ResourceState};
 use crate::value::Secret;
 
-/// The texts in the documents of a stack, and of the stacks that it reads from, grouped by their source.
+/// The texts in the documents of a stack, and of the stacks that it reads from, grouped by their source. A `KnownTexts`
+/// contains a match if that is any part of one of its texts, ignoring case.
 #[derive(Clone, Default)]
 pub struct Evidence {
     /// What AWS shows to everybody: the account, the region, and the identifiers and attributes that it has chosen.
@@ -52,7 +53,7 @@ pub struct Evidence {
     has_foreign_records: bool,
     /// The references in outputs. Before a scrub, their plaintexts may have been passed on to other stacks.
     references_in_outputs: BTreeSet<String>,
-    /// When the documents of a run are examined, the results of the search in the stacks.
+    /// The results of the search in the stacks, which the caller sets before it examines the documents of a run.
     pub in_stacks: StackVerdicts,
 }
 
@@ -107,7 +108,7 @@ impl Evidence {
             return is_needed.then_some(Obstacle::InApp);
         }
 
-        // The value is a setting in a JSON secret, and the app does not even refer to that field.
+        // The value is a setting in a JSON secret, such as a port, and the app does not even refer to that field.
         if sensitivity == Sensitivity::OtherSetting {
             return Some(Obstacle::Chance);
         }
@@ -115,7 +116,8 @@ impl Evidence {
             return Some(Obstacle::Chance);
         }
 
-        // A setting or a plain word is a leak only if nothing else explains it.
+        // A setting, or a plain word such as `postgres`, is a leak only if nothing else explains it. Unless it is a
+        // credential, there must also be a sign that it was copied out of the secret.
         if sensitivity == Sensitivity::Setting || is_common(matched_text) {
             let may_have_leaked = sensitivity == Sensitivity::Credential
                 || self.may_have_leaked_as_setting(secret, matched_text);
@@ -180,10 +182,13 @@ impl Evidence {
         if self.deploy_inputs.contains(text) {
             return true;
         }
-        // An attribute that cdkd keeps in Secrets Manager never changes, so its reference can always take its place.
+        // An attribute that cdkd keeps in an attribute store (a secret in Secrets Manager) never changes, so its
+        // reference can always take its place.
         if is_kept(secret) {
             return false;
         }
+        // cdkd itself always writes references. So a computed plaintext is the app's own, unless it may have come from
+        // another stack.
         self.computed.contains(text) && !self.may_be_imported(secret, text)
     }
 
@@ -229,6 +234,7 @@ impl Evidence {
     }
 
     /// Adds what is deployed of a stack. `documents` are its current records, revisions and templates, with their keys.
+    /// This calls `add_version` for each of them, and also collects what a deploy of the same app needs.
     pub fn add_stack(&mut self, documents: &[(String, Vec<u8>)], prefix: &str) {
         let mut records: Vec<(RecordKey, Record)> = Vec::new();
         for (object_key, body) in documents {
@@ -267,6 +273,7 @@ impl Evidence {
             let outputs = Value::Object(record.outputs());
             self.references_in_outputs
                 .extend(json::strings(&outputs).flat_map(find_all).map(|token| token.text.to_owned()));
+            // Only a matching checksum shows that no other tool has changed these values since cdkd computed them.
             if has_revision && record.is_intact() {
                 self.computed.add_all(&outputs);
                 record.resource_states().for_each(|(_, state)| self.computed.add_all(state.properties()));

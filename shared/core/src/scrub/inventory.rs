@@ -28,7 +28,7 @@ const MAX_LISTED_PER_BATCH: usize = 50_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredObject {
     pub key: String,
-    /// The id of the version, or `None` in a bucket without versions.
+    /// The id of the version in the state bucket. It is `None` for the documents of runs, whose bucket has no versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
     pub etag: String,
@@ -38,7 +38,8 @@ pub struct StoredObject {
     pub modified: Timestamp,
     /// Whether this is what a read of the object returns.
     pub current: bool,
-    /// Whether an earlier scrub has found this version clean.
+    /// Whether an earlier scrub has found this version clean. In a unit that has changed, this is false for all
+    /// documents of the current deploy, so that they are read again.
     #[serde(default)]
     pub known: bool,
 }
@@ -62,7 +63,7 @@ pub enum Kind {
     Revision(RecordKey),
     /// An object of the journal of a run.
     Journal(RecordKey),
-    /// What AWS had when `cdkd-drift` checked a stack.
+    /// The properties that AWS had when `cdkd-drift` checked a stack.
     Observed(RecordKey),
     /// A document of a run about one stack.
     StackOfRun {
@@ -177,7 +178,7 @@ pub struct Unit {
     pub owner: Owner,
     /// The versions of each object, newest first.
     pub objects: Vec<StoredObject>,
-    /// The secrets with which the known versions were found clean.
+    /// The secrets for which an earlier scrub has searched the versions that are marked as `known`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<SecretVersions>,
     /// Whether one of these secrets has a new value. The known versions then have to be searched for it too.
@@ -303,7 +304,8 @@ impl Inventory {
     }
 }
 
-/// Sets `known` on the objects that an earlier scrub has found clean. Returns the secrets for which it has searched them.
+/// Sets `known` on the objects that an earlier scrub has found clean. Returns the secrets for which it has searched
+/// them. That list is empty for a run, and for a stack that is not remembered as clean.
 fn mark_known_objects(
     owner: &Owner,
     objects: &mut [StoredObject],
@@ -318,6 +320,7 @@ fn mark_known_objects(
         return Vec::new();
     };
 
+    // `mark_known` clears `known` on the documents of runs, so it has to come first.
     clean_stack.mark_known(objects);
     mark_known_documents_of_runs(objects, clean);
     clean_stack.secrets.clone()
