@@ -47,20 +47,24 @@ pub struct RecordReferences {
     pub reads: Result<Reads>,
     /// The exports that other stacks can import now, with their values in stored form.
     pub exports: ExportValues,
-    /// The exports that stay only until their consumers are deployed. Another stack that exports such a name takes
-    /// precedence.
+    /// The *held* exports: those in `exports` that have left the template, and stay only until their consumers are
+    /// deployed. Another stack that exports such a name takes precedence. Unlike these, `retired` exports are meant to
+    /// stay after the run.
     pub held: Vec<ExportName>,
-    /// The record's notes about the secrets in these values, by the name of the export.
+    /// For the values in `exports` that need one, the note that says which pieces of the value are secrets.
     pub texts: ExportValues,
-    /// The exports that a run has begun to remove, in the order of the record. They can no longer be imported.
+    /// The names of the exports that a run has begun to remove, in the order of the record. They can no longer be
+    /// imported. Their values are in `withdrawn`.
     pub withdrawing: Vec<ExportName>,
     /// The names that a run is about to export.
     pub claims: Vec<ExportName>,
     /// The exports whose earlier values some consumers may still use. The values are in `earlier`.
     pub superseded: Vec<ExportName>,
-    /// The values of the exports in `withdrawing`, by name.
+    /// The values of the exports in `withdrawing`, by name. An extract that an earlier version of cdkd has cached may
+    /// lack them.
     pub withdrawn: ExportValues,
-    /// For each export in `superseded`, the list of its earlier values.
+    /// For each export in `superseded`, the list of its earlier values. Like `withdrawn`, it may be missing in an old
+    /// extract.
     pub earlier: ExportValues,
     /// The resources that each exported value was computed from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -73,7 +77,8 @@ pub struct RecordReferences {
     /// The retired exports, which have left the template and stay for the stacks that already import them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
-    /// For resources that have moved into this stack, the outputs of their former stacks that referred to them.
+    /// For resources that have moved into this stack, the outputs of their former stacks that referred to them, each
+    /// with the digests of its values. A stack that has read such a value now depends on this stack.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_outputs: ReadValues,
     /// Whether the stack may have a *proxy stack*: a CloudFormation stack of the same name, through which CloudFormation stacks can
@@ -111,6 +116,7 @@ impl RecordReferences {
         let mut texts = by_export(record.output_texts());
         texts.retain(|name, _| exports.contains_key(name));
 
+        // `others` gets the reserved names that `owns` would not find in another field.
         let mut others = record.reserved_names();
         if record.says_exports() {
             others.retain(|name| !exports.contains_key(name));
@@ -154,13 +160,14 @@ impl RecordReferences {
         }
     }
 
-    /// Whether an export stays only until its consumers are deployed (see [`Self::held`]).
+    /// Whether an export has left the template, and stays only until its consumers are deployed (see [`Self::held`]).
     pub fn only_holds(&self, name: &ExportName) -> bool {
         self.held.iter().any(|held| held == name)
     }
 
-    /// Whether no other stack may take a name, because this stack exports, claims or is still withdrawing it. The result agrees
-    /// with [`Record::reserved_names`].
+    /// Whether no other stack may take a name, because this stack exports, claims or is still withdrawing it. This is
+    /// the counterpart of [`Record::reserved_names`] for an extract. The outputs of a record below version 9 can be
+    /// imported, but that does not reserve their names.
     pub fn owns(&self, name: &ExportName) -> bool {
         if self.says_exports && self.exports.contains_key(name) {
             return true;
@@ -243,7 +250,7 @@ impl References {
         true
     }
 
-    /// Returns the stacks that export a name which is not among the `indexed` ones.
+    /// Returns the stacks that export a name which is not in `indexed`, the export names that `exports.json` has.
     pub fn unindexed(&self, region: &Region, indexed: &BTreeSet<String>) -> Vec<UnindexedRecord> {
         let mut unindexed_records = Vec::new();
 
@@ -328,8 +335,8 @@ mod reads {
     }
 }
 
-/// Returns the document as it is stored, with the `ETag` and the extract of each record. Records that could
-/// not be read in full are left out.
+/// Returns the same document as `References::to_bytes`, for a caller that has only borrowed extracts, each with the key
+/// and the `ETag` of its record. Records that could not be read in full are left out.
 pub fn document<'e>(
     region: &Region,
     now: Timestamp,

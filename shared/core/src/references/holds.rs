@@ -26,7 +26,8 @@ pub fn on_record(record: &Record) -> Provenances {
         return Provenances::new();
     }
 
-    // Records of earlier versions of cdkd have only the digests of the values, in `builtOn`.
+    // `builtOn` has, by export name, the digest of the value that the last successful deploy imported. Records of
+    // earlier versions of cdkd have only that, so a value that `holds` lacks is added with unknown resources.
     let mut holds = record.holds();
     for (name, digest) in record.deploy().map(|deploy| deploy.built_on).unwrap_or_default() {
         let values = holds.entry(name).or_default();
@@ -51,7 +52,7 @@ fn imported_names(record: &Record) -> BTreeSet<ExportName> {
 }
 
 /// Combines the values in the record with those that this deploy imports (`now`). Call it before the new imports are
-/// added to the record.
+/// added to the record. Otherwise a new import would look like an earlier one, which may have had any value.
 ///
 /// `leftovers` are the resources that may still have an earlier value, and only the earlier values that they use are kept. While
 /// any resource may have one, as before the deploy is applied, `leftovers` is `None`, and all earlier values are kept.
@@ -94,7 +95,8 @@ pub(super) fn combine(
             };
             same_value.users = union_of_users(same_value.users.take(), earlier_value.users);
 
-            // Until the deploy is applied, the value also keeps the source resources that it had before.
+            // The same value can come from other resources than it did at the earlier import. While any resource may
+            // still have the earlier import (`leftovers` is `None`), both sets of source resources stay protected.
             if leftovers.is_none() {
                 for (fingerprint, via_stacks) in earlier_value.resources {
                     same_value.resources.entry(fingerprint).or_insert(via_stacks);
@@ -105,7 +107,8 @@ pub(super) fn combine(
     combined
 }
 
-/// Whether a resource may still have an earlier value. If its users are unknown, any of the `leftovers` may.
+/// Whether a resource may still have an earlier value. The caller has already removed the `users` that are not among
+/// the `leftovers`. If the users are unknown, any of the `leftovers` may have the value.
 fn may_have_users(earlier_value: &Provenance, leftovers: &BTreeSet<ResourceAddress>) -> bool {
     match &earlier_value.users {
         Some(users) => !users.is_empty(),
@@ -123,7 +126,8 @@ fn union_of_users(
     Some(users)
 }
 
-/// Stores the held values. Call it after the imports are added to the record.
+/// Stores the held values. Call it after the imports are added to the record, because it drops the values of all
+/// exports that the record does not list as imports.
 pub(super) fn set(record: &mut Record, mut holds: Provenances) {
     let imported_names = imported_names(record);
     // A missing entry already means "any value", so an entry that says only that is not stored.

@@ -40,8 +40,9 @@ impl KeptResources {
         Self { ids: kept_ids }
     }
 
-    /// Returns the texts that identify a deleted resource and no other: its physical id, the ids of its parts, and its
-    /// distinctive attributes.
+    /// Returns the texts that identify the deleted resource `state` and no other: its physical id, the ids of its
+    /// parts, and its distinctive attributes. `self` has the resources that stay, and serves to rule out the texts that
+    /// identify those.
     pub fn identities(&self, state: &ResourceState) -> Vec<String> {
         let mut texts = vec![state.id().to_string()];
 
@@ -65,7 +66,8 @@ impl KeptResources {
 
         let attributes = state.attributes();
         for text in attributes.values().filter_map(Value::as_str) {
-            if is_distinctive(text) && !is_borrowed_text(state, text) && self.identified_by(text).is_empty() {
+            let identifies_kept_resource = !self.identified_by(text).is_empty();
+            if is_distinctive(text) && !is_borrowed_text(state, text) && !identifies_kept_resource {
                 texts.push(text.to_owned());
             }
         }
@@ -114,9 +116,10 @@ fn has_text(value: &Value, text: &str) -> bool {
     }
 }
 
-/// Whether a property holds the resource's own name, judging by the name of the property. Examples are `Name`, the
-/// `StageName` of a stage, and the `Domain` of a user pool domain. The type name must end with what is left of the property after
-/// an ending such as `Name` is removed.
+/// Whether a property holds the resource's own name, judging by the name of the property. Without an ending such as
+/// `Name`, the property has to be the end of the type name. So `StageName` is the own name of an
+/// `AWS::ApiGateway::Stage`, but `RestApiId` is not. A property that is only an ending, such as `Name`, matches every
+/// type.
 fn is_own_name(type_name: &ResourceType, property: &str) -> bool {
     let endings = ["Name", "Identifier", "Id", "Input"];
     let stem = endings.iter().find_map(|ending| property.strip_suffix(ending)).unwrap_or(property);

@@ -23,8 +23,8 @@ use crate::value::{Node, Piece, Reason, Text};
 
 /// The exports and outputs that a stack reads from other stacks, with their values and producers.
 ///
-/// The serialized form is for carrying out the deploy. All values are known by then, so it lacks
-/// `later_exports`, `later_outputs`, `may_change`, `retired` and `expiring`.
+/// The serialized form is for carrying out the deploy. All values are known by then, so it has only `exports`,
+/// `outputs`, `foreign_exports` and `foreign_outputs`. The other fields are empty after it is read back.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Document", into = "Document")]
 pub struct Imported {
@@ -121,8 +121,9 @@ impl Imported {
             && self.later_outputs.is_empty()
     }
 
-    /// Returns the producers to check again after the imports are recorded: those of the exports, each with the values that were read
-    /// from its record, and the `expiring` ones.
+    /// Returns the producers that the handshake (`protocol::handshake`) checks again after it has recorded the imports,
+    /// because one may have begun to remove a value in the meantime. These are the producers of `exports`, each with
+    /// the values that were read from its record, and the `expiring` ones.
     pub fn sources(&self) -> Vec<ImportSource> {
         let mut sources: BTreeMap<&RecordKey, ImportSource> = BTreeMap::new();
         for (name, found) in &self.exports {
@@ -204,7 +205,8 @@ impl Imported {
         dependencies.difference(&producers).map(to_dependency).collect()
     }
 
-    /// Returns the digest of an imported value, and the resources from which the value was computed.
+    /// Returns the digest of an imported value, and the resources from which the value was computed. Returns `None` if
+    /// the value is not known yet, or the stack does not import it.
     pub fn provenance(&self, export: &ExportName) -> Option<Provenance> {
         if let Some(found) = self.exports.get(export) {
             return Some(found.passed_on());
@@ -225,11 +227,14 @@ impl Imported {
             let Some(found) = self.exports.get(import.export()) else { continue };
             let value = digest(&found.value);
 
-            // A record may list an import only because of a leftover, while another stack of the tree gets the new value.
-            let is_used = holds.get(&import.export_name).is_none_or(|values| {
+            // `self` has the values for the whole tree of nested stacks. This record may list the import only because
+            // one of its old resources still has an earlier value, while another stack of the tree gets the new one. So
+            // the digest is stored only if `holds` allows that this stack has the value. A missing entry or digest
+            // there stands for any value.
+            let may_hold_value = holds.get(&import.export_name).is_none_or(|values| {
                 values.iter().any(|held| held.value.as_ref().is_none_or(|held_value| *held_value == value))
             });
-            if is_used {
+            if may_hold_value {
                 digests.insert(import.export_name, value.into());
             }
         }
@@ -291,7 +296,7 @@ struct FoundEntry {
     stack: StackName,
     region: Region,
     value: Value,
-    /// The record's note about the secrets in the value. It is null if the value alone shows them.
+    /// The record's note that says which pieces of `value` are secrets. It is null if the value alone shows them.
     text: Option<Value>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     provenance: Option<Provenance>,

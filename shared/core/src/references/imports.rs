@@ -33,12 +33,14 @@ pub struct Reads {
     pub cfn_output_reads: BTreeSet<CfnOutputRead>,
     /// The imports from stacks that CloudFormation manages. They are not in `imports`.
     pub cfn_imports: BTreeSet<CfnImport>,
-    /// The imported values, as far as they are known.
+    /// By export name, the digests and source resources of the imported values that the stack may have. An import
+    /// without an entry may have any value that its export has had.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub holds: Provenances,
-    /// The values of the outputs that it has read, as far as they are known.
+    /// By the id of an entry of `output_reads`, the digests of the values that the stack may have got from that output.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub read_values: ReadValues,
+    /// The stacks that this one depends on without using a value of theirs, as after CDK's `addDependency`.
     pub depends_on: BTreeSet<Dependency>,
 }
 
@@ -48,7 +50,7 @@ impl Reads {
     /// # Errors
     /// Returns `InvalidState` for an element that does not have the documented form.
     pub fn from_record(record: &Record) -> Result<Self> {
-        // `Record::reads` returns the list that belongs to the type of the entries.
+        // `Record::reads` is generic: the type of the entries selects the list, such as `outputReads` for `OutputRead`.
         let mut output_reads: BTreeSet<OutputRead> = record.reads()?.into_iter().collect();
         let mut cfn_output_reads: BTreeSet<CfnOutputRead> =
             record.reads().unwrap_or_default().into_iter().collect();
@@ -83,8 +85,9 @@ pub enum Save<'a> {
     /// A save after all resources of the template have their new values. `leftovers` are the resources that may still have an
     /// earlier value, such as those that wait for their delete.
     Applied { leftovers: &'a BTreeSet<ResourceAddress> },
-    /// The last save of a successful run. `wanted` are the resources that are meant to stay. If the record has any
-    /// other resource, or one that still has to be deleted, resources of an earlier template are left.
+    /// The last save of a successful run. `wanted` are the resources that are meant to stay. The old entries of the
+    /// lists are removed, unless the record still has something of an earlier template that may use them, such as a
+    /// pending delete or a resource that is not in `wanted`.
     Success { wanted: &'a BTreeSet<ResourceAddress> },
     /// The last save of a successful run that leaves only outdated *snapshots* behind: resources that capture others,
     /// such as Lambda versions. `users` are the resources whose imported values these snapshots have captured.
@@ -96,7 +99,7 @@ pub enum Save<'a> {
     AsFound { found: Option<&'a Record> },
 }
 
-/// What happens to the entries of a list that this run does not read.
+/// What happens to the entries of a list that are on record, and that this run no longer imports or reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OldEntries {
     Keep,
@@ -128,7 +131,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         Save::AsFound { found: None } if record.is_empty() => return RecordAction::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
         Save::AsFound { found: None } | Save::Midway => update_lists(record, now, None, OldEntries::Keep),
-        // The record already lists exactly what it did before the run.
+        // The record already lists exactly what it did before the run, so it is left as it is.
         Save::RolledBack if Reads::from_record(record).is_ok_and(|listed| listed == *now) => {}
         Save::RolledBack => {
             merge_lists(record, now, OldEntries::Remove);
@@ -183,6 +186,7 @@ fn update_lists(
     // The values are computed before the lists change, because they depend on which entries were there
     // before.
     let imported_values = holds::combine(record, now, leftovers);
+    // The leftovers are known only once all resources of the template have their new values.
     let is_applied = leftovers.is_some();
     let output_values = read_values::combine(record, now, is_applied);
 
@@ -203,7 +207,7 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddr
         !is_imported && imported_values.get(name).is_some_and(|values| !values.is_empty())
     };
 
-    // If the lists on record cannot be read, all their entries stay.
+    // `kept` starts as everything on record. If those lists cannot be read, all their entries stay.
     let Ok(mut kept) = Reads::from_record(record) else {
         return update_lists(record, now, Some(users), OldEntries::Keep);
     };
@@ -213,7 +217,8 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddr
     merge_list(record, &(&kept.imports | &now.imports), OldEntries::Remove);
     merge_list(record, &(&kept.cfn_imports | &now.cfn_imports), OldEntries::Remove);
 
-    // The record does not say which resources have read an output.
+    // The record does not say which resources have read an output, so a snapshot may have captured any of them, and all
+    // old reads stay.
     merge_output_reads(record, now, OldEntries::Keep);
     holds::set(record, imported_values);
 }

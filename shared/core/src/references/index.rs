@@ -4,8 +4,11 @@
 //! The index is only a hint. An import is verified with the record of its producer, and a destroy does not
 //! use the index at all. It can be rebuilt from the records at any time.
 //!
-//! Since format version 9, a state record lists which of its outputs are exports (`says_exports`), and so *owns* these names.
-//! `RecordReferences` is the part of a record that lists its exports and imports.
+//! Since format version 9, a state record lists which of its outputs are exports (`says_exports`), and so *owns* these
+//! names. All outputs of an older record can be imported, but it owns none of their names. So several records can have
+//! the same name, and `precedence` says which of them gives the name its value.
+//!
+//! The functions get each record as a `RecordReferences`, the part of it that lists its exports and imports.
 
 use std::sync::Arc;
 
@@ -79,7 +82,8 @@ impl Index {
 
         let version = document.get("indexVersion").unwrap_or(&Value::Null);
         if version.as_u64() != Some(INDEX_VERSION) {
-            // Every greater number is a newer version, however it is written. Anything else never was one.
+            // Any number above 1 counts as a newer version, even one that is not written as an integer. No version of
+            // the index has had any other value, so such a document is corrupt.
             if version.as_f64().is_some_and(|version| version > 1.0) {
                 return Err(newer_version_error(version, region));
             }
@@ -152,7 +156,8 @@ impl Index {
         self.exports.keys()
     }
 
-    /// Updates the entries of stacks from their records, with one pass over the index. A stack without a record is gone.
+    /// Updates the entries of stacks from their records, with one pass over the index. `None` instead of a record means
+    /// that the stack is gone.
     ///
     /// Exports that they no longer have are removed first, because another of these stacks may export the same name now.
     pub fn update(&mut self, stacks: &[(&RecordKey, Option<&RecordReferences>)]) {
@@ -173,8 +178,9 @@ impl Index {
     /// Enters the exports of a stack.
     ///
     /// A record of version 9 owns the names that it exports, so it takes them over from any other stack. An older
-    /// record gets only the names that are free (requirements E1, E4), so the order of indexing does not matter. The
-    /// same applies to a *held* export, which stays only until its consumers are deployed.
+    /// record gets only the names that are free (requirements E1, E4), so the order of indexing does not matter. A
+    /// *held* export gets its name only if it is free, too: it has left the template, and stays only until its
+    /// consumers are deployed.
     fn add_exports(&mut self, key: &RecordKey, extract: &RecordReferences) {
         for (name, value) in &extract.exports {
             let owner = self.lookup(name).map(|entry| entry.producer);
@@ -248,9 +254,11 @@ impl Serialize for Index {
     }
 }
 
-/// Returns the sort key of a record that exports a name. The record with the lowest key gives the name its value. Records
-/// of version 9, which own their names, come before older ones. A record that only holds the export comes after its new
-/// owner. The scan for a missed import and the rebuilt index both use this key, so they agree.
+/// Returns the sort key of a record that exports a name. The record with the lowest key gives the name its value.
+/// Records of version 9, which own their names, come before older ones. A record whose export has left the template,
+/// and stays only until its consumers are deployed, comes after a stack that has taken the name over. The search
+/// through all records for an export that the index lacks uses the same key as `Index::rebuild`, so both choose the
+/// same record.
 pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name: &ExportName) -> Rank<'k> {
     Rank { is_below_version_9: !record.says_exports, only_holds_export: record.only_holds(name), key }
 }

@@ -34,7 +34,8 @@ pub fn values(record: &Record) -> Vec<(ExportName, Value)> {
     values
 }
 
-/// Whether an export value has no provenance. Earlier versions of cdkd and other tools write such records.
+/// Whether at least one export value of the record has no provenance. Earlier versions of cdkd and other tools write
+/// such records.
 pub(crate) fn lacks_any(record: &Record) -> bool {
     values(record).iter().any(|(name, value)| find(record.origins(), name, value).is_none())
 }
@@ -46,7 +47,8 @@ pub(crate) fn dangling(record: &Record, existing: &BTreeSet<String>) -> Vec<Expo
     for (name, value) in by_export(record.importable()) {
         let Some(provenance) = find(record.origins(), &name, &value) else { continue };
 
-        // A value that came through other stacks refers to their resources, which `existing` does not list.
+        // A resource of this stack has an empty `via_stacks`. Any other belongs to a stack from which the value was
+        // imported, and `existing` does not list those resources.
         let has_lost_resource = provenance
             .resources
             .iter()
@@ -58,9 +60,10 @@ pub(crate) fn dangling(record: &Record, existing: &BTreeSet<String>) -> Vec<Expo
     dangling
 }
 
-/// Stores a provenance for each export value of the record. It prefers the provenance that the deploy has `traced` for the values
-/// that it publishes, then the one that the record already has. The last choice is `inferred`: the resources from which the plan
-/// presumes a recorded value to come.
+/// Replaces the field `origins` with the best provenance for each export value that the record has now, so the values
+/// have to be stored first. The first choice is `traced`, which the deploy has found while it computed the values that
+/// it publishes. The second is the provenance that the record already has. The last is `inferred`: the resources from
+/// which the plan presumes a recorded value to come. A value without any of these gets no entry.
 pub fn update(record: &mut Record, traced: &Provenances, inferred: &Provenances) {
     let before = record.origins();
     let mut origins = Provenances::new();

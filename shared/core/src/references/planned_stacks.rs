@@ -34,7 +34,8 @@ struct PlannedStack {
     names: BTreeSet<ExportName>,
     /// The names that the stack exports or claims now, and will not export after the run.
     dropped: BTreeSet<ExportName>,
-    /// For each exported value, the resources from which it was computed.
+    /// For each exported value, the resources from which it was computed. For a stack that `add` has added, they come
+    /// from its record, so they cover only the values that the deploy leaves unchanged.
     origins: Provenances,
     progress: Progress,
 }
@@ -48,8 +49,8 @@ enum Progress {
     Planned(OutputEntries),
     /// The resources are deployed. The stack publishes these values once the run has finished watching its alarms.
     Staged(Published),
-    /// The stack is being deployed. It already offers these values to new stacks that start early. Its other values are
-    /// not known yet.
+    /// The stack is being deployed, and already offers these values. A new stack that depends on it may use them to
+    /// create resources before this deploy has ended (*early creates*). Its other values are not known yet.
     Pending(Published),
     /// The stack cannot be planned. Its values are treated as not known yet, so that its consumers do not fail too.
     Failed,
@@ -59,14 +60,16 @@ enum Progress {
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
 pub enum Ahead {
+    /// The value is known already. If it is only planned, `PlannedStacks::may_change` says whether it may still change.
     Value(FoundValue),
     /// The value is known after the deploy of this stack.
     After(RecordKey),
 }
 
 impl PlannedStacks {
-    /// Adds a stack that will export `names`. `before` is its record. The caller has already restored the exports that
-    /// an interrupted run had begun to remove.
+    /// Adds a stack that will export `names`. `before` is its record, or `None` for a new stack. The caller must have
+    /// published again, in `before`, the exports that an interrupted run had begun to remove. Otherwise they would not
+    /// count as dropped.
     pub fn add<'n>(
         &mut self,
         key: &RecordKey,
@@ -198,8 +201,8 @@ impl PlannedStacks {
         likelihoods
     }
 
-    /// Returns what the stack `consumer` will import, if a stack that was planned before it exports the name. If
-    /// the result is `None`, only a record can have the export.
+    /// Returns what the stack `consumer` will import, if a stack that was planned before it exports the name. `None`
+    /// means that the run has no prediction, and the caller looks for the export in the state records.
     pub fn export(&self, consumer: &RecordKey, name: &ExportName) -> Option<Ahead> {
         let stack = self.stacks.iter().find(|stack| {
             stack.key != *consumer && stack.key.region == consumer.region && stack.names.contains(name)
@@ -209,6 +212,7 @@ impl PlannedStacks {
             Progress::Failed => Some(Ahead::After(stack.key.clone())),
             Progress::Staged(published) => published_value(stack, published, name),
             Progress::Pending(offered) => Some(offered_or_later(stack, offered, name)),
+            // `entries` has both outputs and exports under their names, and only an export can be imported.
             Progress::Planned(listing) => match listing.entries.get(name) {
                 Some(entry) if entry.export => Some(planned_value(stack, name, entry)),
                 _ => None,
@@ -270,7 +274,8 @@ fn published_value(
         text: published.texts.get(name).cloned(),
         provenance: origins::find(origins, name, value).cloned(),
         needs_index_patch: false,
-        // Only the producer's record says whether AWS is still working on its resources.
+        // `Published` does not say whether AWS is still working on the producer's resources. `true` makes the importer
+        // check that in the producer's record before it uses the value.
         may_be_stabilizing: true,
     }))
 }

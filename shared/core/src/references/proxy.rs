@@ -6,8 +6,10 @@
 //! the state record has it. CloudFormation refuses to remove an export that one of its stacks imports, so there is no
 //! race with those stacks.
 //!
-//! `Proxy` is the content of the stack, and its methods compute the next content from the present one. A deploy applies `unexporting`
-//! before it changes resources, and then `publishing` if it succeeds, or `rolled_back` if it fails.
+//! `Proxy` is the content of the stack, and its methods compute the next content from the present one. The function
+//! `provision` applies `unexporting` before it changes resources, and then `publishing` if the deploy succeeds, or
+//! `rolled_back` if it fails. If a deploy replaces a queue, for example, the export of its ARN first leaves the proxy
+//! stack, and returns with the new ARN at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +56,8 @@ pub struct ProxyPlan {
     /// left the other proxy stacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arriving: Vec<ExportName>,
-    /// The name of the output for each export of the root stack.
+    /// By export name, the name of the output that has the export in the root stack's template. The proxy stack uses
+    /// the same output name if it can.
     pub keys: BTreeMap<ExportName, String>,
     /// The settings that this deploy adds to the record. A rollback takes them off again.
     #[serde(default)]
@@ -95,8 +98,10 @@ pub fn settings(template: &Template, before: ProxySettings) -> Result<ProxySetti
 }
 
 impl ProxyPlan {
-    /// Plans the change from the settings on record to the wanted ones. `exported` are the exports of the whole tree before the
-    /// run, `difference` says how the deploy changes them, and `root_outputs` is what the root stack will publish.
+    /// Plans the change from the settings `before` the deploy to the wanted `settings`. `exported` are the exports of
+    /// the whole tree before the run, `difference` says how the deploy changes them, and `root_outputs` is what the
+    /// root stack will publish. `arriving` and `deployed` start empty, and `run::stack::references::proxy_stack` fills
+    /// them.
     pub fn new(
         before: ProxySettings,
         settings: ProxySettings,
@@ -137,12 +142,14 @@ pub struct Proxy {
     pub outputs: BTreeMap<String, ProxyOutput>,
     /// The names of the exports that the stack imports.
     pub imports: BTreeSet<ExportName>,
-    /// Whether resources use the `AWS::StackId` of this stack. It then stays even without outputs and imports, because a release into
-    /// a stack with another id would change or replace them.
+    /// Whether resources use the `AWS::StackId` of this stack. It then stays even without outputs and imports, so that
+    /// the resources can be given back to CloudFormation (a *release*) under the same id. Another id would change or
+    /// replace them.
     pub keeps_id: bool,
 }
 
-/// Returns the state prefix of the installation to which a proxy stack belongs, also while it is given back to CloudFormation.
+/// Returns the state prefix of the installation to which a proxy stack belongs. The template also has it while a
+/// release gives the resources back to CloudFormation, when `is_proxy` is already false.
 pub fn owner(template: &Value) -> Option<&str> {
     template["Metadata"][OWNER_KEY].as_str()
 }
@@ -234,7 +241,8 @@ impl Proxy {
         exports
     }
 
-    /// Returns the exports that the content `next` removes or changes. CloudFormation refuses that for an imported export.
+    /// Returns the exports that the content `next` removes, changes or moves to another output. CloudFormation refuses
+    /// that for an imported export.
     pub fn touched_by(&self, next: &Self) -> Vec<ExportName> {
         let next_exports = next.exports();
         let touched =
@@ -262,8 +270,9 @@ impl Proxy {
         next
     }
 
-    /// Adds the current values of the outputs that CloudFormation stacks may read with `Fn::GetStackOutput`, except secrets. The first
-    /// of `records` is that of the root stack, which lists these outputs as `proxy_outputs`.
+    /// Adds the current values of the outputs that CloudFormation stacks may read with `Fn::GetStackOutput`, except
+    /// secrets. The first of `records` is that of the root stack, which lists these outputs as `proxy_outputs`. The
+    /// proxy stack keeps them only for as long as it has the exports, so nothing is added if `exports` is off.
     #[must_use]
     pub fn with_read_outputs(mut self, plan: &ProxyPlan, records: &[&Record]) -> Self {
         let Some(root) = records.first() else { return self };
@@ -336,6 +345,7 @@ impl Proxy {
     /// asked for that, because another tool may have stored a secret there in plain text.
     #[must_use]
     pub fn rolled_back(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
+        // Only tests switch a safeguard off.
         if !Safeguard::RollBackProxyStack.is_on() {
             return self.publishing(plan, records);
         }
@@ -344,6 +354,7 @@ impl Proxy {
         } else {
             self.clone()
         };
+        // The failed deploy has switched `imports` on, so all imports of the proxy stack come from that deploy.
         if plan.added.imports {
             next.imports.clear();
         }

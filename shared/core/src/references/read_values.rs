@@ -15,17 +15,17 @@ use crate::state::{CURRENT_VERSION, CfnOutputRead, OutputRead, ReadValues, Recor
 /// Stands for a value that was read by a version of cdkd or a tool that does not note values.
 const UNKNOWN: &str = "unknown";
 
-/// Stands for the name of every output of a stack.
+/// Takes the place of the output name in the id of a read, and stands for any output of that stack.
 pub(crate) const ANY_OUTPUT: &str = "*";
 
 /// How the values that a reader has compare with a value of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Match {
-    /// The reader has no other value.
+    /// The reader has only this value, or none at all.
     Same,
     /// The reader has at least one different value.
     Other,
-    /// Its record does not say.
+    /// No known value of the reader differs, but its record does not say which value it has read in some deploy.
     Unknown,
 }
 
@@ -52,8 +52,9 @@ impl Reads {
         let id = read.id();
         let read_digests = self.read_values.get(&id);
 
-        // The id and the attributes of a moved resource are listed under `*`, because any output may have had them. For these, only
-        // an equal digest counts, and an unknown one does not.
+        // For a resource that has moved to another stack, `sought_values` lists the digests of its physical id and
+        // attributes under the output name `*`, because any output may have had them. For these, only an equal digest
+        // counts, and an unknown one does not.
         let any_output = OutputRead { output_name: ANY_OUTPUT.to_owned(), ..read.clone() };
         if let Some(read_digests) = read_digests
             && let Some(sought_digests) = sought_values.get(&any_output.id())
@@ -63,7 +64,7 @@ impl Reads {
         }
 
         let Some(sought_digests) = sought_values.get(&id) else { return false };
-        // A value that the record does not have may be any value.
+        // If the record has no digests for this read, the stack may have got any value, including a sought one.
         let Some(read_digests) = read_digests else { return true };
         read_digests.contains(UNKNOWN) || !read_digests.is_disjoint(sought_digests)
     }
@@ -75,8 +76,9 @@ pub(super) fn on_record(record: &Record) -> ReadValues {
     if record.version() > CURRENT_VERSION { ReadValues::new() } else { record.read_values() }
 }
 
-/// Combines the values in the record with those that this deploy reads (`now`). Once the deploy is applied, the earlier
-/// values are dropped. Call it before the new reads are added to the record.
+/// Combines the values in the record with those that this deploy reads (`now`). `is_applied` says that all resources of
+/// the template have their new values, and then the earlier values are dropped. Call it before the new reads are added
+/// to the record. Otherwise a new read would look like an earlier one with an unknown value.
 pub(super) fn combine(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
     let mut recorded_values = on_record(record);
     let mut combined_values = now.read_values.clone();
@@ -89,7 +91,8 @@ pub(super) fn combine(record: &Record, now: &Reads, is_applied: bool) -> ReadVal
     combined_values
 }
 
-/// Stores the values. Call it after the reads are added to the record.
+/// Stores the values. Call it after the reads are added to the record, because it drops the values of all outputs that
+/// the record does not list.
 pub(super) fn set(record: &mut Record, mut values: ReadValues) {
     let ids: BTreeSet<String> = recorded_reads(record).iter().map(OutputRead::id).collect();
     values.retain(|id, _| ids.contains(id));

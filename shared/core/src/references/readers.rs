@@ -4,7 +4,11 @@
 //! readers in order to deploy them with the new values, and [`Downstream`] holds back the deletion of the producer's
 //! old resources while a reader still has an old value.
 //!
-//! The functions get an `Extract` for each state record: its key, and its exports and imports or the error from reading it.
+//! For example, `Api` reads the ARN of a table from `Data`, and a run replaces the table. The old table is then deleted
+//! only after `Api` has been deployed with the new ARN.
+//!
+//! The functions get an `Extract` for each state record: its key, and its exports and imports or the error from reading
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +32,7 @@ const MAX_NAMED_STACKS: usize = 20;
 /// The current outputs of some stacks, from their state records. A stack without a record is left out.
 pub type Outputs = BTreeMap<RecordKey, Map<String, Value>>;
 
-/// A stack that reads an output.
+/// One read of one output by the stack `key`. A stack that reads several outputs has a `Reader` for each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Reader<'r> {
     #[serde(flatten)]
@@ -76,7 +80,7 @@ impl<'r> Reader<'r> {
         self.reads.compare(self.read, value)
     }
 
-    /// Returns the value that the output has.
+    /// Returns the current value of the output, or `None` if the output or its stack is gone.
     pub fn value_in<'o>(&self, outputs: &'o Outputs) -> Option<&'o Value> {
         outputs.get(&self.source)?.get(self.output)
     }
@@ -127,8 +131,9 @@ pub(crate) fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> R
     Ok(())
 }
 
-/// Refuses to read from a stack that a destroy has locked. The destroy of an expired stack looks for readers only after it has
-/// taken its lock, so either it sees the reader, or the reader sees the lock (requirement G14).
+/// Refuses to read from a stack that a destroy has locked. The handshake calls this and then `recheck_source` for a
+/// stack that has an expiry time, after it has recorded the read. The destroy of an expired stack looks for readers
+/// only after it has taken its lock, so either it sees the reader, or the reader sees the lock (requirement G14).
 ///
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.
@@ -165,7 +170,8 @@ pub struct Downstream<'r> {
 }
 
 impl<'r> Downstream<'r> {
-    /// `must_be_current` selects the stacks that have to have the current values.
+    /// `must_be_current` selects the stacks that have to have the current values before the producer may delete its old
+    /// resources. An old value in any other stack does not hold the deletes back.
     pub fn new(
         producer: &'r RecordKey,
         records: &'r [Extract<'r>],
@@ -227,6 +233,7 @@ impl<'r> Downstream<'r> {
     pub fn check(&self, outputs: &Outputs) -> Result<()> {
         let mut outdated = self.outdated_importers();
         for reader in self.readers() {
+            // A reader is outdated if it has another value (`Other`), and also if its record does not say (`Unknown`).
             if reader.compare(reader.value_in(outputs)) != Match::Same {
                 outdated.insert(reader.key);
             }

@@ -29,7 +29,8 @@ const MAX_LISTED: usize = 5;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReaderSearch {
     pub reads: Vec<ForeignRead>,
-    /// One sentence for each region or template that was not searched.
+    /// One sentence for each region or template that was not searched. If there is any, every output counts as possibly
+    /// read.
     pub gaps: Vec<String>,
 }
 
@@ -41,8 +42,8 @@ pub struct ReadOutputs {
 }
 
 /// Whether a service control policy blocks the whole region, so that it needs no search. `message` is the error from
-/// listing the stacks there. The Region deny control of AWS Control Tower is such a policy. A denial in cdkd's `home`
-/// region is not about regions.
+/// listing the stacks there. The Region deny control of AWS Control Tower is such a policy. cdkd itself runs in the
+/// `home` region, so a denial there cannot mean that the whole region is blocked.
 pub fn is_denied_region(region: &Region, home: &Region, message: &str) -> bool {
     region != home && message.contains("service control policy")
 }
@@ -64,8 +65,9 @@ impl ReaderSearch {
         self.gaps.extend(other.gaps);
     }
 
-    /// Returns the outputs of a stack that are read, or may be read. An output with a secret is included only if it is
-    /// certainly read, which then makes the adoption fail.
+    /// Returns the outputs of a stack that are read, or may be read. The proxy stack has its outputs in plain text, so
+    /// it cannot keep a secret. An output with a secret that is only possibly read is therefore left out, with a
+    /// warning. One that is certainly read is included, which later makes the adoption fail.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if an output of a nested stack is read, because that stack cannot stay.
@@ -132,8 +134,9 @@ impl ReaderSearch {
         found
     }
 
-    /// Refuses to finish an interrupted adoption if one of the outputs that would leave CloudFormation is certainly read. The record
-    /// is written by then, so later deploys would not keep that output current.
+    /// Refuses to finish an interrupted adoption if one of the outputs in `leaving`, which would disappear from
+    /// CloudFormation, is certainly read. The interrupted run has already written the state record, with the list of
+    /// outputs that the proxy stack keeps. So later deploys would not keep a further output current.
     ///
     /// # Errors
     /// Returns `CannotAdopt`, which names the readers.

@@ -21,7 +21,7 @@ pub struct ForeignStack<'s> {
     pub key: RecordKey,
     /// The template after its macros.
     pub template: Value,
-    /// The values of the parameters, without the hidden ones.
+    /// The values of the parameters, without those that CloudFormation hides (`NoEcho`).
     pub parameters: BTreeMap<String, String>,
 }
 
@@ -42,7 +42,8 @@ impl ForeignRead {
             && self.output.as_deref().is_none_or(|name| name == output)
     }
 
-    /// Whether this call is known to read from one of the `stacks` in `region`.
+    /// Whether this call is known to read from one of the `stacks` in `region`. Unlike in `may_read_output`, an unknown
+    /// stack or region matches nothing.
     pub(super) fn reads_from_any(&self, stacks: &[&str], region: &str) -> bool {
         let Some(stack) = self.stack.as_deref() else { return false };
         stacks.contains(&stack) && self.region.as_deref() == Some(region)
@@ -54,13 +55,13 @@ impl ForeignRead {
     }
 }
 
-/// Returns the name of a stack that is given by its name or by its ARN.
+/// Returns the name of a stack that is given by its name or by its ARN, which ends with `stack/{name}/{id}`.
 pub(super) fn stack_name(name_or_arn: &str) -> &str {
     name_or_arn.split('/').nth(1).unwrap_or(name_or_arn)
 }
 
 impl ForeignStack<'_> {
-    /// Whether the text of a template has to be parsed at all.
+    /// Whether the text of a template may have an `Fn::GetStackOutput`. If not, the caller need not parse it.
     pub fn may_read(text: &str) -> bool {
         // YAML has the short form `!GetStackOutput`.
         text.contains("GetStackOutput")
@@ -87,7 +88,8 @@ impl ForeignStack<'_> {
         reads
     }
 
-    /// Evaluates the arguments of one call. Returns `None` if the call reads from another account.
+    /// Evaluates the arguments of one call. Returns `None` if its `RoleArn` is known to be in another account. A call
+    /// with an unknown role may read in this account, so it is returned.
     fn evaluate_call(&self, arguments: &Value) -> Option<ForeignRead> {
         let role = self.evaluate(&arguments["RoleArn"]);
         let account = role.as_deref().and_then(Arn::parse).map(|arn| arn.account);

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::assembly::description::StackDescription;
 
+/// Whether the value of the output with this name may come from a secret or from a `NoEcho` parameter.
 pub fn may_have_secret(stack: &StackDescription, output: &str) -> bool {
     let scope = Scope { stack, secret_parameters: stack.hidden_parameters.clone() };
     scope.is_secret_output(output)
