@@ -66,7 +66,7 @@ pub(super) struct Deploy<'d> {
     pub rollback_resources: Option<&'d RollbackResources>,
     /// Whether the run is a rollback, or repeats the templates and parameters of the last successful deploy. Only a
     /// rollback also has `rollback_resources`.
-    pub returns_to_earlier_deploy: bool,
+    pub is_return_to_earlier_version: bool,
     /// The name of the run.
     pub run: &'d str,
 }
@@ -98,7 +98,7 @@ impl<'d> Deploy<'d> {
             needs,
             adoption: options.adoption,
             rollback_resources: options.rollback_resources,
-            returns_to_earlier_deploy: options.rollback_resources.is_some() || repeats_last_deploy,
+            is_return_to_earlier_version: options.rollback_resources.is_some() || repeats_last_deploy,
             run: execution_name(options.execution),
         })
     }
@@ -574,7 +574,7 @@ impl<'d> Deploy<'d> {
             replacement_needs_consent: step.may_be_held() || step.refuses_replacement,
             restores: None,
             keeps_old: self.rollback_resources.is_some() && step.retains(),
-            goes_back: self.returns_to_earlier_deploy,
+            goes_back: self.is_return_to_earlier_version,
             used_attributes: self.used_attributes(step),
         }))
     }
