@@ -89,8 +89,8 @@ impl CloudControl {
 }
 
 impl ServiceApis {
-    /// Applies a JSON patch to a schedule. `model` has the recorded attributes. It is returned as it is, because an update does not
-    /// change them.
+    /// Applies a JSON patch to a schedule. `UpdateSchedule` takes the whole schedule, so this reads it first. `model`
+    /// has the recorded attributes. It is returned as it is, because an update does not change them.
     pub async fn update_schedule(
         &self,
         region: &Region,

@@ -11,7 +11,8 @@ use crate::clients::failure::Failure;
 use crate::providers::cloud_control::{CloudControl, refused};
 
 impl CloudControl {
-    /// Returns the real identifier for a recorded one. The result must never be stored or shown.
+    /// Returns the real identifier for a recorded one. The result must never be stored or shown. The identifier of a
+    /// type without a credential is returned as it is.
     ///
     /// Fails with `ResourceNotFoundException` if no resource has the digest.
     pub(super) async fn reveal_identifier(
@@ -22,6 +23,7 @@ impl CloudControl {
         let Some(wanted) = SecretIdentifier::parse(type_name, identifier) else {
             return Ok(identifier.to_owned());
         };
+        // If the identifier has the credential itself instead of its digest, there is nothing to look for.
         if let Some(plain) = wanted.plain() {
             return Ok(plain);
         }

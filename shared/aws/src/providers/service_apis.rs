@@ -46,7 +46,8 @@ const WAIT_FOR_NEW_RESOURCE: Duration = Duration::from_secs(1);
 pub struct ServiceApis {
     /// The configuration with the credentials of the role.
     pub(super) config: SdkConfig,
-    /// The role of a stack, if cdkd cannot assume it because it trusts only CloudFormation. cdkd then only reads, with its own role.
+    /// The role of a stack, if cdkd may not assume it, as when it trusts only CloudFormation. `config` then has the
+    /// credentials of the APIs from which `for_stack` has made these, and they may only be used to read.
     unassumable_role: Option<RoleArn>,
     /// Lets concurrent calls share one API Gateway read.
     listings: SharedReads,
@@ -64,12 +65,13 @@ impl ServiceApis {
         Rc::new(Self { config: config.build(), unassumable_role: None, listings: SharedReads::default() })
     }
 
-    /// Returns the APIs for a function that only reads, with its own role.
+    /// Returns the APIs with the function's own role, without assuming another.
     pub(crate) fn with_own_role(config: &SdkConfig) -> Rc<Self> {
         Rc::new(Self { config: config.clone(), unassumable_role: None, listings: SharedReads::default() })
     }
 
-    /// Returns the APIs for a stack with a role of its own.
+    /// Returns the APIs for a stack with a role of its own. If cdkd may not assume that role, this still succeeds, but
+    /// `check_may_change` then refuses every change.
     pub(crate) async fn for_stack(
         &self,
         function_config: &SdkConfig,
@@ -99,6 +101,7 @@ impl ServiceApis {
         Err(refused(&failure, &format!("change a resource of type {type_name}")))
     }
 
+    /// Whether cdkd may not assume the stack's role, and so must not change resources through these APIs.
     pub(crate) const fn only_reads(&self) -> bool {
         self.unassumable_role.is_some()
     }
@@ -110,7 +113,8 @@ impl ServiceApis {
         self.send_requests(task, next).await
     }
 
-    /// Looks for a resource that Cloud Control cannot read. Returns `None` if it does not exist.
+    /// Reads a resource that Cloud Control cannot read, by its identifier. Returns its model, or `None` if it does not
+    /// exist.
     pub async fn find(
         &self,
         account: &Account,
@@ -123,7 +127,8 @@ impl ServiceApis {
         Ok(progress.model.filter(|model| !model.is_null()))
     }
 
-    /// Returns the identifier of what a create with these properties would overwrite.
+    /// Returns the identifier of the existing resource that a create with these properties would overwrite, or `None`
+    /// if there is none. Unlike `find`, this needs no identifier.
     pub async fn find_existing(
         &self,
         account: &Account,
@@ -161,8 +166,10 @@ impl ServiceApis {
         request: &ServiceRequest,
     ) -> ProviderResult<ServiceResult> {
         let mut response = self.ask(request, task.region).await;
-        // Only reads need a result. A change that is refused after a lost response may have taken effect, so its outcome is unknown.
-        if !http::needs_result(request.action) {
+        // If the response to a change is lost and the SDK's next try is refused, the first try may still have taken
+        // effect. `for_change` turns such a refusal into an unknown outcome.
+        let is_read = http::needs_result(request.action);
+        if !is_read {
             response = response.map_err(Failure::for_change);
         }
 
@@ -345,11 +352,13 @@ async fn send_query(
 
 /// Takes the result out of a response of the protocol AWS Query.
 fn query_result(request: &ServiceRequest, mut response: Value) -> Result<Value, Failure> {
+    // EC2 does not wrap its result in an element `{action}Result`.
     if request.service == Service::Ec2 {
         return Ok(response);
     }
     match response.get_mut(format!("{}Result", request.action)) {
         Some(result) => Ok(result.take()),
+        // A read without a result must not look as if nothing exists. A change may have no result.
         None if http::needs_result(request.action) => Err(Failure::unreadable()),
         None => Ok(Value::Null),
     }

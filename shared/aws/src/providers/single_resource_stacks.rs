@@ -4,8 +4,9 @@
 //! An [`Intent`] describes one create, update or delete. Its *mark* is a short value derived from its client token. The stack's
 //! description contains the mark, so a retry can recognize a stack that an earlier try has created.
 //!
-//! `send` begins an operation, and `follow` polls it. An update may need `import` and `check_update` first. `leave_resource` deletes
-//! the stack of a resource that is retained.
+//! The function `provision` begins an operation with `send`, and polls it with `follow`. Before an update, it calls
+//! `import` if the resource has no stack yet, and then `check_update`. `leave_resource` deletes the stack of a resource
+//! that is retained.
 
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ use crate::{Invocation, settings, system};
 /// How long to wait before the next poll of a stack. CloudFormation allows an account only a few requests per second.
 pub(super) const NEXT_POLL: Duration = Duration::from_secs(1);
 
-/// The prefix of the request tokens of this provider: `stack|{operation}|{type}|{ARN of the stack}`.
+/// The prefix of the request tokens of this provider: `stack|{operation}|{type}|{ARN or name of the stack}`.
 const REQUEST_TOKEN_PREFIX: &str = "stack|";
 
 /// The single-resource stacks for the resources of one cdkd stack.
@@ -90,7 +91,8 @@ impl SingleResourceStacks<'_> {
                 model: None,
                 retry_after: Some(settings::now() + NEXT_POLL),
             }),
-            // An earlier try has begun the same update. Only cdkd changes these stacks.
+            // Only cdkd changes these stacks. So if one is busy, an earlier try of this call has begun the same
+            // operation.
             Err(failure) if failure.stack_message() == StackMessage::Busy => {
                 self.follow(&request_token_for(name)).await
             }
@@ -99,7 +101,8 @@ impl SingleResourceStacks<'_> {
                     return self.follow(&request_token_for(name)).await;
                 }
 
-                // The stack is not from an earlier try of this call. It has a resource that was retained.
+                // The stack is not from an earlier try of this call. It has a resource that was retained. The code
+                // becomes the one with which Cloud Control reports an existing resource.
                 "AlreadyExists".clone_into(&mut failure.code);
                 Err(refused(&failure, &format!("create a resource of type {type_name}")))
             }
@@ -193,12 +196,14 @@ impl SingleResourceStacks<'_> {
         let stack_id = description["StackId"].as_str().unwrap_or(stack);
         let stack_status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
 
-        // Reading the reason takes requests, so first find out without it whether the operation has failed.
+        // Reading the reason of a failure takes requests. So a first call of `outcome`, with an empty reason, only
+        // finds out whether there is a failure.
         let has_failed = matches!(outcome(operation, stack_status, String::new), Status::Failed { .. });
         let reason = if has_failed { self.failure_reason(stack_id, operation).await } else { String::new() };
         let status = outcome(operation, stack_status, || reason);
 
-        // CloudFormation deletes what a create has left, unless that fails as well. A failed update leaves nothing new.
+        // The progress gets an identifier only if the call has left a resource. After a failed create, CloudFormation
+        // deletes the stack, so there is one only if that delete has failed too. A failed update leaves nothing new.
         let is_failed_update = has_failed && operation == Operation::Update;
         let has_resource = stack_status != "DELETE_COMPLETE" && !is_failed_update;
         let has_ended = status != Status::InProgress;
@@ -240,8 +245,8 @@ impl SingleResourceStacks<'_> {
         }
         .required();
 
-        // If the old resource has to be deleted first anyway, CloudFormation may do the replacement.
         let RequiredChange::Replace { because } = change else { return Ok(()) };
+        // If the old resource has to be deleted first anyway, CloudFormation may do the replacement.
         if schema.delete_then_create {
             return Ok(());
         }
@@ -279,6 +284,7 @@ impl SingleResourceStacks<'_> {
                     self.delete_empty_stack(name).await;
                     return cannot_import(type_name, reason);
                 }
+                // Any other status, such as `IMPORT_COMPLETE`, means that the stack has the resource.
                 _ => return Ok(name.clone()),
             }
             system::sleep(settings::jitter(Duration::from_secs(1))).await;
@@ -389,7 +395,8 @@ impl SingleResourceStacks<'_> {
             format!("retain the resource that cdkd provisions through the CloudFormation stack `{stack}`");
         let mut has_sent_retaining_update = false;
 
-        // Each step can be repeated.
+        // Each round decides from the stack's status and template what to send, so the next invocation can continue at
+        // any point.
         while self.has_time() {
             let stack_state = self.driver(stack).wait_while(|| self.has_time()).await;
             let description = match stack_state.map_err(|failure| refused(&failure, &doing))? {
@@ -442,12 +449,13 @@ impl SingleResourceStacks<'_> {
         !self.invocation.time_left(self.margin).is_zero()
     }
 
-    /// Returns a client for one CloudFormation stack, with the function's own role.
+    /// Returns a client for one CloudFormation stack. Its requests are signed with the function's own role.
     pub(super) fn driver(&self, stack: &str) -> StackDriver {
         self.invocation.aws.own_service_apis().stack(&self.key.region, stack)
     }
 
-    /// Returns a client that passes the execution role of the cdkd stack to CloudFormation.
+    /// Like `driver`, but the client also passes the role with which CloudFormation changes the resource: `cdkd-exec`,
+    /// or the cdkd stack's own role. Creates, updates and the change sets of imports need it.
     pub(super) fn driver_with_role(&self, stack: &str) -> StackDriver {
         self.driver(stack).with_role(self.invocation.settings.exec_role.clone())
     }
@@ -492,7 +500,7 @@ impl SingleResourceStacks<'_> {
         match self.invocation.runs.template_source(&key, template).await {
             Ok(source) => Ok(source),
             Err(error) => {
-                // The call may be repeated.
+                // The status 503 makes the error retryable.
                 let failure = Failure::new(503, error.code().name(), error.message());
                 Err(refused(&failure, &format!("store the template of `{name}`")))
             }
@@ -519,7 +527,8 @@ impl SingleResourceStacks<'_> {
         self.attributes(type_name, &description).await.map(Some)
     }
 
-    /// Returns the attributes of the resource in a stack that [`Self::describe`] has described.
+    /// Returns the attributes of a resource, which its stack shows as outputs. If the resource is itself a stack, the
+    /// outputs of that stack are added as `Outputs.{name}`.
     async fn attributes(&self, type_name: &ResourceType, stack_description: &Value) -> ProviderResult<Value> {
         let schema = schema::lookup(type_name).unwrap_or_default();
         let mut attributes =

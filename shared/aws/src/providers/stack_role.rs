@@ -17,10 +17,13 @@ use crate::store::run::LongDocuments;
 use crate::{Aws, Invocation};
 
 impl Invocation {
-    /// Returns a copy of the invocation whose clients change resources with `role`. Without a role, or with one that the
-    /// installation does not allow, the copy is unchanged.
+    /// Returns a copy of the invocation whose clients change resources with `role`. The copy is unchanged without a
+    /// role, with one that the installation does not allow, and in any function but `provision`, which alone has
+    /// `aws.services`.
     ///
-    /// If the role's trust policy does not let cdkd assume it, cdkd cannot call services directly, and passes the role to Cloud Control.
+    /// If the role's trust policy does not let cdkd assume it, the role is still passed to Cloud Control, but cdkd
+    /// cannot change resources through the APIs of their services. So `service_calls`, which prefers those APIs where
+    /// they are faster, is turned off.
     pub async fn acting_as(&self, role: Option<&RoleArn>) -> Result<Self> {
         let (Some(role), Some(services)) = (role, &self.aws.services) else { return Ok(self.clone()) };
         if !is_allowed(role, &self.settings.stack_roles) {

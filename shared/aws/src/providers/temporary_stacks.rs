@@ -34,7 +34,9 @@ impl StackUpdate<'_> {
         }
     }
 
-    /// Makes the next request. Returns the stage after it, or `None` if the call has ended.
+    /// Makes the next request. Returns the stage after it, or `None` if the call has ended. The caller stores that
+    /// stage in the journal and calls this again. The stage is often unchanged, because the status of the stack shows
+    /// most of the progress.
     pub async fn advance(&self, stage: &Stage) -> ProviderResult<Option<Stage>> {
         let stack_name = &self.stack.name;
         let description = self.stacks.describe(stack_name).await?;
@@ -68,7 +70,8 @@ impl StackUpdate<'_> {
         }
     }
 
-    /// Returns the stage after CloudFormation has refused a request. `description_before` shows the stack before that request.
+    /// Returns the stage after CloudFormation has refused a request. `description_before` shows the stack before that
+    /// request. A refusal because there is nothing to update counts as a successful update.
     async fn stage_after_refusal(
         &self,
         stage: &Stage,

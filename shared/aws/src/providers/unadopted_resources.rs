@@ -166,7 +166,7 @@ impl UnadoptedResource<'_> {
             // This makes the next of the two edits: it sets the policy, or removes the resource if that has the policy already.
             stack.unadopted.take_out(logical_id, deletion_policy);
 
-            // The same update is due again, so CloudFormation has rolled the last one back.
+            // If the edit gives the same resources as in the last round, CloudFormation has rolled that update back.
             if last_sent_resources.as_ref() == Some(&stack.unadopted) {
                 return self.refuse(400, "GeneralServiceException", &self.failure_reason().await);
             }
@@ -181,7 +181,8 @@ impl UnadoptedResource<'_> {
         Ok(())
     }
 
-    /// Removes the resource from the stack, and retains it in AWS. A stack that is being released to CloudFormation keeps it.
+    /// Removes the resource from the stack, and retains it in AWS. This does nothing if the stack is no proxy stack, as
+    /// when it is being released to CloudFormation.
     pub async fn leave(&self) -> ProviderResult<()> {
         let _turn = self.turn.lock().await;
         let Some(stack) = self.wait_until_idle().await? else { return Ok(()) };
@@ -201,7 +202,8 @@ impl UnadoptedResource<'_> {
         self.delete_if_empty().await
     }
 
-    /// Deletes the stack if nothing is left in it.
+    /// Locks `turn`, and deletes the stack if nothing is left in it. A caller that holds `turn` already has to use
+    /// `delete_if_empty`.
     pub async fn delete_empty_stack(&self) -> ProviderResult<()> {
         let _turn = self.turn.lock().await;
         self.delete_if_empty().await
@@ -258,7 +260,8 @@ impl UnadoptedResource<'_> {
         self.attributes(type_name, &stack).await.map(Some)
     }
 
-    /// Whether the resource still exists. An update of the stack succeeds even if a removed resource could not be deleted.
+    /// Whether the resource still exists. An update of the stack succeeds even if a removed resource could not be
+    /// deleted, so the events of the resource are checked too.
     async fn resource_exists(&self, stack: &HostStack) -> ProviderResult<bool> {
         if stack.has_in_template(self.address.logical_id) {
             return Ok(true);
@@ -301,7 +304,8 @@ impl UnadoptedResource<'_> {
 
         match self.driver().update(source, &StackSettings::default(), options).await {
             Ok(_) => Ok(()),
-            // The exports of the stack have begun to change in the meantime, so the call is repeated.
+            // The stack was idle when it was read. It is also a proxy stack, and an update of its exports has begun
+            // since then. So the call is repeated.
             Err(failure) if failure.stack_message() == StackMessage::Busy => self.still_busy(),
             Err(failure) => Err(refused(&failure, &self.action_description())),
         }

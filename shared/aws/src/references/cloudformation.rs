@@ -137,7 +137,8 @@ pub(crate) fn is_missing(failure: &Failure) -> bool {
     failure.code == "ValidationError" && failure.stack_message() == StackMessage::NoSuchStack
 }
 
-/// Returns the only one of these stacks that is not deleted.
+/// Returns the stack in a response to `DescribeStacks` for one name or ARN, unless it is deleted. CloudFormation still
+/// describes a deleted stack if it is asked by its ARN.
 pub(crate) fn existing(stacks: Vec<Stack>) -> Option<Stack> {
     stacks.into_iter().find(|stack| stack.stack_status != Some(StackStatus::DeleteComplete))
 }

@@ -52,7 +52,7 @@ impl IndexStore {
         })
     }
 
-    /// Creates the index of a region if there is none. Returns whether it was created.
+    /// Creates the index of a region if there is none. Returns `false` if there is one, and also if the write fails.
     pub(super) async fn create_if_absent(&self, mut index: Index) -> bool {
         let object_key = index::object_key(&self.settings.prefix, index.region());
         index.touch(settings::now());
@@ -114,8 +114,9 @@ impl IndexStore {
         index_of(&extracts)
     }
 
-    /// Rebuilds the index of a region, updates `references.json`, and deletes the old versions of both documents.
-    /// Records that `references.json` has cached are not read again.
+    /// Rebuilds the index of a region, updates `references.json`, and deletes the old versions of both documents. A
+    /// scrub calls this, because they may still have secrets that the records no longer have. Records that
+    /// `references.json` has cached are not read again.
     pub async fn correct(&self, region: &Region) -> Result<()> {
         let listed_records = self.catalog.list().await?.records_in_region(region);
         let cached_references = self.catalog.references(region).await;
@@ -136,8 +137,11 @@ impl IndexStore {
         Ok(())
     }
 
-    /// Updates the entries of a stack and of its nested stacks in the index. The entries of records that are
-    /// gone (`None`) are removed. A failure is returned as a warning, because the index repairs itself.
+    /// Updates the entries of a stack and of its nested stacks in the index. The entries of records that are gone
+    /// (`None`) are removed.
+    ///
+    /// Returns `None` on success, and otherwise the text of a warning. A failure is no error, because the index repairs
+    /// itself.
     pub async fn update(&self, root: &RecordKey, records: &[(RecordKey, Option<&Record>)]) -> Option<String> {
         let extracts: Vec<_> =
             records.iter().map(|(key, record)| (key, record.map(RecordReferences::from_record))).collect();

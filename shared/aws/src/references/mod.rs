@@ -140,11 +140,12 @@ pub struct View<'a> {
     indexes: RefCell<BTreeMap<Region, Option<Index>>>,
     records: RefCell<BTreeMap<RecordKey, RecordReadResult>>,
     extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
-    /// The extracts of stacks whose records are lost, by region.
+    /// The extracts of records that somebody has deleted although their stacks are still deployed, by region.
     lost_extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     catalog: OnceCell<StackCatalog>,
     locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
-    /// Set if CloudFormation is asked for what no record has. Its answers are kept in the documents of this run.
+    /// The run, if CloudFormation may be asked for what no record has. Its documents keep the exports that
+    /// CloudFormation has listed. With `None`, only records count.
     cloudformation_fallback_run: Option<&'a Run>,
     /// If one command deploys to several accounts: the outputs that its deploy in another account creates or changes.
     pending_outputs: PendingOutputs,
@@ -155,6 +156,7 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
+    /// Creates a view that has read nothing yet, and never asks CloudFormation.
     pub fn new(invocation: &'a Invocation) -> Self {
         Self {
             invocation,
@@ -338,7 +340,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Asks CloudFormation for the exports that no record of the region has.
+    /// Asks CloudFormation for the exports that no record of the region has. Fails for each one that is not found, also
+    /// if CloudFormation may not be asked. `resolver` knows these names only after `scan_exports`.
     async fn import_foreign_exports(
         &self,
         own: &RecordKey,
@@ -403,7 +406,8 @@ impl<'a> View<'a> {
         let response = if let Some(kept) = kept {
             Lookup::Known(kept.exports)
         } else {
-            // A proxy stack may still have an export that its record has given up.
+            // A proxy stack mirrors the exports of a record in CloudFormation, and may still have one that the record
+            // has given up. So the exports of proxy stacks are left out.
             let extracts = self.extracts_of(region).await?;
             let mut proxies: Vec<&str> = Vec::new();
             for (key, extract) in extracts.iter() {
@@ -518,7 +522,8 @@ impl<'a> View<'a> {
         let index = self.cached_index(&own.region).await?;
         let mut resolver = Resolver::new(own, names.keys().copied(), index.as_ref(), dropped.clone());
 
-        // The index is only a hint, so the records of the producers that it names have to confirm it.
+        // The index is only a hint, so the records of the producers that it names have to confirm it. The names that it
+        // lacks or has wrong are then the resolver's `misses`. Those that no record has are `absent` after the scan.
         let producers = resolver.producers();
         self.load_records(producers.iter().cloned().collect()).await;
         for key in &producers {
@@ -569,6 +574,7 @@ impl<'a> View<'a> {
             .invocation
             .index
             .change(&own.region, async |index| {
+                // The index may still be missing or empty, for example if the write above has failed.
                 if !has_index && index.names().next().is_none() {
                     *index = index_of_readable_extracts(&own.region, &extracts);
                 }
@@ -587,7 +593,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns the index of a region, or `None` if it has none.
+    /// Returns the index of a region, or `None` if it has none or it cannot be parsed.
     async fn cached_index(&self, region: &Region) -> Result<Option<Index>> {
         if let Some(index) = self.indexes.borrow().get(region) {
             return Ok(index.clone());
@@ -698,7 +704,8 @@ impl<'a> View<'a> {
     }
 
     /// Reads the listed locks, except those that are known to belong to an execution of cdkd. Such locks do not matter
-    /// here, so their `ETag`s are remembered.
+    /// here, because cdkd records an import before it uses it. Their `ETag`s are remembered, so that later scans of
+    /// this process need not read them.
     async fn read_unfamiliar_locks(&self, catalog: &StackCatalog) -> Vec<(RecordKey, Result<Option<Lock>>)> {
         let etags_of_cdkd_locks = &self.invocation.aws.known_locks;
         let mut still_listed_etags = BTreeSet::new();
@@ -724,8 +731,9 @@ impl<'a> View<'a> {
         concurrently(crate::store::catalog::IN_FLIGHT, reads).await
     }
 
-    /// Returns the extracts of all records, and of the lost ones in the producer's region. Fails if the lock of another tool shows that
-    /// it may be about to change a record.
+    /// Returns the extracts of all records, and of the deleted ones in the producer's region. Fails if another tool
+    /// holds the lock of any stack but the producer, because it may be about to record an import that the scan would
+    /// miss.
     async fn extracts_for_scan(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
         scan::check_locks(producer, self.locks().await?, settings::now())?;
         let (mut extracts_by_region, lost_extracts) =
@@ -786,7 +794,8 @@ fn add_foreign_outputs(
     Ok(())
 }
 
-/// Builds the index of a region from the extracts that are readable.
+/// Builds the index of a region from the extracts that are readable. Unlike `index_of` in `index.rs`, it does not fail
+/// on an unreadable record, whose exports the index then lacks.
 fn index_of_readable_extracts(region: &Region, extracts: &RegionReferences) -> Index {
     let mut records = Vec::new();
     for (key, extract) in extracts.iter() {
