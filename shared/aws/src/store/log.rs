@@ -16,7 +16,8 @@ use crate::store::Condition;
 use crate::store::state::StateBucket;
 
 impl StateBucket {
-    /// Returns the log of deploys, with the histories of all stacks.
+    /// Returns the log of deploys, with the histories of all stacks. Both are known from the object keys of one
+    /// listing, so no object is read.
     pub async fn log(&self) -> Result<Log> {
         let prefix = &self.settings.prefix;
         let listed = self.aws.store.list(&self.settings.state_bucket, &log::listed_folder(prefix)).await?;
@@ -48,7 +49,8 @@ impl StateBucket {
         self.write_log_object(&object_key, b"{}".to_vec()).await
     }
 
-    /// Notes that a deploy has found nothing to change, so that a later rollback does not go back past this version of the app.
+    /// Writes the summary of a deploy that has found nothing to change, so that a later rollback does not go back past
+    /// this version of the app.
     pub async fn log_confirmation(&self, run: &str, summary: &DeploySummary) -> Result<()> {
         let object_key = log::confirmation_key(&self.settings.prefix, run, &summary.keys(), settings::now());
         self.write_log_object(&object_key, format::write(summary)).await

@@ -3,8 +3,11 @@
 //!
 //! This module reads the evidence from S3, and the core decides. The cheap evidence is the record itself and the
 //! *traces*, the revisions and history entries that earlier deploys have left. Only if these raise a doubt are the S3
-//! versions of the record read. Traces *contradict* a record if they show a run that the record does not reflect.
-//! `contradict(None)` asks that for a missing record, and is true if there is any trace.
+//! versions of the record read.
+//!
+//! For example, somebody deletes the `state.json` of a deployed stack. Its revision is still in the bucket, which
+//! raises a doubt. The previous S3 version of the record still has resources, so the record is lost. A destroy, in
+//! contrast, deletes the traces before the record.
 //!
 //! "The tool", or "the command line tool", is the separate npm tool `cdkd`, and not `cdkdctl`. It uses the same bucket, and may delete a
 //! record legitimately.
@@ -57,8 +60,8 @@ impl<'a> LostRecords<'a> {
         Ok(Traces::new(key, &settings.prefix, objects))
     }
 
-    /// Fails if one of the records in `tree` is lost. It calls `refuse` only if the cheap evidence raises a doubt. Without `traces`,
-    /// only the records themselves can raise one.
+    /// Fails if one of the records in `tree` is lost. It calls `refuse` only if the cheap evidence raises a doubt. If
+    /// `traces` is `None`, only the records themselves can raise one.
     pub async fn check(self, key: &RecordKey, tree: &RecordTree, traces: Option<&Traces>) -> Result<()> {
         if raises_doubt(tree, traces) {
             return self.refuse(key).await;
@@ -83,13 +86,15 @@ impl<'a> LostRecords<'a> {
         Box::pin(async move {
             let traces = self.traces(root).await?;
             let versions = self.read_versions(root).await?;
+            // The log is listed only if the decision depends on whether the stack's last run has completed.
             let log = if traces.need_log(&versions) { Some(self.state.log().await?) } else { None };
 
             let mut lost_records = Vec::new();
             let evidence = Evidence::OfRoot { traces: &traces, log: log.as_ref() };
-            let record = note_if_lost(root, versions, evidence, &mut lost_records);
+            let record = add_if_lost(root, versions, evidence, &mut lost_records);
 
-            // Only a record that cdkd has written has a checksum that matches its content.
+            // A record is intact if its checksum matches, which shows that cdkd has written it. Only under such a root
+            // does the missing record of a nested stack count as lost.
             let is_deployed_by_cdkd = record.as_ref().is_some_and(Record::is_intact);
 
             // Walk the nested stacks. Each should have a record, because its parent lists it.
@@ -98,14 +103,15 @@ impl<'a> LostRecords<'a> {
                 let key = path.record_key(root);
                 let versions = self.read_versions(&key).await?;
                 let evidence = Evidence::OfParent { is_deployed_by_cdkd };
-                let record = note_if_lost(&key, versions, evidence, &mut lost_records);
+                let record = add_if_lost(&key, versions, evidence, &mut lost_records);
                 to_visit.extend(nested_paths(&path, record.as_ref()));
             }
             Ok(lost_records)
         })
     }
 
-    /// Returns the version that cdkd wrote last, if somebody has overwritten it.
+    /// Returns the version that cdkd wrote last, if somebody has overwritten it. Returns `None` if the current version
+    /// is sound or missing, or if the bucket no longer has the overwritten one.
     pub(crate) async fn replaced_record(self, key: &RecordKey) -> Result<Option<Record>> {
         let versions = self.read_versions(key).await?;
         Ok(lost::examine(key, versions, Evidence::None).and_then(|lost| lost.last_written))
@@ -128,8 +134,9 @@ impl<'a> LostRecords<'a> {
         }
 
         let examinations = keys_without_record.into_iter().map(|key| async move {
-            let should_have_record = self.traces(&key).await?.contradict(None);
-            if should_have_record { self.in_stack(&key).await } else { Ok(Vec::new()) }
+            // Any trace contradicts a missing record. A stack of another region has no traces in this one.
+            let has_traces = self.traces(&key).await?.contradict(None);
+            if has_traces { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
         Ok(try_concurrently(CONCURRENT_STACKS, examinations).await?.concat())
     }
@@ -147,7 +154,9 @@ impl<'a> LostRecords<'a> {
             let traces = Traces::new(&key, &self.state.settings.prefix, objects);
             let is_doubtful = match self.state.other_records().tree(&key, &[]).await {
                 Ok(tree) => raises_doubt(&tree, Some(&traces)),
+                // A record that cannot be parsed may be damaged.
                 Err(error) if error.code() == Code::InvalidState => true,
+                // A record in an unknown format version cannot be judged, and does not count as lost.
                 Err(error) if error.code() == Code::UnsupportedStateVersion => false,
                 Err(error) => return Err(error),
             };
@@ -156,8 +165,9 @@ impl<'a> LostRecords<'a> {
         Ok(try_concurrently(CONCURRENT_STACKS, examinations).await?.concat())
     }
 
-    /// Writes a restored record as the latest version of a lost one. If the restored state is "deleted", that version
-    /// is then deleted again. The caller holds the lock.
+    /// Writes a restored record as the latest version of a lost one. If the stack is to have no record (`is_deleted`),
+    /// an empty version is written and deleted again. That version tells later runs that the absence is intended. The
+    /// caller holds the lock.
     pub async fn replace(self, lost: &LostRecord, restored_record: &RestoredRecord) -> Result<()> {
         let store = &self.state.aws.store;
         let bucket = &self.state.settings.state_bucket;
@@ -184,8 +194,9 @@ impl<'a> LostRecords<'a> {
         Err(Error::new(Code::StateConflict, message).hint("run the command again"))
     }
 
-    /// Records that the command line tool has deleted a record on purpose, so that it is not taken for lost later. Old
-    /// versions of the lock may be the only evidence, and they are removed when the caller unlocks the stack.
+    /// Checks whether the command line tool has deleted a record on purpose. If so, it leaves evidence of that, so that
+    /// the record is not taken for lost later. Old versions of the lock may be the only evidence so far, and they are
+    /// removed when the caller unlocks the stack.
     pub(crate) async fn note_removal_by_tool(self, key: &RecordKey) -> Result<()> {
         if !self.read_versions(key).await?.is_removed_by_tool() {
             return Ok(());
@@ -193,6 +204,7 @@ impl<'a> LostRecords<'a> {
 
         // This writes an empty record and deletes it again, so the version that cdkd wrote last has no resources.
         let removed = LostRecord { key: key.clone(), loss: Loss::Missing, current: None, last_written: None };
+        // The closure says whether a resource is in another stack, but an empty record has no resource to ask about.
         let empty_record = RestoredRecord::from_present(&removed, |_| false)?;
         self.replace(&removed, &empty_record).await
     }
@@ -242,7 +254,7 @@ impl<'a> LostRecords<'a> {
         Ok(self.traces_below(&folder).await?.into_keys().map(|key| key.region).collect())
     }
 
-    /// Lists a folder, and returns the objects of each stack that is not nested.
+    /// Lists a folder of traces, and returns the keys and times of the objects for each stack that is not nested.
     async fn traces_below(self, folder: &str) -> Result<BTreeMap<RecordKey, Vec<(String, Timestamp)>>> {
         let settings = &self.state.settings;
         let traces_folder = listed_folder(&settings.prefix);
@@ -302,7 +314,8 @@ impl<'a> LostRecords<'a> {
         Ok(found.map(|object| StoredVersion::parse(key, object.etag, &object.body)))
     }
 
-    /// Lists the latest versions of one object, the newest first. A listing of its folder may be filled by other objects.
+    /// Lists the latest versions of one object, the newest first. It reads only one page, and uses the object's key as
+    /// the prefix, because other objects could fill a page of the whole folder.
     async fn latest_versions(self, object_key: &str) -> Result<Vec<StoredObject>> {
         let page =
             self.state.aws.store.list_versions(&self.state.settings.state_bucket, object_key, None).await?;
@@ -340,13 +353,15 @@ impl<'a> LostRecords<'a> {
     }
 }
 
-/// Whether the cheap evidence suggests that one of the records in `tree` may be lost.
+/// Whether the cheap evidence suggests that one of the records in `tree` may be lost. The traces *contradict* the
+/// root's record if they show a run that began after it was written, or if they exist and the record does not.
 fn raises_doubt(tree: &RecordTree, traces: Option<&Traces>) -> bool {
     tree.is_doubtful() || traces.is_some_and(|traces| traces.contradict(tree.root()))
 }
 
-/// Adds a record to `lost_records` if it is lost. Returns the version that says which stacks are nested in it.
-fn note_if_lost(
+/// Adds a record to `lost_records` if it is lost. Returns the version in which to look for nested stacks: the one that
+/// cdkd wrote last if the record is lost, and otherwise the current one.
+fn add_if_lost(
     key: &RecordKey,
     versions: Versions,
     evidence: Evidence<'_>,

@@ -186,7 +186,8 @@ impl Store {
         self.s3.client_in(region.as_str())
     }
 
-    /// Reads an object. Returns `None` if it does not exist.
+    /// Reads an object. Returns `None` if it does not exist. In the state bucket, it waits for a *hidden* object, which
+    /// S3 lists but answers with 404.
     pub fn get<'a>(&'a self, bucket: &'a str, key: &'a str) -> Pending<'a, Result<Option<Object>>> {
         Box::pin(async move {
             for tries in 0.. {
@@ -238,14 +239,15 @@ impl Store {
 
     async fn is_version_listed(&self, bucket: &str, key: &str, version: &str) -> Result<bool> {
         let mut is_listed = false;
-        let note_version = |stored: StoredObject| {
+        let check_version = |stored: StoredObject| {
             is_listed |= stored.key == key && stored.version.as_deref() == Some(version);
         };
-        self.all_versions(bucket, key, note_version).await?;
+        self.all_versions(bucket, key, check_version).await?;
         Ok(is_listed)
     }
 
-    /// Reads a version of an object, or the current one. Returns `None` if it does not exist.
+    /// Reads a version of an object, or the current one if `version` is `None`. Returns `None` after the first 404,
+    /// even if the object is only hidden. `get` and `get_listed` check for that, and are right for most callers.
     pub async fn get_version(
         &self,
         bucket: &str,
@@ -332,7 +334,7 @@ impl Store {
         }
     }
 
-    /// Returns the size and the `ETag` of an object, or `None` if it does not exist.
+    /// Returns the size, the `ETag` and the time of an object without reading it, or `None` if S3 answers 404.
     pub async fn find(&self, bucket: &str, key: &str) -> Result<Option<Listed>> {
         match request!(self.head(bucket, key)).await {
             Ok(object) => Ok(Some(object)),
@@ -341,7 +343,8 @@ impl Store {
         }
     }
 
-    /// Writes a document if the condition holds.
+    /// Writes a document if the condition holds. A condition that does not hold is not an error, so the caller has to
+    /// check the result.
     pub fn put<'a>(
         &'a self,
         bucket: &'a str,
@@ -368,6 +371,7 @@ impl Store {
                         pause(CONFLICT_PAUSE, tries).await;
                     }
                     Some(412) => {
+                        // The SDK may have repeated a request that had succeeded. The object then has this nonce.
                         return Ok(match self.etag_if_written_with(bucket, key, &nonce).await? {
                             Some(etag) => Written::Yes(etag),
                             None => Written::Lost,
@@ -406,7 +410,8 @@ impl Store {
         self.change_known(bucket, key, None, change).await
     }
 
-    /// Does the same as [`Self::change`], but first tries it with a version that was read earlier.
+    /// Does the same as [`Self::change`], but its first try uses `earlier_read` instead of reading the document. If
+    /// `change` returns `None` for that copy, the current document is never read.
     pub async fn change_known(
         &self,
         bucket: &str,
@@ -560,8 +565,8 @@ impl Store {
         Ok(())
     }
 
-    /// Permanently removes all versions below a prefix, so that old documents do not pile up (requirement L10).
-    /// `keep_current` keeps the current version of each key.
+    /// Permanently removes all versions and delete markers below a prefix, so that old documents do not pile up
+    /// (requirement L10). `keep_current` keeps the current version of each object that exists.
     pub fn purge<'a>(
         &'a self,
         bucket: &'a str,

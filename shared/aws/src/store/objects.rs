@@ -3,6 +3,9 @@
 //! A large object is written as a multipart upload ([`Parts`]), and is never in memory as a whole. S3 shows an object
 //! only after its checksum is verified or its multipart upload is completed, so nobody sees half an asset (requirement
 //! A7).
+//!
+//! The functions here fail with a `Refusal`, which tells a missing permission or bucket from other errors, so that the
+//! caller can name the affected asset. They call S3 directly, and never the simulation's replacement of it.
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::primitives::ByteStream;
@@ -35,8 +38,8 @@ pub struct Parts {
 pub struct UploadPart(CompletedPart);
 
 impl Store {
-    /// Lists up to 1,000 objects whose keys come after `after`, in order. Also returns whether there are
-    /// more.
+    /// Lists up to 1,000 objects whose keys come after `after`, in order. An empty `after` starts at the first key.
+    /// Also returns whether there are more.
     pub async fn list_page(&self, bucket: &str, after: &str) -> Result<(Vec<Listed>, bool), Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         let start_after = if after.is_empty() { None } else { Some(after.to_owned()) };
@@ -69,7 +72,8 @@ impl Store {
         }
     }
 
-    /// Writes an object in one request, and returns its `ETag`. S3 compares the content with a checksum.
+    /// Writes an asset in one request, and returns its `ETag`. S3 compares the content with a checksum. Unlike `put`,
+    /// which writes cdkd's JSON documents, it has no condition and stores no nonce.
     pub async fn write(
         &self,
         bucket: &str,
@@ -160,9 +164,9 @@ impl Store {
         })
     }
 
-    /// Removes parts of this object that a publisher has left when it died. They cost money, and asset
-    /// buckets have no lifecycle rule that removes them. A failure is ignored, because it does not affect the new
-    /// object.
+    /// Aborts the multipart uploads of this key that began more than a day ago, such as those of a publisher that has
+    /// died. Their parts cost money, and asset buckets have no lifecycle rule that removes them. A failure is ignored,
+    /// because it does not affect the new object.
     async fn abort_abandoned_uploads(&self, s3: &Client, bucket: &str, key: &str) {
         let listing = s3
             .list_multipart_uploads()

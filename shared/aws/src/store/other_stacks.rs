@@ -25,8 +25,8 @@ impl<'a> OtherStacks<'a> {
         Self { invocation, listed: OnceCell::new() }
     }
 
-    /// Returns the resources that AWS may list as part of another resource. Fails if a record cannot be read, because
-    /// that record may have such resources.
+    /// Returns the recorded resources of all stacks that AWS may list as part of another resource. Fails if a record
+    /// cannot be read, because that record may have such resources.
     pub async fn listed(&self) -> Result<&[Resource]> {
         match self.listed.get_or_init(|| Box::pin(self.read())).await {
             Ok(resources) => Ok(resources.as_slice()),

@@ -103,7 +103,8 @@ fn check_current_resources(key: &RecordKey, record: &Record, wanted: &[Wanted]) 
     Ok(())
 }
 
-/// Fails if the stack `key` still has to delete a resource that another stack wants.
+/// Fails if the stack `key` still has to delete a resource that another stack wants. A stack and its nested stacks
+/// count as one stack here.
 fn check_pending_deletes(key: &RecordKey, record: &Record, wanted: &[Wanted]) -> Result<()> {
     for (logical_id, state) in record.pending_resources() {
         if !is_to_be_deleted(state) {
@@ -153,7 +154,8 @@ pub async fn check_not_in_cloudformation(invocation: &Invocation, wanted: &[Want
     Ok(())
 }
 
-/// Whether a pending delete will really delete its resource. One with a `destination` stands for a resource that has moved there.
+/// Whether a pending delete will really delete its resource. It will not if the resource has moved elsewhere, and so
+/// has a `destination`, or if its deletion policy is `Retain`.
 fn is_to_be_deleted(pending: &ResourceState) -> bool {
     pending.destination().is_none() && pending.deletion_policy() != Some(DeletionPolicy::Retain)
 }

@@ -37,6 +37,8 @@ pub async fn drive<M: Machine>(handler: &dyn EffectHandler, machine: M) -> Resul
     }
 }
 
+/// Carries out effects concurrently, and returns their replies in the same order. An error becomes `Reply::Failed`, so
+/// the machine decides what it means.
 fn carry_out_all(handler: &dyn EffectHandler, effects: Vec<Effect>) -> Pending<'_, Vec<Reply>> {
     let reply = move |effect| async move { handler.carry_out(effect).await.unwrap_or_else(Reply::Failed) };
     Box::pin(concurrently(CONCURRENT_EFFECTS, effects.into_iter().map(reply)))

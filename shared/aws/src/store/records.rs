@@ -92,6 +92,7 @@ pub struct Records<'a> {
 }
 
 impl StateBucket {
+    /// Returns a reader for the records of stacks that the run works on. Use `other_records` for all other stacks.
     pub fn records(&self) -> Records<'_> {
         Records { state: self, parse: Record::parse }
     }
@@ -119,6 +120,7 @@ impl Records<'_> {
             let store = &self.state.aws.store;
             let bucket = &settings.state_bucket;
             let object_key = key.state(&settings.prefix);
+            // `Store::get` would list the key after a 404. This function makes a wider listing itself.
             let mut found = store.get_version(bucket, &object_key, None).await?;
             let mut listed = Vec::new();
             if found.is_none() {
@@ -168,7 +170,7 @@ impl Records<'_> {
         Ok(record.region)
     }
 
-    /// Reads a record, unless it still has the `known_etag`.
+    /// Reads a record, unless it still has the `known_etag`. If that is `None`, the record is always read.
     pub(crate) async fn read_if_changed(self, key: &RecordKey, known_etag: Option<String>) -> Result<Seen> {
         let Some(etag) = known_etag else {
             let loaded = self.read(key).await?;
@@ -229,6 +231,7 @@ impl Records<'_> {
                 let merged = tree.merged().unwrap_or_else(|| Record::new(root));
                 let revealed_paths = journal::nested_paths(&merged, changes);
                 next_level = revealed_paths.into_iter().filter(|path| visited.insert(path.clone())).collect();
+                // Last come the records of removed nested stacks, which no other record leads to.
                 if next_level.is_empty() {
                     next_level = self.removed_but_still_stored(root, changes, &merged).await?;
                     next_level.retain(|path| visited.insert(path.clone()));
@@ -258,8 +261,9 @@ impl Records<'_> {
     /// Lists the records of all stacks nested in a stack, at any depth, whether or not a resource state leads to them.
     pub async fn nested(self, root: &RecordKey) -> Result<Vec<RecordKey>> {
         let settings = &self.state.settings;
-        let folder = format!("{}/{}~", settings.prefix, root.stack);
-        let listed = self.state.aws.store.list(&settings.state_bucket, &folder).await?;
+        // The name of a nested stack begins with that of its root and a `~`, such as `App~Network`.
+        let key_prefix = format!("{}/{}~", settings.prefix, root.stack);
+        let listed = self.state.aws.store.list(&settings.state_bucket, &key_prefix).await?;
         let keys = listed.iter().filter_map(|object| record_key_of(&object.key, &settings.prefix));
         Ok(keys.filter(|nested| nested.region == root.region).collect())
     }

@@ -56,7 +56,8 @@ impl<'a> Revisions<'a> {
         RevisionSource::from_records(self.key, self.prefix, records)
     }
 
-    /// Reads a revision that the record probably names, so that this does not have to wait for the record.
+    /// Reads the revision with the digest `hint`, which the record probably names, without waiting for the record. The
+    /// caller passes the result to `read`, which fetches whatever is still missing.
     pub async fn read_ahead(self, hint: Option<&Digest>) -> Result<Fetched> {
         self.fetch(hint.map(|digest| self.key.revision(self.prefix, digest))).await
     }
@@ -73,7 +74,8 @@ impl<'a> Revisions<'a> {
         })
     }
 
-    /// Does the same as [`Self::read`] for work that can do without a revision.
+    /// Does the same as [`Self::read`], but returns `None` if the stack has no revision, or the stored one does not
+    /// match its record.
     pub async fn read_if_any(self, source: &'a RevisionSource, fetched: Fetched) -> Result<Option<Revision>> {
         match self.read(source, fetched).await {
             Err(error) if revision::is_lacking(&error) => Ok(None),
@@ -102,7 +104,7 @@ impl<'a> Revisions<'a> {
         self.store.put(self.bucket, &object_key, revision.body.clone(), Condition::Always).await.map(drop)
     }
 
-    /// Lists all versions of the revisions and templates of the stack itself.
+    /// Lists all S3 versions in the stack's own folder: its revisions, its templates and its history.
     pub fn list(self) -> Pending<'a, Result<Vec<StoredObject>>> {
         Box::pin(self.list_folder(self.key.templates(self.prefix)))
     }
@@ -143,7 +145,7 @@ impl<'a> Revisions<'a> {
     ) -> Result<Vec<StoredObject>> {
         let history = self.history_in(&listed);
 
-        // Split the history into the entries that have expired and those that stay.
+        // The current revision counts towards `kept_count`. If the record names none, no entry expires.
         let (expired_entries, kept_entries) = match records.revision() {
             Some(digest) => history.split_expired(&digest, self.kept_count),
             None => (&[][..], &history.entries[..]),
@@ -156,6 +158,7 @@ impl<'a> Revisions<'a> {
         let expired_keys: Vec<String> =
             expired_entries.iter().map(|entry| entry.object_key(self.key, self.prefix)).collect();
 
+        // From here on, `listed` keeps only the obsolete versions.
         listed.retain(|object| {
             // Old S3 versions are always obsolete.
             if !object.current {
@@ -183,8 +186,9 @@ impl<'a> Revisions<'a> {
         kept_entries.iter().any(|entry| self.key.revision(self.prefix, &entry.before) == object_key)
     }
 
-    /// Deletes the objects of a stack that a deploy has removed. If the stack was ever deployed, its history and the
-    /// revisions in it stay, so that a rollback can bring the stack back.
+    /// Deletes the objects of a stack that a deploy has removed. If the history has a run before which the stack was
+    /// already deployed, the history and the revisions that it names stay, so that a rollback can bring the stack back.
+    /// Otherwise the history is deleted too.
     pub async fn delete_all_but_history(self) -> Result<()> {
         let mut listed = self.list_all().await?;
         let history = self.history_in(&listed);
@@ -238,7 +242,7 @@ impl<'a> Revisions<'a> {
         self.write_entry(&entry_key, &StoredEntry { is_rolled_back: true, ..entry }).await
     }
 
-    /// Notes that the last deploy has failed.
+    /// Writes the marker that says that the last deploy has failed. The next successful deploy deletes it.
     pub async fn mark_failure(self) -> Result<()> {
         let marker = history::failure_marker(self.key, self.prefix);
         self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await.map(drop)

@@ -68,7 +68,7 @@ pub struct RunDocuments<'a> {
 pub struct RunsBucket {
     pub(crate) aws: Rc<Aws>,
     pub(crate) settings: Rc<Settings>,
-    /// Documents of the run that were read before they are needed, by key.
+    /// The prefetched documents of this invocation, by object key. The first read of a document removes it from here.
     pub(crate) read_ahead: Rc<RefCell<BTreeMap<String, Vec<u8>>>>,
 }
 
@@ -151,7 +151,8 @@ impl RunDocuments<'_> {
         self.runs.aws.known_locks.borrow().iter().cloned().collect()
     }
 
-    /// Loads the `ETag`s of the locks that the step `prepare` has read, so that scans in this process skip these locks.
+    /// Loads the `ETag`s that the step `prepare` has stored from `known_locks`, so that scans in this process skip
+    /// these locks. If the run has no such step or the read fails, the scans read the locks themselves.
     pub async fn recall_locks(&self) {
         if let Ok(Some(prepared)) = Box::pin(self.read_if_written::<Prepared>()).await {
             self.runs.aws.known_locks.borrow_mut().extend(prepared.locks.iter().cloned());
@@ -335,7 +336,8 @@ impl RunDocuments<'_> {
         self.read_at(&self.run.document(&part_name::<D>(part)), Some(digest)).await
     }
 
-    /// Reads a document of which each version has its digest in its name. The run's payload has the digest of the latest version.
+    /// Reads a document about the whole run that is stored under a new name for each change, `{NAME}-{digest}.json`.
+    /// The digest in the run's payload selects the version. A large run stores its `WaveQueue` in this way.
     pub(crate) async fn read_by_digest<D: Document>(&self) -> Result<D> {
         let digest = self.run.documents.get(D::NAME);
         let part = digest.map(Digest::to_string).unwrap_or_default();
@@ -389,11 +391,12 @@ impl RunDocuments<'_> {
         Ok(matches!(written, Written::Yes(_)))
     }
 
-    /// Writes a document about a stack, unless an earlier try of this step has written it. In that case
-    /// `merge` gets the earlier document and the new one. It returns the one that counts, and whether that
-    /// still has to be written.
+    /// Writes a document about a stack, unless an earlier try of this step has written it. In that case `merge` gets
+    /// the earlier document and the new one. It returns the one that counts, and `true` if that has to be written. It
+    /// may return `false` only with the unchanged earlier document, because the digest is then that of the stored
+    /// bytes.
     ///
-    /// Fails as [`run::read_own`].
+    /// Returns the document that counts, and the stack with its digest. Fails as [`run::read_own`].
     pub async fn write_once<D: Document>(
         &self,
         stack: &StackRef,

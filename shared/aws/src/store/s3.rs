@@ -24,7 +24,7 @@ use crate::settings::Settings;
 
 pub type Response<'a, T> = Pending<'a, Result<T, Failure>>;
 
-/// The key of an object, with the id of one of its versions.
+/// The key of an object, with the id of one of its versions, or `None` for the object itself.
 pub type Version = (String, Option<String>);
 
 /// The operations of S3 on documents. Each fails as S3 does, with its status and its code.
@@ -131,11 +131,12 @@ impl S3 {
         }
     }
 
-    /// Returns a client for the region of a bucket, because S3 answers requests that are signed for another
-    /// region with 301.
+    /// Returns a client for the region of a bucket, because S3 answers requests that are signed for another region with
+    /// 301.
     ///
-    /// If the bucket does not exist or its region cannot be found out, this is the client for the region of
-    /// the functions. The request itself then says what is wrong.
+    /// If S3 refuses to name the region, for example because the bucket does not exist, this returns the client for the
+    /// region of the functions. The caller's request then says what is wrong. It fails only if the lookup is throttled,
+    /// gets no readable response, or meets a server error.
     pub fn client<'a>(&'a self, bucket: &'a str) -> Response<'a, Client> {
         Box::pin(async move {
             let client_cell = self.clients.borrow_mut().entry(bucket.to_owned()).or_default().clone();

@@ -11,6 +11,9 @@
 //!
 //! The entry points are `Session::take_over` for the run's first step on a stack, `work_on` for further steps, and
 //! `work_and_close` for the last. `alone` does all of that in one call.
+//!
+//! An invocation *enters* a stack when it writes its fence, and *leaves* it when it writes its end to the journal.
+//! After that, the run still has the lock. Only *closing* removes the journal and the lock.
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
@@ -97,7 +100,8 @@ pub struct Session {
     lease: Lease,
     /// The records that were read while the stack was entered, until somebody takes them.
     records: RefCell<Option<StackRecordStore>>,
-    /// Whether the stack is known to have had a record when the run began.
+    /// Whether the stack is known to have had a record when the run began. If so, `record` checks whether a missing
+    /// record was deleted by somebody else. `false` means only that this is not known.
     had_record: bool,
 }
 
@@ -147,11 +151,10 @@ impl Session {
         Ok((session, work_result?))
     }
 
-    /// Works on several stacks at the same time, as [`Session::work_on`]. Even if `work` fails, it has to
-    /// leave the records as they should stay.
+    /// Works on several stacks at the same time, as [`Session::work_on`]. The stacks are left with a checkpoint even if
+    /// `work` fails, so `work` has to leave the records as they should stay.
     ///
-    /// If several stacks fail, an error that may pass by itself comes first, because the whole step is then
-    /// tried again.
+    /// If several stacks fail, a retryable error is returned first, because the whole step is then tried again.
     pub async fn work_on_all<T>(
         invocation: &Invocation,
         run: &Run,
@@ -266,7 +269,8 @@ impl Session {
         let lease = new_lease(invocation, run, stack.key(), lock_nonce, stack_id)?;
         let entered_stack = entering::enter(invocation, &lease, stack.journal).await?;
         let has_renewed_lock = entered_stack.entered.renewed;
-        // `stack.revision` comes from the record that the stack had when it was locked. It is dropped once the stack is planned.
+        // `stack.revision` comes from the record that the stack had when it was locked, so it proves that there was
+        // one. It is dropped once the stack is planned, and `had_record` is false in the later steps of a deploy.
         let had_record = stack.revision.is_some() || run.operation == RunOperation::Destroy;
         let session = Self { had_record, ..Self::new(invocation, run, lease, entered_stack) };
         if has_renewed_lock {
@@ -332,15 +336,17 @@ impl Session {
         }
     }
 
-    /// Reads the records of the stack and its nested stacks, and applies the changes of the journal to them.
+    /// Reads the records of the stack and its nested stacks, and applies the changes of the journal to them. These are
+    /// the changes that this invocation has found, without those that it has made since.
     ///
-    /// Fails if somebody has deleted or replaced a record during the run. Saving it would record only the resources of
-    /// this run, as if they were the whole stack.
+    /// Fails if somebody has replaced a record during the run, or has deleted one that is known to have existed. Saving
+    /// it would record only the resources of this run, as if they were the whole stack.
     pub async fn record(&self) -> Result<StackRecordStore> {
         self.checked_record(self.had_record).await
     }
 
-    /// Like [`Session::record`], for a step that does not know whether the stack had a record when the run began.
+    /// Does the same as [`Session::record`], but always checks whether a missing record is lost. This is for a step
+    /// that does not know whether the stack had a record when the run began.
     pub async fn record_of_any_run(&self) -> Result<StackRecordStore> {
         let may_have_had_record = true;
         self.checked_record(may_have_had_record).await
@@ -392,9 +398,9 @@ impl Session {
         leave_result
     }
 
-    /// Stores that a failed invocation has ended. None of its calls is under way, and without this entry the
-    /// next invocation would wait until its deadline. If another invocation has taken over the journal, this
-    /// write fails, and is not needed.
+    /// Stores that a failed invocation has ended. None of its calls is under way, and without this entry the next
+    /// invocation would wait until the fence ends. If another invocation has taken over the journal, this write fails,
+    /// and is not needed.
     async fn leave_after_failure(&self) {
         let _stored = self.journal.append(vec![self.end_entry()]).await;
     }
@@ -439,13 +445,15 @@ async fn while_renewing_leases<T>(
     work: Pin<Box<impl Future<Output = T>>>,
 ) -> Result<T> {
     let renewals: FuturesUnordered<_> = sessions.iter().map(|session| session.journal.keep_lease()).collect();
-    // A renewal that is dropped on its way may still arrive. The next write would then find its number taken.
+    // The renewals are dropped when the work ends. A renewal that is dropped on its way may still arrive, and the next
+    // write would then find its number taken. So `block_writes` first waits for any write in progress.
     let work = pin!(async {
         let work_result = work.await;
         concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.block_writes())).await;
         work_result
     });
-    // The renewals come first: after a pause of the whole process, no request may leave under a lease that has ended.
+    // `select` polls the renewals first. After a pause of the whole process, they notice that the lease has ended
+    // before the work can send another request.
     match future::select(renewals.into_future(), work).await {
         Either::Left(((Some(lease_error), _), _)) => Err(lease_error),
         // There are no sessions, and so nothing to renew.
