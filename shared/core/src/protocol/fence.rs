@@ -1,10 +1,16 @@
 //! Makes sure that only one Lambda invocation at a time works on a stack.
 //!
-//! The lock belongs to a whole run, but a retried invocation can overlap with its predecessor. So an invocation *enters* a stack by
-//! writing a *fence* to the stack's journal: an entry that says until when it may work. It waits until all earlier fences have
-//! ended, and only then reads the state record. While it waits, its own fence is written as already ended, so that nobody waits for
-//! it in turn. Journal objects are numbered, and an invocation that finds its next number taken makes no further call
-//! (requirements L4, L8, L11). See `docs/contributing/decisions/recovery.md#the-lock-is-checked-again-after-the-fence` and
+//! The lock belongs to a whole run, but a retried invocation can overlap with its predecessor. So an invocation
+//! *enters* a stack by writing a *fence* to the stack's journal: an entry that says until when it may work. It waits
+//! until all earlier fences have ended, and only then reads the state record. Journal objects are numbered, and an
+//! invocation that finds its next number taken makes no further call (requirements L4, L8, L11).
+//!
+//! For example, A has written object 4, and its fence ends in three seconds. Its retry B writes a fence as object 5. If
+//! A still lives, its next write finds that number taken, and A stops. B's fence is written as already ended, so that
+//! nobody waits for B while B waits. Once A's fence has ended, B renews its own, checks the lock again, and reads the
+//! record.
+//!
+//! See `docs/contributing/decisions/recovery.md#the-lock-is-checked-again-after-the-fence` and
 //! `docs/contributing/decisions/recovery.md#a-takeover-rewrites-every-record`.
 //!
 //! A fence lasts only for some seconds. An invocation that works longer renews it again and again, and stops if
@@ -78,7 +84,8 @@ pub struct Entered {
     pub next: u64,
     /// When the fence of the invocation ends unless it is renewed.
     pub until: Timestamp,
-    /// Whether the lock was renewed, because a third of its life had passed.
+    /// Whether the run's lock was renewed, because a third of its life had passed. A renewal of the fence does not
+    /// count.
     pub renewed: bool,
     /// Whether the state records were read successfully. If not, the caller reads them again, and gets the error then.
     pub has_records: bool,
@@ -99,9 +106,10 @@ impl Entered {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Enter {
     lease: Lease,
+    /// How often `read_journal` has run. It runs again whenever another writer was faster.
     tries: u32,
     /// Whether a check of the lock has renewed the lock.
-    renewed: bool,
+    has_renewed_lock: bool,
     state: Entering,
 }
 
@@ -137,18 +145,18 @@ enum Entering {
     ReadingLockAgain(Entered, Hold),
     /// The second check of the lock needs more requests.
     RecheckingLock(Entered, Hold),
-    /// The invocation ends its fence and then fails with this error.
+    /// The invocation ends its fence, or removes its last entry if the lock is lost, and then fails with this error.
     Leaving(Error),
 }
 
 impl Enter {
     pub fn new(lease: Lease) -> Self {
-        Self { lease, tries: 0, renewed: false, state: Entering::Starting { checks_lock: true } }
+        Self { lease, tries: 0, has_renewed_lock: false, state: Entering::Starting { checks_lock: true } }
     }
 
     /// Creates the machine for an invocation that has just taken the lock and need not check it first.
     pub(crate) fn with_lock(lease: Lease) -> Self {
-        Self { lease, tries: 0, renewed: false, state: Entering::Starting { checks_lock: false } }
+        Self { lease, tries: 0, has_renewed_lock: false, state: Entering::Starting { checks_lock: false } }
     }
 
     /// Enters a state, and requests the effect whose reply that state handles.
@@ -167,7 +175,9 @@ impl Enter {
         }
     }
 
-    /// Uses the journal that was read if one read has confirmed the lock. Otherwise the journal is read again afterwards.
+    /// Handles the replies to `read_lock`: the first is the journal, and the rest belongs to the check of the lock. If
+    /// that check has ended successfully, the journal is used. If it needs more requests, such as a renewal of the
+    /// lock, the journal is read again afterwards.
     fn after_lock_read(self, now: Timestamp, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         let journal_reply = replies.next();
@@ -194,7 +204,8 @@ impl Enter {
         self.enter_state(Entering::ReadingJournal, Effect::ReadJournal)
     }
 
-    /// Writes this invocation's fence. If it has to wait for another invocation, the fence ends at once.
+    /// Writes this invocation's fence. If it has to wait for another invocation, the fence ends at once, so that nobody
+    /// waits for this one in turn. `renew_fence` extends it after the wait.
     fn store_fence(self, now: Timestamp, journal: Journal) -> Next<Self> {
         let other_fence_end = journal.busy_until(&self.lease.invocation);
         let busy_until = other_fence_end.filter(|end| *end + CLOCK_SKEW > now);
@@ -221,7 +232,7 @@ impl Enter {
             now: journal_with_fence,
             next: next_number,
             until,
-            renewed: self.renewed,
+            renewed: self.has_renewed_lock,
             has_records: false,
         };
 
@@ -262,7 +273,8 @@ impl Enter {
     /// Checks the lock again after the fence is stored. Before that, other runs may have taken the stack
     /// over, finished and removed the journal. From now on, others find the fence.
     ///
-    /// The records need not wait for that check. If the run still holds the lock, it has held it all the time.
+    /// The records are read together with that check. That is safe: if the run still holds the lock, it has held it all
+    /// the time, and otherwise the machine fails.
     fn recheck_lock(mut self, now: Timestamp, entered: Entered) -> Next<Self> {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
@@ -311,7 +323,7 @@ impl Enter {
                 Next::Go(Self { state: Entering::CheckingLock(hold), ..self }, effects)
             }
             Next::End(Ok(renewed)) => {
-                self.renewed |= renewed;
+                self.has_renewed_lock |= renewed;
                 self.read_journal()
             }
             Next::End(Err(error)) => Next::failed(error),
@@ -440,6 +452,7 @@ pub struct Append {
     state: Appending,
 }
 
+/// What an [`Append`] waits for. It reads the lock only after another writer was faster, to choose the error.
 #[derive(Clone, Debug, PartialEq)]
 enum Appending {
     Starting,
@@ -458,9 +471,9 @@ impl Append {
                 Next::Go(Self { state: Appending::ReadingLock(hold), ..self }, effects)
             }
             Next::End(Err(error)) => Next::failed(error),
-            // The other writer is a later invocation of this run, or one of a former lock owner, which
-            // checked the lock just before the lock changed hands and will check it again. The next try
-            // stores a new fence and waits for that writer.
+            // The run still holds the lock. So the other writer is a later invocation of this run, or one of a former
+            // lock owner, which checked the lock just before the lock changed hands and will check it again. The next
+            // try stores a new fence and waits for that writer.
             Next::End(Ok(_)) => Next::failed(earlier_invocation_alive(format!(
                 "two invocations of cdkd's Lambda function were working on {} at once, so this one \
                  stopped",
@@ -553,6 +566,7 @@ impl Machine for FenceOff {
             return self.list_journal();
         }
         match (self.state, only(replies)) {
+            // The reply has the number of the last journal object, or `None` if there is no journal.
             (FencingOff::Listing, Reply::Last(None)) if !self.is_lock_of_run => Next::End(Ok(())),
             (FencingOff::Listing, Reply::Last(last)) => {
                 self.state = FencingOff::Writing;
@@ -622,7 +636,8 @@ impl TakeOver {
         self.enter_state(TakingOver::ReadingRecords(entered), read)
     }
 
-    /// Writes the records again if anybody may have worked on the stack before. Otherwise the machine is done.
+    /// Writes the records again if anybody may have worked on the stack before. Their new `ETag`s make a late write of
+    /// that invocation fail. Otherwise the machine is done.
     fn rewrite_if_needed(self, entered: Entered) -> Next<Self> {
         if self.had_earlier_owner || entered.has_found_journal() {
             self.enter_state(TakingOver::Rewriting(entered), Effect::Rewrite)
@@ -686,12 +701,10 @@ pub struct Close {
 /// What a run leaves in the journal of a stack.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JournalRemainder {
+    /// No call is open, so the journal is removed.
     Nothing,
     /// Calls are still open. The journal gets these entries in its next object, which has this number.
-    Open {
-        number: u64,
-        entries: Vec<Entry>,
-    },
+    Open { number: u64, entries: Vec<Entry> },
 }
 
 #[derive(Clone, Debug, PartialEq)]

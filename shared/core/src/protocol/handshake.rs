@@ -5,7 +5,9 @@
 //! is refused. A refused run restores its records (requirements E4, E18, E22, E24, E25, E27, E28).
 //! See `docs/contributing/decisions/references.md#record-the-intent-then-read`.
 //!
-//! [`Handshake`] is a [`Machine`]: it returns the next requests to make, and its caller passes back the replies.
+//! [`Handshake`] is a [`Machine`]: it returns the next requests to make, and its caller passes back the replies. The
+//! `resolve` function runs it before a stack is deployed or destroyed. The `provision` function runs it for the exports
+//! that it withdraws later. `run/stack/references/intent.rs` has the changes of the records.
 //!
 //! A *producer* is a stack that exports a value, and a *consumer* one that imports it. The function `step` shows the order of
 //! the stages. A `check_…` method sends the reads of a stage, and the `judge_…` method evaluates their replies.
@@ -44,6 +46,7 @@ pub struct StackIntent {
 
 impl StackIntent {
     /// Whether destroying the stack can affect other stacks. If not, their records need not be read (requirement E38).
+    /// This is meant for the intent of a destroy: it ignores the exports of `ExportLoss::Some`.
     pub fn takes_from_others(&self) -> bool {
         self.takes == ExportLoss::All || !self.deleted.is_empty()
     }
@@ -70,8 +73,8 @@ impl StackIntent {
             ExportLoss::Nothing => {}
             ExportLoss::Some { lost, changed } => {
                 if !lost.is_empty() {
-                    // An export that only refers to a deleted resource is left to `Query::Dependents`, because it affects
-                    // only the stacks that hold that resource.
+                    // An export that stays, but refers to a deleted resource (`Why::RefersTo`), is left to
+                    // `Query::Dependents`, because it affects only the stacks that use the value of that resource.
                     let affecting_all = lost.iter().filter(|withdrawal| withdrawal.affects_all_importers());
                     let names = affecting_all.map(|withdrawal| withdrawal.name.clone()).collect();
                     queries.push((Query::Lost, self.scan_for(names)));
@@ -103,6 +106,7 @@ pub enum ExportLoss {
     All,
     /// The stack is destroyed, and it has nothing that others could import (requirement E38).
     Nothing,
+    /// The stack stays, and is deployed. Both lists may be empty.
     Some {
         /// The exports that consumers lose. The run is refused if a stack outside of it imports a name that is removed.
         lost: Vec<Withdrawal>,
@@ -239,10 +243,12 @@ impl Handshake {
             match reply {
                 Reply::Saved { changed, withdrawing } => {
                     self.stacks_with_intent.push(intent.key.clone());
+                    // `changed` says that a record was written, and `withdrawing` that it has withdrawn exports.
                     if *changed && *withdrawing {
                         effects.push(Effect::Index(intent.key.clone()));
                     }
                 }
+                // A failure is handled after the loop, which first has to find all the stacks to roll back.
                 Reply::Failed(_) => {}
                 _ => return Next::failed(out_of_step()),
             }
@@ -408,8 +414,11 @@ impl Handshake {
         warnings
     }
 
-    /// Refuses the run if a consumer loses an export. A stack of the run may import an export that only gets a new value. If an export
-    /// is removed while a stack of the run imports it, it stays until the clean-up, and is not in `lost`.
+    /// Refuses the run if a consumer loses an export.
+    ///
+    /// A consumer outside of the run always blocks it. One in the run blocks it only if the name is no longer exported
+    /// (`Why::NotExported`). A removed export that the plan of the run keeps for such a consumer stays until the
+    /// clean-up, and so is not in `lost`.
     fn refuse_lost_exports(&self, key: &RecordKey, lost: &[Withdrawal], consumer_scan: Scan) -> Result<()> {
         let blocking = consumer_scan
             .without(|consumer| self.is_in_run(consumer) && !is_no_longer_exported(&consumer.export, lost));
@@ -444,6 +453,7 @@ impl Handshake {
     }
 }
 
+/// Whether the name is removed. For the other reasons (`Moves`, `RefersTo` and `Changes`), it can still be imported.
 fn is_no_longer_exported(name: &ExportName, lost: &[Withdrawal]) -> bool {
     lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
 }

@@ -54,7 +54,7 @@ pub enum Carried {
     Done,
     /// The invocation has run out of time. The next one resumes the call.
     Unfinished,
-    /// The call had no effect, and is planned again.
+    /// A recovered call has not arrived, or cdkd cannot tell that it has finished its work. Its step is planned again.
     NotSent,
     /// The call failed, and the journal says so.
     Failed(Error),
@@ -68,7 +68,8 @@ pub enum Carried {
 pub struct Carry {
     budget: TimeBudget,
     intent: Intent,
-    /// Whether the resource was recorded while AWS was still creating it (requirement P30).
+    /// Whether this try has put the resource on record while AWS was still creating it, so that dependent resources
+    /// could start early (requirement P30).
     is_on_record: bool,
     /// Whether the call was sent without a response. A refusal then does not prove that nothing has happened.
     may_have_arrived: bool,
@@ -137,7 +138,7 @@ enum CarryState {
     StoringOutcome(Carried),
 }
 
-/// A request that Cloud Control has accepted.
+/// A request that the provider has accepted, and whose status is polled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct AcceptedRequest {
     request_token: String,
@@ -226,7 +227,7 @@ impl Machine for Carry {
         }
 
         let reply = match all(replies) {
-            // A pause may come with another effect. One of their responses is enough.
+            // Each state has requested one effect, so the last reply is its reply.
             Ok(mut replies) => replies.pop().unwrap_or(Reply::Done),
             Err(error) => return Next::failed(error),
         };
@@ -313,7 +314,10 @@ impl Carry {
         self.enter_state(CarryState::Sending { tries }, send)
     }
 
-    /// Handles an error response to the call, or the lack of a response. If the call may have arrived, it is resent with the same token.
+    /// Handles an error response to the call, or the lack of a response.
+    ///
+    /// If the call may have arrived, and the error may pass, it is sent again with the same client token. Otherwise
+    /// this try fails, even if it was only throttled, and `Call` decides about a retry with a new token.
     fn send_again_or_fail(mut self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
         // A call whose outcome is `unknown` may have arrived, unless it was throttled.
         self.may_have_arrived |= refused.unknown && !refused.throttled;
@@ -336,6 +340,7 @@ impl Carry {
         if self.is_out_of_time(now) {
             return Next::End(Ok(Carried::Unfinished));
         }
+        // No outcome is stored, so the call stays open in the journal, and is recovered later.
         if tries >= MAX_TRIES {
             return Next::failed(refused.error);
         }
@@ -343,7 +348,8 @@ impl Carry {
         self.enter_state(CarryState::PausingToSend { tries }, pause_before_try(tries))
     }
 
-    /// Notes that the provider has accepted the call, or has begun its next stage.
+    /// Stores the request token in the journal, after the provider has accepted the call or begun its next stage. A
+    /// request that has ended already needs no token.
     fn on_accepted(self, progress: Progress) -> Next<Self> {
         if progress.status != Status::InProgress {
             return self.on_request_ended(progress);
@@ -357,7 +363,8 @@ impl Carry {
         let mut entries = vec![accepted];
         let request = AcceptedRequest::new(progress.request_token, progress.identifier);
 
-        // The response of a direct create may describe the resource already, which saves the early read.
+        // The response of a create through the service's own API may describe the resource already, which saves the
+        // early read. Cloud Control may only echo the request.
         if self.intent.provider.is_some_and(ProviderKind::returns_only_own_models)
             && self.may_be_used_early()
             && let Some(model) = &progress.model
@@ -398,8 +405,8 @@ impl Carry {
             return Next::failed(refused.error);
         }
 
-        // Cloud Control forgets a request after seven days. A delete is planned again, and if the resource is gone by then, it
-        // counts as deleted.
+        // The request token is unknown, because Cloud Control forgets a request after seven days. A delete is planned
+        // again, and if the resource is gone by then, it counts as deleted.
         if self.intent.operation == Operation::Delete {
             return self.end_as_not_sent();
         }
@@ -469,7 +476,8 @@ impl Carry {
         }
     }
 
-    /// Decides the outcome of an open call from a read of its resource. A create has succeeded only if the resource has its mark.
+    /// Decides the outcome of an open create or delete from a read of its resource. `model` is `None` if the resource
+    /// does not exist. A create has succeeded only if the resource has its mark.
     fn decide_from_model(self, model: Option<&Value>) -> Next<Self> {
         let identifier = self.target_identifier();
         match (self.intent.operation, model) {
@@ -484,8 +492,9 @@ impl Carry {
         }
     }
 
-    /// Whether dependent resources may use the resource before its create has ended. A replacement is never used early, because it
-    /// would overwrite the recorded state of the old resource, which is still needed if the create fails.
+    /// Whether the resource may still be put on record before its create has ended, so that dependent resources can use
+    /// it. This is false once it is on record. A replacement is never used early, because it would overwrite the
+    /// recorded state of the old resource, which is still needed if the create fails.
     fn may_be_used_early(&self) -> bool {
         let Intent { operation, part, then, type_name, body, .. } = &self.intent;
         let creates_whole_resource = *operation == Operation::Create && part.is_empty();
@@ -495,6 +504,8 @@ impl Carry {
         if !then.iter().all(puts_first_generation) {
             return false;
         }
+        // A Lambda function in a VPC may have to be deleted and created again if its role is new, and would then lose
+        // what other resources have added to it.
         stack_plan::is_usable_early(type_name) && !direct_calls::may_have_to_be_made_again(type_name, body)
     }
 
@@ -561,7 +572,8 @@ impl Carry {
     fn collect_attributes(self, identifier: PhysicalId, model: Option<Value>) -> Next<Self> {
         let type_name = &self.intent.type_name;
         if self.intent.provider.is_some_and(ProviderKind::is_opaque) {
-            // The response of the handler, or the stack, has all attributes.
+            // The handler of a custom resource, or the CloudFormation stack of this one resource, returns all
+            // attributes.
             let returned = model.as_ref().and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
             return self.succeed(&identifier, Some(&returned));
         }
@@ -686,10 +698,10 @@ impl Carry {
         self.succeed(identifier, None)
     }
 
-    /// Ends a call that has had no effect, or not all of it, so that its step is planned again.
+    /// Ends a recovered call that has had no effect, or perhaps not all of it, so that its step is planned again.
     fn end_as_not_sent(self) -> Next<Self> {
         let outcome = Outcome::Failed { code: "NotSent".to_owned(), message: String::new() };
-        // A delete may have been begun, and have failed half way.
+        // The changes for a failure apply, because a delete may have begun, and failed halfway.
         let changes = self.intent.otherwise.clone();
         self.end(Carried::NotSent, outcome, changes)
     }
@@ -746,7 +758,7 @@ impl Carry {
     /// Returns the changes that record what a failed call may have left or changed.
     fn changes_of_failure(&self, failure: Failure<'_>, leftover: Option<&PendingDelete>) -> Vec<Change> {
         let mut changes = Vec::new();
-        // The leftover is recorded as a pending delete before anything tries to delete it.
+        // `Later` records the leftover as a pending delete, before anything tries to delete it.
         if let Some(leftover) = leftover {
             changes.push(Change::Later(leftover.clone()));
         }
@@ -785,7 +797,8 @@ impl Carry {
 
     /// Ends after a failure has been stored, and after the try to delete its leftover if it has one.
     fn end_with_failure(&self, error: Error, reply: &Reply) -> Next<Self> {
-        // `Effect::Discard` replies with `false` if the leftover could not be deleted.
+        // `Effect::Discard` replies with `false` if the delete of the leftover has failed. The create is then not tried
+        // again.
         if self.is_on_record || *reply == Reply::Discarded(false) {
             Next::End(Ok(Carried::FailedOnRecord(error)))
         } else {

@@ -4,7 +4,8 @@
 //! *outcome* with the changes for the state record. A try that got no response is repeated with the same client token. A try that
 //! failed is retried with a new token (requirements P1, P3, P7). [`Recover`] continues a call that a dead invocation left open.
 //!
-//! Both are [`Machine`]s: they return the next request to make, and their caller passes back the reply.
+//! Both are [`Machine`]s: they return the next request to make, and their caller, `lifecycle/calls.rs`, passes back the
+//! replies. Both leave a single try to `Carry` in `carry.rs`. This file decides whether another try follows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +40,8 @@ mod outcome;
 mod tests;
 mod verdict;
 
-/// How often a call is tried if AWS does not answer it.
+/// How often a call is sent with one client token if AWS does not answer it. It also limits the tries of a call that
+/// fails as `RetryReason::Busy`.
 const MAX_TRIES: u32 = 12;
 
 /// For how long a failed call is repeated, and how long the pauses between its tries are at most.
@@ -66,9 +68,9 @@ const FOREIGN_IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(15, 1);
 const RESOURCE_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(60, 1);
 /// Others change the same function or API (requirement P17).
 const CONFLICT: RetryPolicy = RetryPolicy::in_seconds(240, 5);
-/// The longest pause while the service is still working on a request that cdkd stopped waiting for. That may take hours, and each
-/// try adds to the journal.
-const BUSY_INTERVAL: Duration = Duration::from_secs(20);
+/// The longest pause before `Request::busy_until`, while the service may still be working on a request that cdkd
+/// stopped waiting for. That may take hours, and each try adds to the journal.
+const GIVEN_UP_REQUEST_INTERVAL: Duration = Duration::from_secs(20);
 /// Lambda is reactivating the handler of a custom resource. The timeout restarts with each invocation of cdkd, so it must be shorter
 /// than an invocation.
 const REACTIVATION: RetryPolicy = RetryPolicy::in_seconds(180, 5);
@@ -104,18 +106,19 @@ pub struct Request {
     pub versions: BTreeMap<String, String>,
     /// The changes to apply to the state record when the call succeeds.
     pub then: Vec<Change>,
-    /// See [`Intent::otherwise`].
+    /// The changes to apply to the state record if the call fails after it may have changed something.
     pub otherwise: Vec<Change>,
     pub provider: ProviderKind,
-    /// See [`Intent::unused_name`].
+    /// For a create, a name that no resource had before. See [`Intent::unused_name`].
     pub unused_name: Option<PhysicalId>,
-    /// See [`Intent::latest`].
+    /// For a create that the service may answer with its latest existing resource, the identifier of that resource. See
+    /// [`Intent::latest`].
     pub latest: Option<PhysicalId>,
-    /// See [`Intent::denies_replacement`].
+    /// Whether an update through CloudFormation has to fail instead of replacing the resource.
     pub denies_replacement: bool,
-    /// See [`Intent::used_attributes`].
+    /// The attributes of a custom resource that the templates use.
     pub used_attributes: Vec<UsedAttribute>,
-    /// See [`Intent::has_fallback`].
+    /// Whether an update that Cloud Control refuses may be repeated in a temporary CloudFormation stack.
     pub has_fallback: bool,
     /// Whether the resource uses a role or policy that this run has created or changed (requirement P18).
     pub has_new_permissions: bool,
@@ -171,7 +174,7 @@ pub struct TimeBudget {
     pub key: RecordKey,
     /// The nonce of the run's lock.
     pub nonce: String,
-    /// When no new call is started any more.
+    /// The time after which this invocation starts no new try, and stops polling. The next invocation continues.
     pub ends: Timestamp,
     /// The name of the role with which Cloud Control acts.
     pub acting_role: String,
@@ -198,8 +201,8 @@ pub struct Call {
     request: Request,
     /// When the first try began.
     began: Option<Timestamp>,
-    /// How many tries have failed.
-    tries: u32,
+    /// How many tries have failed, each under a client token of its own.
+    failed_tries: u32,
     state: CallState,
 }
 
@@ -207,7 +210,7 @@ pub struct Call {
 #[derive(Clone, Debug, PartialEq)]
 enum CallState {
     Starting,
-    /// Only so many calls may be in flight for a type.
+    /// Calls are limited for each service, so a try may have to wait for others.
     WaitingForTurn,
     /// The number of the try makes its client token unique.
     GettingNumber,
@@ -220,7 +223,7 @@ enum CallState {
 
 impl Call {
     pub fn new(budget: TimeBudget, request: Request) -> Self {
-        Self { budget, request, began: None, tries: 0, state: CallState::Starting }
+        Self { budget, request, began: None, failed_tries: 0, state: CallState::Starting }
     }
 
     fn start_try(mut self) -> Next<Self> {
@@ -243,13 +246,14 @@ impl Call {
         let creates_whole_resource = request.operation == Operation::Create && request.part.is_empty();
         if creates_whole_resource && let Some(schema) = schema::lookup(&request.type_name) {
             let mark = mark(&token);
-            // An update of the tags sends the mark again.
+            // The recorded state keeps the mark, because an update of the tags has to send it again.
             for state in put_states(&mut then) {
                 state.set_token(mark);
             }
 
-            // A resource in a CloudFormation stack of its own needs no tags. The name of that stack proves the same, and the next
-            // update of its template would drop the tags.
+            // The mark is added to the tags unless the provider is *opaque*: the handler of a custom resource, or a
+            // CloudFormation stack for this one resource. The name of such a stack proves the same, and the next update
+            // of its template would drop the tags.
             if !request.provider.is_opaque() {
                 body = stack_plan::mark(&schema, body, stack, &request.address, mark);
             }
@@ -290,6 +294,7 @@ impl Call {
             Next::Go(carry, effects) => {
                 Next::Go(Self { state: CallState::Carrying(Box::new(carry)), ..self }, effects)
             }
+            // `End::Done` says only that the call has ended. After `NotSent`, the record still lacks its result.
             Next::End(Ok(Carried::Done | Carried::NotSent)) => Next::End(Ok(End::Done)),
             Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
             Next::End(Ok(Carried::Failed(error))) => self.retry_or_fail(now, error),
@@ -299,7 +304,7 @@ impl Call {
 
     /// Tries a failed call again if that may help, and fails with its error otherwise.
     fn retry_or_fail(mut self, now: Timestamp, error: Error) -> Next<Self> {
-        self.tries += 1;
+        self.failed_tries += 1;
         let Some(duration) = self.pause_before_retry(now, &error) else { return Next::failed(error) };
 
         self.state = CallState::Pausing;
@@ -320,15 +325,15 @@ impl Call {
         let elapsed = now.since(self.began.unwrap_or(now));
         let pause = match retry_reason(aws_code(error), error.message(), call) {
             RetryReason::Throttled if elapsed < THROTTLING.timeout => {
-                backoff(self.tries).min(THROTTLING.interval)
+                backoff(self.failed_tries).min(THROTTLING.interval)
             }
-            RetryReason::Busy if self.tries < MAX_TRIES => backoff(self.tries),
+            RetryReason::Busy if self.failed_tries < MAX_TRIES => backoff(self.failed_tries),
             RetryReason::Conflict if self.request.busy_until.is_some_and(|until| now < until) => {
-                backoff(self.tries - 1).min(BUSY_INTERVAL)
+                backoff(self.failed_tries - 1).min(GIVEN_UP_REQUEST_INTERVAL)
             }
             // Most conflicts are over in a moment.
             RetryReason::Conflict if elapsed < CONFLICT.timeout => {
-                backoff(self.tries - 1).min(CONFLICT.interval) / 2
+                backoff(self.failed_tries - 1).min(CONFLICT.interval) / 2
             }
             RetryReason::IamPropagation if elapsed < USUAL_IAM_PROPAGATION => {
                 self.request.permission_interval
@@ -338,7 +343,7 @@ impl Call {
                 FOREIGN_IAM_PROPAGATION.interval
             }
             RetryReason::InactiveFunction if elapsed < REACTIVATION.timeout => {
-                backoff(self.tries).min(REACTIVATION.interval)
+                backoff(self.failed_tries).min(REACTIVATION.interval)
             }
             RetryReason::ResourcePropagation if elapsed < RESOURCE_PROPAGATION.timeout => {
                 RESOURCE_PROPAGATION.interval
@@ -398,14 +403,16 @@ impl Machine for Call {
     }
 }
 
-/// The machine that finds out the outcome of a call that an earlier invocation or run left open (requirements P1,
-/// P10). It succeeds even if that call failed, because the step of the call then tries again.
+/// The machine that finds out the outcome of a call that an earlier invocation or run left open (requirements P1, P10).
+/// If made with `new`, it succeeds even if that call failed, because the step of the call then tries again. If made
+/// with `within_same_run`, it passes a final failure on.
 ///
 /// Fails with `UnknownOutcome` if the outcome can no longer be found out.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recover {
     budget: TimeBudget,
     open: Open,
+    /// This is `None` until the first step, which knows the time.
     carry: Option<Box<Carry>>,
     /// Whether an earlier invocation of this run has sent the call.
     is_same_run: bool,
@@ -447,8 +454,12 @@ fn aws_code(error: &Error) -> &str {
     error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Whether the failure of a call that was sent `elapsed` ago is final. Otherwise the step makes another call.
+/// Whether the failure of a recovered call that was sent `elapsed` ago is final. Otherwise the step makes another call.
 /// `may_wait_for_users` says that a delete may still wait until nothing uses its resource.
+///
+/// This is the counterpart of `Call::pause_before_retry`, which has the `Request`. An intent says neither how many
+/// tries have failed, nor whether permissions or dependencies are new. So both count as new, and most reasons for a
+/// retry hold, for as long as IAM may need to propagate.
 fn is_final(
     error: &Error,
     intent: &Intent,

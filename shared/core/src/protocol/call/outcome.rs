@@ -16,9 +16,12 @@ use crate::schema;
 use crate::stack_plan::ownership::{Taint, is_generated};
 use crate::state::{self, Change, PendingDelete, ProvisionedBy, ResourceState};
 
-/// Returns the changes of the record after a call has succeeded. They contain what only AWS knows: the
-/// identifier of the resource or part, and the attributes. If a replacement got the same physical id again,
-/// there is nothing to delete (requirement P8).
+/// Returns the changes of the record after a call has succeeded: those of `intent.then`, with what only AWS knows. That
+/// is the identifier of the resource or part, and the attributes. Without `attributes`, the states keep the ones that
+/// they have.
+///
+/// For a replacement, `intent.then` also schedules the delete of the old resource. That change is dropped if the new
+/// resource has got the same physical id (requirement P8).
 pub fn completed(
     intent: &Intent,
     identifier: &PhysicalId,
@@ -70,6 +73,7 @@ fn add_response(
     if let Some(attributes) = attributes {
         state.set_response_data(attributes.clone());
     }
+    // An update keeps the physical id, unless the type is one whose update may replace the resource.
     if intent.operation == Operation::Create || schema::may_replace_on_update(&intent.type_name) {
         state.set_physical_id(&physical_id(state, identifier));
     }
@@ -111,10 +115,12 @@ fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
     }
 }
 
-/// Returns a pending delete for the resource that a failed create may have left behind.
+/// Returns a pending delete for the resource that a failed create may have left behind. Returns `None` if the call is
+/// no create, if no identifier is known, or if the create has only collided with an existing resource.
 ///
-/// `reported_id` is the identifier in the response. It may only echo the name of somebody else's resource, so the result
-/// says whether it is proven that this create has made the resource (requirement P2).
+/// `reported_id` is the identifier in the response. It may only echo the name of somebody else's resource, so the state
+/// of the result has a `Taint`, which says whether it is proven that this create has made the resource (requirement
+/// P2).
 pub(crate) fn tainted_resource(
     intent: &Intent,
     reported_id: Option<&PhysicalId>,
@@ -137,7 +143,9 @@ pub(crate) fn tainted_resource(
         _ => ResourceState::new(&intent.type_name, ""),
     };
     if !schema::is_custom(&intent.type_name) {
-        // The attributes are unknown, so the identifier could not be derived from another form of the physical id.
+        // The state counts as one of Cloud Control, whose physical id is the identifier itself. After a direct call,
+        // the physical id would be what `Ref` returns, and the identifier could not be derived from that without the
+        // attributes, which are unknown.
         state.set_provisioned_by(ProvisionedBy::CloudControl);
     }
     state.set_physical_id(identifier);
@@ -166,6 +174,7 @@ fn reports_only_own_ids(intent: &Intent, code: &str) -> bool {
 
 /// Whether the resource has a name that was unused before the call, or that AWS has generated. Either proves that the call has made it.
 fn has_new_name(intent: &Intent, identifier: &PhysicalId, state: &ResourceState) -> bool {
+    // An empty `unused_name` matches any identifier: a search by other properties had found no such resource.
     if let Some(unused_name) = &intent.unused_name
         && identifier.contains(unused_name.as_str())
     {
@@ -181,14 +190,16 @@ fn is_unanswered(intent: &Intent, code: &str) -> bool {
         && intent.provider.is_some_and(ProviderKind::responds_by_callback)
 }
 
-/// Returns the note that the handler of a custom resource may still create something.
+/// Returns the change that records that the handler of a custom resource has not answered a create, and so may still
+/// create something. Returns `None` for any other failure.
 pub(super) fn unanswered_create_note(intent: &Intent, code: &str) -> Option<Change> {
     let is_unanswered_create = intent.operation == Operation::Create && is_unanswered(intent, code);
     is_unanswered_create.then(|| Change::UnansweredCreate { address: intent.address.clone() })
 }
 
-/// Returns the note that an update has failed, and may have changed some properties. Without it, a rollback or a later deploy
-/// would not reset these properties. There is no note if CloudFormation has rolled back the update.
+/// Returns the changes that record that an update has failed, and may have changed some properties. Without them, a
+/// rollback or a later deploy would not reset these properties. There are none for other operations, for a part, or if
+/// the resource has a CloudFormation stack of its own, which has rolled the update back.
 pub(crate) fn failed_update(intent: &Intent, code: &str) -> Vec<Change> {
     let is_rolled_back = intent.provider.is_some_and(ProviderKind::has_own_stack) && code != NOT_ROLLED_BACK;
     let updates_whole_resource = intent.operation == Operation::Update && intent.part.is_empty();

@@ -26,7 +26,8 @@ pub fn attributes(schema: &TypeSchema, model: &Value) -> Map<String, Value> {
     let mut recorded = Map::new();
     for name in names_of_attributes(schema) {
         let is_write_only = schema.is_write_only(&schema::PropertyPath::new([name]));
-        // A VPC gets this attribute only after its create, from another resource. So an empty value is not recorded, and is read later.
+        // A VPC gets `Ipv6CidrBlocks` (`ADDED_LATER`) only after its create, from another resource. So an empty value
+        // is not recorded, and is read later.
         let is_not_set_yet = name == ADDED_LATER && model[name].as_array().is_some_and(Vec::is_empty);
         if let Some(value) = model.get(name)
             && !is_write_only
@@ -73,7 +74,8 @@ pub(super) fn tolerated_refusal_warning(intent: &Intent, message: &str) -> Optio
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RetryReason {
     Throttled,
-    /// Another operation on the resource is in progress.
+    /// Another operation on the same resource is in progress, or AWS has had an internal or network failure. These
+    /// retries are limited by their number, and all others by time.
     Busy,
     /// Another resource of the same function or API is being changed.
     Conflict,
@@ -168,15 +170,16 @@ const THROTTLING_PHRASES: &[&str] =
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FailedCall<'a> {
     pub is_delete: bool,
-    /// See [`super::Request::has_new_permissions`].
+    /// Whether the resource uses a role or policy that this run has created or changed.
     pub has_new_permissions: bool,
-    /// See [`super::Request::has_new_dependencies`].
+    /// Whether the resource uses another one that this run has created.
     pub has_new_dependencies: bool,
-    /// See [`super::TimeBudget::acting_role`].
+    /// The name of the role with which cdkd makes the call.
     pub acting_role: &'a str,
 }
 
-/// Whether a service has refused a call because there were too many.
+/// Whether a service has throttled a call. Unlike `is_throttled`, which knows only error codes, this also recognizes
+/// the message of a resource handler that reports throttling under another code.
 pub fn is_refused_as_too_many(code: &str, message: &str) -> bool {
     let message = message.to_lowercase();
     let is_handler_error_code =
@@ -207,7 +210,7 @@ pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> R
         "AlreadyExists" | "NotFound" => RetryReason::No,
         _ if is_inactive_function(code) => RetryReason::InactiveFunction,
         _ if call.is_delete && says_in_use(&message) => RetryReason::InUse,
-        // Some handlers report a resource that exists already with this code.
+        // This code means a conflict unless the message says that the resource exists already, as with some handlers.
         "ResourceConflict" | "ResourceConflictException" if !message.contains("already exist") => {
             RetryReason::Conflict
         }

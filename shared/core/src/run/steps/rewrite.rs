@@ -5,7 +5,11 @@
 //! storage of cdkd in a region, and a *marker* object says so, the assets go there instead. [`rewrite`] then redirects
 //! the references in the templates.
 //!
-//! So there are three kinds of storage: that of `cdk bootstrap`, that of cdkd (`Storage`), and the user's own (`OwnStorage`).
+//! So there are three kinds of storage: that of `cdk bootstrap`, that of cdkd (`Storage`), and the user's own
+//! (`OwnStorage`).
+//!
+//! The function reads the markers for [`stacks_to_redirect`], and puts them into `AssetStorages`. For each stack,
+//! `assets_of` then returns the redirections that `rewrite` applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +35,8 @@ use crate::template::{StackTree, ValueSources};
 pub struct AssetStorages<'a> {
     assembly: &'a AssemblyDocument,
     account: &'a Account,
-    /// The storage that the marker of each region names. `None` means that the region has no marker, so its assets
-    /// go where the assembly says.
+    /// The storage that the marker of each region names. `None` means that the region has no marker, so its assets go
+    /// where the assembly says. A region is missing if it has no stack to redirect.
     storages: BTreeMap<Region, Option<Storage>>,
     own_storage: OwnStorage<'a>,
     /// The object keys and image tags of all assets of the run, for each region that has the storage of cdkd.
@@ -156,10 +160,12 @@ impl<'a> AssetStorages<'a> {
             StorageKind::Bucket => storage.bucket == name,
             StorageKind::Repository => storage.repository == name,
         });
+        // `bootstrap_environment` recognizes the default names of `cdk bootstrap`, of any account and region.
         belongs_to_cdkd || bootstrap_environment(kind, name).is_some() || self.own_storage.allows(name)
     }
 
-    /// Returns the regions whose assets `cdk gc` may delete (requirement A22). `publishing` are the stacks that publish assets.
+    /// Returns the regions whose assets `cdk gc` may delete: they have no marker, so their assets stay in the storage
+    /// of `cdk bootstrap` (requirement A22). `publishing` are the stacks that publish assets.
     pub fn unprotected<'k>(&self, publishing: impl IntoIterator<Item = &'k RecordKey>) -> Vec<&'k Region> {
         let regions: BTreeSet<&Region> = publishing.into_iter().map(|key| &key.region).collect();
         let without_marker = |region: &&Region| matches!(self.storages.get(*region), Some(None));
@@ -197,6 +203,7 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
             Error::new(Code::InvalidTemplate, format!("the template of stack `{stack_name}` is not JSON"))
         })?;
         let outcome = rewritten.redirections.rewrite(&mut template, &constants(stack, &tree, path)?);
+        // `missing` are the references that ought to name an asset, by the metadata of their resource, but match none.
         for (id, reference) in outcome.missing {
             let message = format!(
                 "the code or content of `{id}` is `{reference}`, which is not an asset of the assembly"
@@ -207,7 +214,8 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
                 .push(Error::new(Code::InvalidAssembly, message).hint(hint).location(&location));
         }
 
-        // `left` are the other references into the asset storage that match no asset. They were left unchanged.
+        // `left` are all references into the asset storage that match no asset, including the `missing` ones. They were
+        // left unchanged.
         for (id, reference) in outcome.left {
             rewritten.warnings.push(format!(
                 "`{id}` of stack `{stack_name}` refers to `{reference}`, which is not an asset of the assembly, so cdkd does \
@@ -235,7 +243,7 @@ fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &StackPath) -> Resu
     .map(|(name, value)| (name.to_owned(), value.clone()))
     .into();
 
-    // The condition of a nested stack may leave it out of the tree. Then its parameters have no values.
+    // Parameters are added only for a stack that is in the tree. A nested stack whose condition is false is not.
     if tree.stack(path).is_ok() {
         let bound = tree.parameters(path, ValueSources::nothing())?;
         for (name, value) in &bound.values {

@@ -1,10 +1,17 @@
 //! Completes the plan of a stack in its *turn*, just before the stack is deployed.
 //!
-//! A plan is first made from the templates and the state record. The `resolve` function then adds facts from AWS, the
-//! decisions of the plan of the whole run, and the results of checking other stacks. The methods here are the only
-//! way in which a function can change a plan.
+//! A plan is first made from the templates and the state record. The `resolve` function then calls these methods in
+//! this order:
 //!
-//! Most of them fill in the plan's `Coordination`, which says what the stack waits for, and what it keeps for other stacks.
+//! 1. `with_facts` adds facts from AWS.
+//! 2. `at_turn` adds the decisions of the plan of the whole run.
+//! 3. `after_handshake` adds the results of checking other stacks, unless the stack skips that check.
+//! 4. `among_other_stacks` follows if the run has several stacks.
+//!
+//! For the creates that start before the turn, it calls `before_turn` instead of the last three.
+//!
+//! Most of the methods fill in the plan's `Coordination`, which says what the stack waits for, and what it keeps for
+//! other stacks.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +48,8 @@ impl Planned {
     }
 
     /// Changes the plan so that it keeps the list items that other stacks manage, and reuses the resources that this
-    /// stack has retained.
+    /// stack has retained. It also warns where the app gets an empty resource, although a retained one has the data
+    /// (`left_behind`).
     #[must_use]
     pub fn with_facts(mut self, facts: AccountFacts<'_>) -> Self {
         for step in &mut self.plan.applies {
@@ -62,13 +70,15 @@ impl Planned {
     /// Adds to the plan what the checks of the whole run have decided about the stack, whose turn begins `now`.
     #[must_use]
     pub fn at_turn(mut self, prepared: PreparedStack, now: Timestamp) -> Self {
-        // An export is not withdrawn before the clean-up if other stacks of the run still import it.
+        // A *held* export has left the template, but other stacks of the run still import it. It is taken off the
+        // plan's withdrawals here, and withdrawn only in the clean-up.
         let held_exports: BTreeSet<&ExportName> = prepared.held.iter().collect();
         for part in self.parts.values_mut() {
             part.difference.withdrawn.retain(|withdrawal| !held_exports.contains(&withdrawal.name));
 
             for withdrawal in &mut part.difference.withdrawn {
-                // Another stack of the run has this export already, so it need not stay for its importers.
+                // Another stack of the run has this export already. `Moves` lets the stacks of the run go on importing
+                // the name, while `NotExported` would make the handshake refuse the run.
                 if prepared.taken_over.contains(&withdrawal.name) {
                     withdrawal.why = Why::Moves;
                 }
@@ -79,6 +89,7 @@ impl Planned {
         coordination.exports_kept_until_clean_up = prepared.held;
         coordination.follows_permissions = prepared.follows_permissions;
         coordination.awaits_dependents = prepared.awaits_dependents;
+        // The *offers* are the values that later stacks want from this one for their early creates.
         coordination.offers = prepared.offers;
         // Only a stack that may create resources before its turn needs to know when the turn began.
         coordination.turn_started_at = prepared.early.is_some().then_some(now);

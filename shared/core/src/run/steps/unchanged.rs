@@ -108,13 +108,16 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
 fn certainly_needs_deploy(stack: &UnplannedStack, planned: &Planned) -> bool {
     let plan = &planned.plan;
     let has_work = plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.reason().leaves();
-    // Without `stored_templates`, the revision is lost or has other templates, so the commit would have to write it.
+    // `stored_templates` are the templates that the stored revision has already. If there are none, the revision is
+    // lost or has other templates, so the commit would have to write it.
     if has_work || plan.stored_templates.is_empty() {
         return true;
     }
 
     let has_old_format = stack.records().any(|(_, record)| record.version() != CURRENT_VERSION);
+    // A resource is *stabilizing* if its create has ended for cdkd while AWS was still working on it.
     let is_stabilizing = !stabilizing_resources(&stack.record).is_empty();
+    // `is_idle` says that the stack has nothing to record or to check about its imports and exports.
     has_old_format || is_stabilizing || !stack.is_idle(planned)
 }
 
