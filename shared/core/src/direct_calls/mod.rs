@@ -12,8 +12,8 @@
 //! Each type has a file that makes its calls as plain sequential code, but does no I/O. [`next`] runs that code with
 //! the responses so far. `Calls::call` returns the next of these responses. If none is left, the code stops with the
 //! request to send, and later runs again from its beginning with one more response. So it is a pure function, and a run
-//! that has died makes the same calls again. `shared/aws/src/providers/service_apis.rs` calls `next` in a loop, and
-//! sends the requests.
+//! that has died makes the same calls again. `call_service` in `provider/interface.rs` calls `next` in a loop, and
+//! `shared/aws/src/providers/service_apis.rs` sends the requests.
 //!
 //! For example, the create of a log group with a retention runs three times. Without responses, it stops at
 //! `CreateLogGroup`. With one response, it gets past that call and stops at `PutRetentionPolicy`. With two, it runs to
