@@ -3,6 +3,9 @@
 //! A custom resource goes to its handler. A resource that only CloudFormation can manage gets a CloudFormation stack of
 //! its own (a *single-resource stack*). A call goes directly to the service if [`crate::direct_calls`] supports it.
 //! Everything else goes to Cloud Control.
+//!
+//! The provider of a plan and that of a call can differ. For example, a plan names `CloudControl` for a queue, but its
+//! create gets `Service`, because `direct_calls` knows all of its properties.
 
 use std::borrow::Cow;
 
@@ -37,7 +40,8 @@ pub enum Subject<'a> {
 pub struct Routing {
     pub account: Account,
     pub region: Region,
-    /// Whether services are called also for types that Cloud Control supports.
+    /// Whether direct calls are preferred where Cloud Control could make the call too. If it is false, a call goes to
+    /// the service only if Cloud Control cannot make it.
     pub service_calls: bool,
 }
 
@@ -116,7 +120,7 @@ fn for_call(routing: &Routing, call: ProviderCall<'_>) -> ProviderKind {
         return ProviderKind::Service;
     }
 
-    let allows_service = routing.service_calls && !call.needs_live_model(&body);
+    let allows_service = routing.service_calls && !call.rules_out_direct_call(&body);
     let states = States::new(call.operation, body, call.state);
     if has_stack || single_resource_stack::is_needed(call.type_name, &states.desired) {
         return ProviderKind::SingleResourceStack;
@@ -136,14 +140,15 @@ impl ProviderCall<'_> {
         self.operation == Operation::Delete && body[WITH_OPTIONS].is_object()
     }
 
-    /// Whether Cloud Control would miss the resource, or change another one of its name (requirement P23).
+    /// Whether Cloud Control would miss the resource, or change another one of its name (requirement P23). An example
+    /// is a schedule outside of the default group.
     fn is_hidden_from_cloud_control(&self) -> bool {
         self.state.is_some_and(|state| facts(self.type_name).hidden_scope(state.properties()).is_some())
     }
 
     /// Whether the call has to go through Cloud Control, because it sends secrets or changes values that the record
     /// lacks. Direct calls never get secrets, and work only from the record.
-    fn needs_live_model(&self, body: &Value) -> bool {
+    fn rules_out_direct_call(&self, body: &Value) -> bool {
         if !self.body.secrets().is_empty() {
             return true;
         }
@@ -161,6 +166,7 @@ impl ProviderCall<'_> {
         // service gets only a few common ("everyday") updates, because these send only the patch.
         let sends_only_patch = direct_calls::has_everyday_updates(self.type_name);
         let may_send_secrets = !sends_only_patch && !state.lifted().secrets().is_empty();
+        // After drift or a failed update, AWS may have other values than the record from which a direct call works.
         may_send_secrets || state.may_deviate()
     }
 

@@ -34,7 +34,8 @@ pub const RESPONSE_EXPIRED: &str = "ResponseExpired";
 pub fn status_without_response(deadline: Timestamp, now: Timestamp) -> Status {
     let failed =
         |code: &str, message: &str| Status::Failed { code: code.to_owned(), message: message.to_owned() };
-    // The request cannot have been sent before this time, so S3 keeps any response at least until `RESPONSE_LIFE` after it.
+    // The deadline is at most `MAX_TIMEOUT_SECONDS` after the request, so no response is older than this time. Until
+    // `RESPONSE_LIFE` after it, S3 has deleted none, and a missing response means that the handler has sent none.
     let earliest_response = deadline - Duration::from_secs(MAX_TIMEOUT_SECONDS);
 
     if now <= deadline {
@@ -57,7 +58,8 @@ pub fn body(properties: &Node, old: Option<&Node>) -> Node {
     Node::Map(body)
 }
 
-/// Returns properties in the form in which a handler gets them.
+/// Returns properties in the form in which a handler gets them: each scalar is a string, and a secret that the handler
+/// can resolve itself is its dynamic reference.
 pub fn written(node: &Node) -> Node {
     match node {
         Node::List(items) => Node::List(items.iter().map(written).collect()),
@@ -85,6 +87,7 @@ fn with_references(text: &Text) -> Text {
 
 fn can_handler_resolve(secret: &Secret) -> bool {
     let is_in_account_and_region_of_stack = *secret == Secret::own(secret.token.as_str());
+    // `is_kept` means that the secret is in an attribute store, where cdkd keeps what handlers have returned.
     let is_generated_by_handler = is_kept(secret);
     is_in_account_and_region_of_stack && !is_generated_by_handler
 }
@@ -124,7 +127,8 @@ pub fn service_token(properties: &Value) -> Result<&str> {
 }
 
 impl ResourceState {
-    /// Identifies the handler's response from which the attributes of a custom resource come.
+    /// Returns the id of the handler's response from which the attributes of a custom resource come: the client token
+    /// of the call, or after `NoEcho` a text that also names the attribute store.
     pub fn response(&self) -> Option<&str> {
         self.cdkd_metadata().answered.as_str()
     }

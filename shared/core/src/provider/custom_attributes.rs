@@ -5,6 +5,9 @@
 //! store](crate::secrets::attribute_store) in Secrets Manager, and the record gets a reference or a mask.
 //! [`Response::conceal`] does that for each response.
 //!
+//! For example, a handler returns `Host` and `Password`. The record gets `Host` as it is, and a reference to the store
+//! for `Password`. If the handler has set `NoEcho`, the whole response goes to the store, and both get a mask.
+//!
 //! For an attribute inside an object, `name` is its path with dots. The path of the whole response is empty, so a walk
 //! over all attributes starts with `""`.
 
@@ -25,8 +28,8 @@ use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::state::ResourceState;
 use crate::value::MASK;
 
-/// A field that cdkd adds to the data of a response if the handler has set `NoEcho`. Once the data is stored, the field
-/// says where.
+/// A field that cdkd adds to the data of a response if the handler has set `NoEcho`. Once the data is in the
+/// attribute store, the field's value is the `KeptResponse` that says where.
 pub const NO_ECHO: &str = "cdkd:noEcho";
 
 /// Whether an attribute is a credential, judging by its name or by the API call of an `AwsCustomResource`. `data` has
@@ -77,7 +80,7 @@ pub(crate) fn replace_credential(text: &str, credential: &str, reference: &str) 
     }
 }
 
-/// The context of a handler's response.
+/// What is needed to find and store the secrets in a handler's response. It does not have the response's data.
 pub struct Response<'r> {
     /// The resource with its new properties, and with the attributes of the handler's previous response.
     pub state: &'r ResourceState,
@@ -85,6 +88,7 @@ pub struct Response<'r> {
     pub used: &'r [UsedAttribute],
     /// Where the whole response is stored if it has `NoEcho`.
     pub kept_response: KeptResponse<'r>,
+    /// The execution of the run. It is stored together with a response that has `NoEcho`.
     pub execution: &'r str,
 }
 
@@ -231,6 +235,7 @@ impl ResourceState {
         }
 
         let was_plain = !json::strings(recorded).any(refers_to_store);
+        // A value that was recorded in plain text stays so only for a resource that is in a CloudFormation stack.
         if was_plain && self.stack().is_some() { Visibility::Plain } else { Visibility::IfVisible }
     }
 
@@ -260,7 +265,8 @@ impl ResourceState {
     }
 }
 
-/// Returns the JSON keys in the attributes that contain a value which is hidden only as a precaution.
+/// Returns the object keys in the attributes of a custom resource that have a reference to an attribute store in place
+/// of their text. Only keys that were hidden as a precaution count, so that the caller can put their text back.
 pub(crate) fn hidden_keys(state: &ResourceState) -> Vec<String> {
     if !schema::is_custom(state.type_name()) {
         return Vec::new();

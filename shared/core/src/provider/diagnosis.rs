@@ -2,7 +2,7 @@
 //! handler's log. For an ECS service, it reads why the tasks have stopped.
 //!
 //! [`diagnose`] returns a few lines, with secrets masked, which are added to the error. If AWS refuses these reads, it
-//! returns nothing.
+//! returns nothing. `functions/provision/src/diagnosis.rs` calls it, and implements `Sources`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -70,6 +70,7 @@ pub async fn diagnose(
 ) -> Vec<String> {
     let Status::Failed { code, .. } = &progress.status else { return Vec::new() };
     let text = match code.as_str() {
+        // The handler has just responded, so its last lines may not be in the log yet.
         "HandlerFailed" => handler_log(sources, intent, MAX_LOG_READS).await,
         "HandlerSilent" => handler_log(sources, intent, 1).await,
         _ if intent.type_name == ECS_SERVICE && intent.operation != Operation::Delete => {
@@ -77,7 +78,7 @@ pub async fn diagnose(
         }
         _ => None,
     };
-    // A secret may span lines, and must not be cut before it is recognized.
+    // The secrets are masked before the text is cut, because a secret may span lines and would then not be recognized.
     text.map(|text| last_lines(&sources.redacted(&text))).unwrap_or_default()
 }
 
@@ -177,7 +178,7 @@ async fn wait_for_log(
                 }
                 unfinished_log = Some(log);
             } else if invocation.has_ended && is_outer_function {
-                // The logs will get no further lines.
+                // The handler itself has ended without output, so further reads would find nothing new.
                 return unfinished_log;
             }
         }
@@ -249,8 +250,8 @@ impl Invocation {
     }
 }
 
-/// Picks the invocation that has handled a call: the one that mentions the request id, or else the only one. Other
-/// invocations may have logged secrets that this run cannot mask.
+/// Picks the invocation that has handled a call: the one that mentions the request id, or else the only one. In doubt
+/// it returns `None`, because another invocation may have logged secrets that this run cannot mask.
 fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
     let mut invocations = group_by_invocation(events);
     if let Some(index) = invocations.iter().rposition(|invocation| invocation.mentions_call(client_token)) {
@@ -308,15 +309,12 @@ fn group_by_invocation(events: &[Value]) -> Vec<Invocation> {
 /// The kinds of lines in the log of a Lambda function.
 enum LogLine {
     /// Lambda starts an invocation.
-    Start {
-        id: String,
-    },
+    Start { id: String },
     /// Lambda reports that an invocation has ended.
-    Report {
-        id: String,
-    },
+    Report { id: String },
     /// Another line of Lambda itself, which explains nothing.
     Noise,
+    /// Any other line, such as one that the function's code has written.
     Output,
 }
 

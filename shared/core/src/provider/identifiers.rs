@@ -38,12 +38,13 @@ pub(crate) fn identifier_of_adopted(
         .map(Into::into)
 }
 
-/// Returns the identifiers without regard to updates that have changed them since.
+/// Returns the identifiers as they follow from the recorded physical id. An update may have changed an identifier
+/// since that id was recorded, which [`identifiers`] takes into account.
 fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
     let type_name = state.type_name();
     let properties = state.properties();
 
-    // A resource that consists of parts. If the record does not list them, they follow from the properties.
+    // An expanded resource consists of parts. If the record does not list them, they follow from the properties.
     if !state.lists_parts()
         && let Some(parts) = schema::expand(type_name, properties)
     {
@@ -61,6 +62,7 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
 
     match derived_identifier(state) {
         Some(identifier) => vec![(type_name.to_owned(), identifier)],
+        // A resource that is not expanded is its own only part, with the physical id as its identifier.
         None => state.cloud_control_parts(),
     }
 }
@@ -121,6 +123,7 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
             let schema = schema::lookup(type_name)?;
             schema::identifier(&schema, &state.model()).map(Into::into)
         }
+        // No form of the tool fits. Only an id with several parts can be the compound identifier itself.
         _ if parts.len() == 1 => None,
         _ => {
             let schema = schema::lookup(type_name)?;

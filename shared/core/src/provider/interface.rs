@@ -22,7 +22,7 @@ use crate::name::{PhysicalId, ResourceType};
 use crate::state::ResourceState;
 use crate::timestamp::Timestamp;
 
-/// Tells a provider which resource is meant.
+/// Tells a provider which physical resource is meant. In contrast, a `ResourceAddress` names a resource in a template.
 #[derive(Clone, Copy)]
 pub struct Address<'a> {
     pub type_name: &'a ResourceType,
@@ -50,7 +50,8 @@ pub trait Provider {
     /// Returns the status of a call that this provider has accepted.
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>>;
 
-    /// Polls like [`Self::poll`], but also passes the call, for providers that need it to continue.
+    /// Polls like [`Self::poll`], but also passes the call. A direct call needs it, because each poll runs its code
+    /// again. A caller that has the call should use this method.
     fn follow<'a>(
         &'a self,
         _call: Sent<'a>,
@@ -72,7 +73,8 @@ pub trait Provider {
     /// Returns the model of a resource, or `None` if it does not exist.
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>>;
 
-    /// Finds a delete that was sent at the time `since` or later.
+    /// Finds a delete that was sent at the time `since` or later. `None` means that there is none, or that the
+    /// provider cannot search for one.
     fn find_delete<'a>(
         &'a self,
         _address: Address<'a>,
@@ -143,6 +145,7 @@ pub async fn call_service(
     now: impl Fn() -> Timestamp,
 ) -> ProviderResult<Progress> {
     let mut responses = Vec::new();
+    // `has_sent_change` says whether AWS has accepted a request of this call that is not a read.
     // A task with a checkpoint continues a call of which an earlier poll has sent the first requests.
     let mut has_sent_change = task.checkpoint.is_some();
 
@@ -173,7 +176,8 @@ pub async fn call_service(
                     retry_after: Some(checkpoint.next_poll(now())),
                 });
             }
-            // A failure before any change is a refusal.
+            // Nothing has changed and no resource is named, so this is a refusal. Any other failure may have left
+            // changes, and is a failed `Progress`.
             Next::Failed { identifier: None, code, message } if !has_sent_change => {
                 return Err(refusal(code, &message));
             }

@@ -1,7 +1,8 @@
 //! The data of a *call* (one create, update or delete) on its way to a provider.
 //!
 //! An [`Intent`] describes the call, and is written to the journal before the call is sent, so that another invocation
-//! can finish it. Until its outcome is written too, the call is [`Open`]. A provider gets it as [`Sent`].
+//! can finish it. Until its outcome is written too, the call is [`Open`]. A provider gets it as [`Sent`],
+//! even if it has yet to send it.
 
 use std::collections::BTreeMap;
 
@@ -51,8 +52,9 @@ pub struct Intent {
     /// Who carries out the call. Journals of earlier versions of cdkd do not say.
     pub provider: Option<ProviderKind>,
     /// For a create, a name or identifier that no resource had before: it was generated, or a read found nothing
-    /// (requirement P2). It is empty if the read has searched by other properties, which proves that any identifier is
-    /// new.
+    /// (requirement P2). If a failed create reports an identifier that contains it, that resource is the create's own.
+    /// An empty text means that the read has searched by other properties, which proves that any identifier is new.
+    /// `None` means that there is no such proof.
     pub unused_name: Option<PhysicalId>,
     /// Some services answer a create with their latest existing resource. This is that resource's identifier before the
     /// first try. See `direct_calls::may_return_latest`.
@@ -82,7 +84,7 @@ impl Intent {
             .find_map(|change| if let Change::Put { state, .. } = change { Some(state) } else { None })
     }
 
-    /// Returns the resource that the call is about. A create may not know it yet.
+    /// Returns the identifier of the resource, or `PhysicalId::unknown()` for a create that does not know it yet.
     pub fn target(&self) -> &PhysicalId {
         self.identifier.as_ref().unwrap_or(PhysicalId::unknown())
     }
@@ -115,7 +117,7 @@ impl<'a> Sent<'a> {
         Ok(States::new(self.intent.operation, body, self.state))
     }
 
-    /// Converts the call to the input of [`crate::direct_calls`].
+    /// Converts the call to the input of [`crate::direct_calls`]. The task has no checkpoint, so a poll has to add it.
     pub fn task(self, states: &'a States, account: &'a Account, region: &'a Region) -> Task<'a> {
         let is_create = self.intent.operation == Operation::Create;
         Task {
@@ -140,6 +142,7 @@ pub fn mark(client_token: &str) -> &str {
 }
 
 /// Returns the body of a delete. It is null unless the delete needs the service's own API, as for a final snapshot.
+/// Otherwise it has both `WITH_SNAPSHOT` and `WITH_OPTIONS`, even if there are no options.
 pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Value {
     let type_name = state.type_name();
     let properties = state.properties();
@@ -168,8 +171,9 @@ pub const WITH_OPTIONS: &str = "Options";
 
 /// The properties of a resource before and after a call.
 pub struct States {
-    /// The properties and attributes on record.
+    /// The properties and attributes on record. It is null for a create, and for a call about a part.
     pub before: Value,
+    /// The properties after the call. It is null for a delete.
     pub desired: Value,
 }
 

@@ -19,6 +19,7 @@ pub type ProviderResult<T> = std::result::Result<T, Box<Refused>>;
 /// The status of a request to a provider.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Progress {
+    /// The token with which the request is polled. It is empty for a direct call that has ended.
     pub request_token: String,
     pub status: Status,
     /// The identifier of the resource. It may be known while the request is still in progress.
@@ -46,7 +47,7 @@ pub struct Refused {
     pub code: String,
     pub message: String,
     pub throttled: bool,
-    /// Whether nobody knows if the call took effect.
+    /// Whether nobody knows if the call took effect, as after a lost response. If it is false, nothing has changed.
     pub unknown: bool,
     pub error: Error,
 }
@@ -85,6 +86,7 @@ impl Fault {
         }
     }
 
+    /// Reads the code in the detail `awsCode` of an error. An error without that detail is `Other`.
     pub fn from_error(error: &Error) -> Self {
         Self::from_code(error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default())
     }

@@ -48,7 +48,7 @@ impl Address<'_> {
         states
     }
 
-    /// Returns the resource states that the running call will record.
+    /// Returns the resource states that the running call will record if it succeeds. Outside of a call there are none.
     fn states_after_call(&self) -> Vec<&ResourceState> {
         let Some(call) = self.call else { return Vec::new() };
         call.then.iter().filter_map(Change::resource).map(|(_, state)| state).collect()

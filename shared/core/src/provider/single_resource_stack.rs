@@ -36,7 +36,8 @@ pub fn is_name(identifier: &PhysicalId) -> bool {
     identifier.starts_with(STACK_PREFIX)
 }
 
-/// Whether a resource needs a single-resource stack, because of its type or its attributes.
+/// Whether a resource needs a single-resource stack, because of its type or because `properties` has a resource
+/// attribute that only CloudFormation understands.
 pub fn is_needed(type_name: &ResourceType, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) || cloudformation_only::is_needed(type_name, properties)
 }
@@ -73,7 +74,8 @@ const WAIT_CONDITION_REFERENCE: &str = "ConditionReference";
 /// The read-only properties that schemas list as the identifiers of types without handlers. `Fn::GetAtt` cannot read them.
 const UNREADABLE_IDENTIFIERS: [&str; 2] = ["Id", "StackId"];
 
-/// Whether only CloudFormation can make resources of this type, because neither Cloud Control nor a direct call supports it.
+/// Whether only CloudFormation can make resources of this type, because neither Cloud Control nor a direct call
+/// supports it. `direct_calls::lacks_cloud_control` is true only for the types that direct calls support instead.
 pub fn is_made_by_cloudformation(type_name: &ResourceType) -> bool {
     type_name != NESTED
         && !schema::is_custom(type_name)
@@ -89,7 +91,7 @@ pub fn handle<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p
 }
 
 /// Whether a resource is a wait condition that is deleted with the single-resource stack of its handle. One that has stayed in an
-/// adopted CloudFormation stack is not. `Address::from_state` returns its place in that stack.
+/// adopted CloudFormation stack, and so has an `Address` there, is not.
 pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
     handle(state.type_name(), state.properties()).is_some() && Address::from_state(state).is_none()
 }
@@ -158,7 +160,8 @@ pub fn has_macro(properties: &Value) -> bool {
     properties[TRANSFORM].as_str().is_some_and(cloudformation_only::is_supported_macro)
 }
 
-/// Returns the fixed name of the stack, if EC2 instances refer to it, as with `cfn-signal`.
+/// Returns the fixed name of the stack, if EC2 instances refer to it, as with `cfn-signal`. cdkd keeps that name among
+/// the properties. Any other stack gets its name from [`name`].
 pub fn known_name<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
     if cloudformation_only::may_have_attributes(type_name) { properties[STACK_NAME].as_str() } else { None }
 }
@@ -173,7 +176,8 @@ pub fn name(stack: &StackName, address: &ResourceAddress, mark: &str) -> String 
     format!("{STACK_PREFIX}{}-{}-{mark}", name_part(stack.as_str()), name_part(&address.logical_id()))
 }
 
-/// Returns the logical id of a resource in its single-resource stack. CloudFormation would replace it under another one.
+/// Returns the logical id of a resource in its single-resource stack. It stays the same when the app renames the
+/// resource, because CloudFormation would replace a resource whose logical id changes.
 fn id_in_stack(address: &ResourceAddress, state: &ResourceState) -> String {
     state.cdkd_metadata().id_in_stack.get().cloned().unwrap_or_else(|| address.logical_id().into())
 }
@@ -403,6 +407,7 @@ fn attributes(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
 }
 
 /// Returns a template without the output that CloudFormation has refused, because this type has no such attribute.
+/// Returns `None` if `message` is about something else, or if the template has no such output.
 pub fn without_refused(mut template: Value, message: &str) -> Option<Value> {
     let (_, rest) = message.split_once("does not support attribute type ")?;
     let output_name = rest.split_whitespace().next()?.replace('.', "0");
@@ -436,8 +441,8 @@ pub(crate) fn secret_attribute(state: &ResourceState, attribute: &str) -> Option
     if state.stack().is_none() || !is_secret(state.type_name(), attribute) {
         return None;
     }
-    // An adoption by an earlier version of cdkd has not learned the secret.
     let reference = state.stored_attributes()?.get(attribute)?.as_str()?;
+    // The record has only a mask if an earlier version of cdkd has adopted the resource without reading the secret.
     if reference == MASK { None } else { Some(Secret::own(reference)) }
 }
 

@@ -19,11 +19,11 @@ use crate::value::Node;
 
 /// The error code of a call whose import has failed.
 pub const CANNOT_IMPORT: &str = "CannotImport";
-/// The code of the only failure after which the resource may have changed.
+/// The code of the only failure of an update after which the resource may have changed.
 pub(crate) const NOT_ROLLED_BACK: &str = "NotRolledBack";
 
 /// Returns the body of a call. `AreExact` says that `before` matches the resource, so CloudFormation may roll back to
-/// it. Open calls of earlier versions of cdkd may not guarantee that.
+/// it. It is always true here, but the journal may have a call of an earlier version of cdkd that does not say so.
 pub fn body(before: &Value, desired: &Value) -> Value {
     json!({ "Before": before, "Desired": desired, "AreExact": true })
 }
@@ -32,7 +32,9 @@ pub fn body(before: &Value, desired: &Value) -> Value {
 pub struct TemporaryStack {
     pub name: String,
     pub resource: ImportedResource,
+    /// The template with the properties before the call.
     pub old_template: Value,
+    /// The template with the desired properties.
     pub new_template: Value,
     /// Whether CloudFormation may apply the old template after a failure.
     pub may_roll_back: bool,

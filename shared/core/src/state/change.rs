@@ -53,7 +53,8 @@ pub enum Change {
 }
 
 impl Change {
-    /// Returns the resource state that the change writes to the record, with its address.
+    /// Returns the resource state that the change carries into the record, with its address. For `FailedUpdate` it is
+    /// the state that the update should have produced, and for `Later` that of the resource to delete.
     pub fn resource(&self) -> Option<(&ResourceAddress, &ResourceState)> {
         match self {
             Change::Put { address, state } | Change::FailedUpdate { address, state, .. } => {
@@ -74,6 +75,7 @@ impl Change {
             Change::FailedUpdate { address, state, call, unanswered } => {
                 let Some(mut recorded) = record.resource(address) else { return };
                 if !recorded.is_same_resource(state) {
+                    // The record has another physical resource at this address, which the update has not touched.
                     return;
                 }
                 recorded.note_failed_update(state, call);

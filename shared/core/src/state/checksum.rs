@@ -19,8 +19,8 @@ impl Record {
         self.checksum.set(Some(self.expected_checksum()));
     }
 
-    /// Returns the digest of the resources, the outputs and the settings. Do not change the choice of fields or their encoding: the
-    /// checksums of existing records would no longer match.
+    /// Computes the checksum that fits the present resources, outputs and settings. It does not read the stored one. Do
+    /// not change the choice of fields or their encoding: the checksums of existing records would no longer match.
     pub fn expected_checksum(&self) -> Digest {
         let mut hash = Sha256::new();
         let deploy = self.deploy().unwrap_or_default();

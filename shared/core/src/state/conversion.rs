@@ -98,6 +98,7 @@ pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Re
         ..Deploy::default()
     };
 
+    // A record that does not list its exports gets a version in which every output counts as one.
     document["version"] =
         json!(if record.says_exports() { CURRENT_VERSION } else { LAST_VERSION_WITHOUT_EXPORT_NAMES });
     remove_fields(&mut document, &STALE_STACK_FIELDS);
@@ -108,7 +109,8 @@ pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Re
     }
 
     let mut converted = Record::parse(document.to_string().as_bytes(), key)?;
-    if key.stack.parent().is_none() {
+    let is_root_stack = key.stack.parent().is_none();
+    if is_root_stack {
         converted.set_deploy(&deploy);
     }
     Ok(converted)
@@ -176,7 +178,8 @@ fn is_named_secret_of_other_region(reference: &str, origin: &Value, key: &Record
 
 /// Returns the `AWS::StackId` that the tool has given to templates. Apps make names of resources from it.
 fn stack_id(account: &Account, key: &RecordKey, document: &Value) -> Result<String> {
-    // The tool either uses a fixed id, or derives the UUID from the `stackInstanceId` of the record.
+    // Without `stackIdFromInstance`, the tool ends the id with `cdkd` in place of a UUID. With it, the tool derives the
+    // UUID from the `stackInstanceId` of the record.
     match (&document["stackIdFromInstance"], document["stackInstanceId"].as_str()) {
         (Value::Null, _) => {
             let partition = key.region.partition().name;

@@ -69,15 +69,12 @@ pub enum Decision {
     /// There is no lock. Create one with `If-None-Match: *`.
     Create,
     /// The lock belongs to this run, and an earlier response was lost. Continue with the nonce of the lock.
-    Ours {
-        nonce: String,
-    },
+    Ours { nonce: String },
     /// The owner is an execution that may have ended. Ask Step Functions, then decide again.
-    Ask {
-        execution: String,
-    },
+    Ask { execution: String },
     /// The owner is gone. Replace the lock with `If-Match`.
     TakeOver,
+    /// The owner is running, or may still be. Fail with this error.
     Refuse(Error),
 }
 
@@ -113,6 +110,7 @@ impl Lock {
         format::write(self)
     }
 
+    /// Returns the owner's name for messages. Use `execution` or `is_of` to find out which run holds the lock.
     pub fn owner(&self) -> &str {
         self.owner.as_deref().unwrap_or("someone")
     }
@@ -121,6 +119,7 @@ impl Lock {
         self.operation.as_deref()
     }
 
+    /// Returns the ARN of the execution that holds the lock. `None` means that another tool holds it.
     pub fn execution(&self) -> Option<&str> {
         self.execution.as_deref()
     }
@@ -129,7 +128,7 @@ impl Lock {
         self.nonce.as_deref()
     }
 
-    /// Returns when the lock was taken.
+    /// Returns when the lock was taken, or the epoch if it does not say. A renewal does not change this time.
     pub fn since(&self) -> Timestamp {
         self.timestamp.unwrap_or(Timestamp::EPOCH)
     }
@@ -139,7 +138,7 @@ impl Lock {
         self.expires_at
     }
 
-    /// Whether the lock has expired, even if the clocks differ (requirement L9).
+    /// Whether the lock has expired by more than `SKEW`, which allows for clocks that differ (requirement L9).
     pub fn has_expired(&self, now: Timestamp) -> bool {
         now > self.expires_at() + SKEW
     }
@@ -226,6 +225,7 @@ pub fn decide(
     if lock.execution() == Some(owner.execution.as_str()) {
         return match lock.nonce() {
             Some(nonce) => Decision::Ours { nonce: nonce.to_owned() },
+            // The lock names this run, but has no nonce to continue with, so the run replaces it.
             None => Decision::TakeOver,
         };
     }

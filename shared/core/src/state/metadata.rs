@@ -43,7 +43,7 @@ pub(crate) struct OwnMetadata {
     /// The name of the CloudFormation stack through which cdkd manages only this resource (a *single-resource stack*), or
     /// `Stack#LogicalId` if the resource remains in a CloudFormation stack that cdkd has adopted.
     pub stack: Field<String>,
-    /// The stack policy of an adopted stack protected the resource from being replaced or deleted.
+    /// Set if the stack policy of an adopted stack protected the resource from being replaced or deleted.
     pub protected: Field<bool>,
     /// The logical id that a moved resource has in its single-resource stack.
     pub id_in_stack: Field<String>,
@@ -53,7 +53,8 @@ pub(crate) struct OwnMetadata {
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub texts: Option<Value>,
     /// The client token of the call that returned the attributes of a custom resource. During the run, cdkd uses it to find the
-    /// secret values of the response, which the record does not contain.
+    /// secret values of the response, which the record does not contain. After a response with `NoEcho`, it is a
+    /// `KeptResponse` as text, which also names the attribute store.
     pub answered: Field<String>,
     /// The secret in Secrets Manager that has the secret attributes. It is deleted with the resource.
     pub attribute_store: Field<String>,
@@ -72,13 +73,14 @@ pub(crate) struct OwnMetadata {
     /// For an API deployment that has taken over a stage from outside of the stack, `StageName` has the id of the deployment that the
     /// stage served before. The deployments that replace it keep that id as `"StageName": {"inherited": id}`.
     pub found_values: Field<Object>,
-    /// The create has not ended.
+    /// Set while the create has not ended.
     pub unfinished: Field<bool>,
-    /// The token of the Cloud Control request for a resource that has not stabilized.
+    /// The token of the Cloud Control request for a resource that is usable, but on which AWS still works.
+    /// `ResourceState::stabilizing` returns it.
     pub settling: Field<String>,
-    /// An attachment, such as a policy on a bucket, is only partly written.
+    /// Set if an attachment, such as a policy on a bucket, or an expanded resource may be only partly written.
     pub incomplete: Field<bool>,
-    /// The resource may be gone, so the next run reads it first.
+    /// Set if the resource may be gone, so that the next run reads it first.
     pub doubtful: Field<bool>,
     /// The nonce of the run whose rollback has discarded this replacement, or has received this physical id from a handler.
     pub undone_by: Field<String>,
@@ -100,10 +102,12 @@ pub(crate) struct OwnMetadata {
     pub remnant: Field<Taint>,
     /// For a Lambda version or an API deployment, the digest of the resources that it has captured (its *sources*). A mismatch shows
     /// that a run has changed a source and has ended before it made the next version or deployment.
-    /// Three words can stand in the place of the digest.
-    /// `withLeftovers` means that the clean-up deletes some of the sources.
-    /// `imported` means that an imported source did not have the app's properties yet.
-    /// `withOldSecret` means that a drift check has accepted the rotation of a secret.
+    ///
+    /// Three words can stand in the place of the digest:
+    ///
+    /// - `withLeftovers` means that the clean-up deletes some of the sources.
+    /// - `imported` means that an imported source did not have the app's properties yet.
+    /// - `withOldSecret` means that it has captured an earlier value of a secret, or code that was patched by hand.
     pub source_digest: Field<String>,
     /// The digest of the code that a Lambda version has captured. It is `unknown` if cdkd did not create the version or API
     /// deployment. `sourceDigest` then only describes the sources as cdkd found them.
