@@ -5,7 +5,12 @@
 //! happens in *rounds*: `resolve` plans a round, and `provision` carries it out here while it polls the producers'
 //! progress.
 //!
-//! `create` is the entry point, and calls `Round::work` through the job `CreateEarly`. `Rollback` serves the action `rollBack`.
+//! For example, the new stack `App` has one resource that needs the VPC id of `Network`, and one that needs a subnet
+//! id. The first round creates the former as soon as the VPC exists. The round is over when the subnet id appears, and
+//! the second round creates the latter.
+//!
+//! `create` serves the action `createEarly`, and calls `Round::work` through the job `CreateEarly`. `Rollback` serves
+//! the action `rollBack`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -27,7 +32,7 @@ use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
 
 use crate::host::AwsHost;
-use crate::jobs::{Job, deploy_options, note_stack_id, roll_back};
+use crate::jobs::{Job, deploy_options, ensure_stack_id, roll_back};
 use crate::response::{Response, Status};
 use crate::session::{in_session, time_margin};
 
@@ -56,8 +61,9 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
     let round = Round { invocation, run, plan, producers: RefCell::default(), next_step: Cell::new(None) };
     let mut are_creates_done = true;
     if !round.plan.ready.is_empty() {
-        // Check all earlier stacks first. One that has already failed rolls back without waiting for this stack, which must
-        // therefore create nothing. `NextStep::Turn` ends the early creates, whether or not the turn ever comes.
+        // The first poll covers all earlier stacks. One that has already failed rolls back without waiting for this
+        // stack, which must therefore create nothing. The poll gives `Turn` in that case too: it means that the early
+        // creates are over, whether or not the turn ever comes. With `Round` or `None`, the creates are made.
         let earlier_stacks: BTreeSet<RecordKey> = config.before(&stack.key()).into_iter().collect();
         round.poll_producers(&earlier_stacks).await?;
         if round.next_step.get() != Some(NextStep::Turn) {
@@ -128,11 +134,12 @@ impl Round<'_> {
         }
     }
 
-    /// Makes the calls of the round, and interrupts them when it is over.
+    /// Creates the resources that are ready, and meanwhile polls the producers. If the poll ends the round first, the
+    /// creates are interrupted, and a later round or the regular apply continues them.
     pub async fn work(&self, engine: &Engine<'_>, host: &AwsHost<'_>, config: &RunConfig) -> Result<Worked> {
         let session = host.exports.session;
         let inputs = self.invocation.runs.documents(self.run).inputs(config, &session.key).await?;
-        let stack_id = note_stack_id(host).await;
+        let stack_id = ensure_stack_id(host).await;
         let plan = plan_of_round(&self.plan)?.into_plan();
         let planned = PlannedStack::new(plan, inputs, &self.invocation.settings.account, &stack_id)?;
         let tree = planned.tree()?;
@@ -192,8 +199,8 @@ impl Rollback {
         Self { error, state_on_success, is_needed_by_later_stack }
     }
 
-    /// Returns the result at once if the stack has nothing to roll back. This avoids assuming the stack's role, which a
-    /// failed producer may not have created.
+    /// Returns the result of the rollback if the stack has nothing to roll back, and `None` if `work` has to run. The
+    /// caller can then skip assuming the stack's role, which a failed producer may not have created.
     pub fn result_if_untouched(&self, session: &Session, is_record_empty: bool) -> Option<Worked> {
         let is_untouched = is_record_empty && session.found.open.is_empty() && !self.has_had_turn();
         is_untouched.then(|| Worked::Failed(self.error.clone(), self.state_on_success))
@@ -233,7 +240,8 @@ impl Rollback {
 
         // The stack has made only early creates, so the plan of their last round says what to roll back.
         let early_plan = session.invocation.runs.documents(&session.run).early_plan(stack).await?;
-        // Without a plan, nothing was created. The record has only the nested stacks that the failed step has noted.
+        // A round has no plan as long as no resource is ready, so nothing was created. The record has only the entries
+        // that the failed step has added for nested stacks.
         let Some(plan) = early_plan.plan.clone().map(PlanDocument::into_plan) else {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         };
@@ -241,6 +249,7 @@ impl Rollback {
         let options = deploy_options(session, config)?;
         let worked = Box::pin(engine.roll_back(&plan, &options, error, RollbackExtent::Whole)).await?;
         match worked {
+            // The engine reports each successful rollback as `RolledBack`, but this stack has not had its turn.
             Worked::Failed(error, UnfinishedState::RolledBack) => {
                 Ok(Worked::Failed(error, self.state_on_success))
             }

@@ -26,17 +26,19 @@ use tokio::sync::Mutex;
 /// Changes the exports of the stack on which an invocation works. The module `proxy` adds the methods for the proxy stack.
 pub(crate) struct Exports<'a> {
     pub session: &'a Session,
-    /// The record as the steps have left it so far.
+    /// The current record in memory, which the engine changes. This is the one to read and to change.
     pub record: &'a RefCell<Record>,
-    /// Saves the records. `record` is copied into it before each save.
+    /// The store that writes the records of the stack and its nested stacks to S3. It has its own copy of the record,
+    /// which lags behind, so `record` has to be copied into it before each save.
     pub records: Mutex<StackRecordStore>,
     /// The time that is kept free at the end of the invocation.
     pub margin: Duration,
 }
 
 impl Exports<'_> {
-    /// Withdraws the held exports, unless an earlier invocation has done so. Deletes may have begun since then, and a
-    /// second, refused handshake would publish the exports again.
+    /// Withdraws the held exports, unless an earlier invocation has done so. Every invocation of the clean-up calls
+    /// this. The handshake must not be repeated: if it were refused, it would publish the exports again, although their
+    /// resources may be deleted by then.
     pub async fn withdraw_held(&self, stack: &StackRef, held_exports: &[ExportName]) -> Result<()> {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);
@@ -110,8 +112,9 @@ impl WithdrawalEffects<'_> {
         let mut record_store = self.record_store.lock().await;
         record_store.record = self.record.borrow().clone();
 
-        // `Intent` marks the exports as going away. `Found`, the record as the run found it, undoes that after a refusal.
-        // Despite their names, both functions also serve the exports of a replaced resource.
+        // The handshake saves `Intent` first, which marks the exports as going away. If another stack still uses one,
+        // it then saves `Found`, which publishes them again. Despite their names, both functions also serve the exports
+        // of a replaced resource.
         match draft {
             Draft::Intent => withdraw_held(&mut record_store, self.names),
             Draft::Found => republish_held(&mut record_store, self.names),

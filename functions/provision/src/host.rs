@@ -119,7 +119,7 @@ impl<'s> AwsHost<'s> {
         Ok(())
     }
 
-    /// Visits the records of the other stacks of the whole account.
+    /// Visits the records of the other stacks of the whole account. `reach` is `StackCatalog` or `EveryRecord`.
     async fn visit_stacks_of_account(
         &self,
         reach: Reach,
@@ -146,7 +146,10 @@ impl<'s> AwsHost<'s> {
         }
         // `StackCatalog` skips the other stacks of a destroy, because they go too. `EveryRecord` includes them, because
         // they may retain their resources.
-        reach != Reach::StackCatalog || !self.is_destroyed_in_same_run(root)
+        match reach {
+            Reach::StackCatalog => !self.is_destroyed_in_same_run(root),
+            Reach::EveryRecord | Reach::Run => true,
+        }
     }
 
     fn is_destroyed_in_same_run(&self, key: &RecordKey) -> bool {
@@ -160,8 +163,9 @@ fn alarms_to_watch(config: &RunConfig) -> Option<RollbackTriggers> {
     if let Some(triggers) = &task.guards.triggers {
         return Some(triggers.clone());
     }
-    // A run without alarms of its own may still watch those of its followers. Empty triggers switch the polling on, and
-    // `Watch` takes the actual alarms from `prepared.json`.
+    // *Followers* are stacks that the run redeploys only so that they get new values. A run without alarms of its own
+    // may still watch theirs. Empty triggers switch the polling on, and `Watch` takes the actual alarms from
+    // `prepared.json`.
     task.watches_followers().then(RollbackTriggers::default)
 }
 
@@ -197,6 +201,8 @@ impl Host for AwsHost<'_> {
     fn provider(&self, kind: ProviderKind) -> &dyn Provider {
         match kind {
             ProviderKind::Service => &self.service,
+            // No call is sent as `Expansion` or `Nested`: each part of an expanded resource gets its own provider, and
+            // the resources of a nested stack have steps of their own.
             ProviderKind::CloudControl | ProviderKind::Expansion | ProviderKind::Nested => {
                 &self.cloud_control
             }
@@ -222,8 +228,9 @@ impl Host for AwsHost<'_> {
             // not keep (requirement S18).
             let secret_versions = secrets.reader.read_secrets(body.secrets()).await?;
 
-            // The response may also repeat secrets that the resource has, but that a patch does not send. They are read only
-            // so that they can be masked.
+            // Only a custom resource gets all its properties in each request. Other providers send a patch for an
+            // update, and the response may repeat secrets that are not in the patch. They are read only so that they
+            // can be masked.
             let recorded_state = self.context.record.borrow().resource(&request.address);
             let may_repeat_unsent_secrets =
                 request.operation != Operation::Delete && !request.provider.takes_all_properties();
@@ -238,7 +245,7 @@ impl Host for AwsHost<'_> {
     }
 
     fn recall_secrets<'a>(&'a self, intent: &'a Intent) -> Pending<'a, Result<()>> {
-        Box::pin(self.context.secrets.read_versions(intent))
+        Box::pin(self.context.secrets.read_secrets_of_earlier_call(intent))
     }
 
     fn recognize_secrets<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, ()> {
@@ -268,10 +275,13 @@ impl Host for AwsHost<'_> {
             };
 
             let store_name = self.context.attribute_store(address);
+            // The engine calls this to repair a record, which may have credentials in plain text. How other resources
+            // use such a credential decides whether it can be concealed, and in which pieces.
             let exposed_uses = uses_of_exposed(&self.context.record.borrow(), state);
             let response = Response {
                 state,
                 used: &exposed_uses,
+                // `call` is a client token. It is empty because no call has returned these attributes.
                 kept_response: KeptResponse { call: "", store: &store_name },
                 execution: &self.context.session.run.execution,
             };
@@ -290,6 +300,7 @@ impl Host for AwsHost<'_> {
     ) -> Pending<'a, Result<Map<String, Value>>> {
         let Session { invocation, key, nonce, .. } = self.context.session;
         Box::pin(async move {
+            // A value that CloudFormation shows as an output of a stack is no secret, so it counts as `visible`.
             for stack_id in &probed.stacks {
                 for value in invocation.cloudformation.output_values(&key.region, stack_id).await? {
                     probed.visible.add(&value);

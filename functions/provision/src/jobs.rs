@@ -8,8 +8,7 @@
 //! 2. After the apply, `publish_proxy` adds the new exports. After a rollback, `restore_proxy` restores the old content instead.
 //! 3. After the deletes, `close_proxy` removes the imports that are no longer used.
 //!
-//! The `note_*` methods only save a fact about the proxy stack in the state record. `host.exports` also holds the session and
-//! the record store.
+//! These methods belong to `host.exports`, which also holds the session and the record store.
 
 use cdkd_aws::store::stack::Session;
 use cdkd_core::address::StackPath;
@@ -64,7 +63,8 @@ pub(crate) async fn work(
 
     match job {
         Job::Recover => {
-            // A rollback is going to reverse what these calls do, so it does not wait for their success.
+            // A run that rolls back to an earlier revision is going to reverse what the open calls do, so it does not
+            // wait for their success. `give_up_calls` covers the calls made until the given time, so `MAX` covers all.
             if config.deploy().is_ok_and(|task| task.kind == RunKind::Rollback) {
                 engine.give_up_calls(Timestamp::MAX);
             }
@@ -110,7 +110,7 @@ async fn apply(
     let exports = &host.exports;
     let Session { invocation, run, key, .. } = exports.session;
 
-    let planned = note_stack_id_and_read_plan(host, config, stack).await?;
+    let planned = ensure_stack_id_and_read_plan(host, config, stack).await?;
     let deploy = config.deploy()?;
     // In an adoption, the function `adopt` has found out (probed) the attributes that only CloudFormation knows.
     let probed = invocation.runs.documents(run).read_if_written::<ProbedAttributes>().await?;
@@ -122,7 +122,7 @@ async fn apply(
     let plan = &planned.plan;
     // If resources use the `AWS::StackId` of the adopted stack, that stack stays as a proxy stack, which keeps the id alive.
     if adopted.is_some_and(|adopted| adopted.keeps_id) {
-        exports.note_kept_id().await?;
+        exports.save_keeps_stack_id().await?;
     }
 
     // This future does nothing until it is awaited, so the proxy stack is prepared first.
@@ -132,8 +132,8 @@ async fn apply(
     if let Some(adopted) = adopted {
         // The stack of CloudFormation becomes the proxy stack at the end of the adoption, so only the record changes now.
         // `read_outputs` are the outputs that other stacks read with `Fn::GetStackOutput`.
-        exports.note_proxy(proxy.settings).await?;
-        exports.note_read_outputs(&adopted.read_outputs).await?;
+        exports.save_proxy_settings(proxy.settings).await?;
+        exports.save_read_outputs(&adopted.read_outputs).await?;
         return applying.await;
     }
 
@@ -149,19 +149,20 @@ async fn apply_with_proxy(
     applying: impl Future<Output = Result<Worked>>,
 ) -> Result<Worked> {
     let exports = &host.exports;
-    // If the journal has intents, an earlier invocation may have changed resources.
+    // The journal gets an intent before each call. If it has any, an earlier invocation may have changed resources.
     let may_have_changed_resources = exports.session.found.intents > 0;
 
     let worked = match Box::pin(exports.open_proxy(plan, proxy)).await {
         Ok(()) => applying.await?,
-        // The stack is reported as rolled back only if it is certain that nothing has changed.
+        // The invocation fails if the lock is lost or the error is internal (`ends_invocation`), or if resources may
+        // have changed. Otherwise the stack is as it was before the run, and so counts as rolled back.
         Err(error) if ends_invocation(&error) || may_have_changed_resources => return Err(error),
         Err(error) => Worked::Failed(error, UnfinishedState::RolledBack),
     };
 
     match worked {
-        // At least one delete is reported so that the clean-up runs, because that gives the proxy stack the
-        // new exports.
+        // The state machine skips the clean-up of a stack without deletes. But the clean-up also gives the proxy stack
+        // the new exports, so at least one delete is reported.
         Worked::Done { deletes } => Ok(Worked::Done { deletes: deletes.max(1) }),
         Worked::Failed(_, UnfinishedState::RolledBack) => {
             Box::pin(exports.restore_proxy(stack, proxy)).await;
@@ -180,7 +181,7 @@ pub(crate) async fn roll_back(
     error: Error,
     extent: RollbackExtent,
 ) -> Result<Worked> {
-    let plan = note_stack_id_and_read_plan(host, config, stack).await?.plan;
+    let plan = ensure_stack_id_and_read_plan(host, config, stack).await?.plan;
     let options = deploy_options(host.exports.session, config)?;
 
     let worked = Box::pin(engine.roll_back(&plan, &options, error, extent)).await?;
@@ -225,7 +226,8 @@ async fn clean_up_after_deploy(
 
     let plan = &planned.plan;
 
-    // Some exports had to stay visible until now. They are withdrawn before their resources are deleted.
+    // These exports had to stay visible until their consumers in this run were deployed. They are withdrawn before
+    // their resources are deleted.
     exports.withdraw_held(stack, &plan.coordination.exports_kept_until_clean_up).await?;
 
     let options = deploy_options(exports.session, config)?;
@@ -244,7 +246,7 @@ async fn publish_proxy_and_return_plan(
     stack: &StackRef,
     job: &Job<'_>,
 ) -> Result<PlannedStack> {
-    let mut planned = note_stack_id_and_read_plan(host, config, stack).await?;
+    let mut planned = ensure_stack_id_and_read_plan(host, config, stack).await?;
 
     // The stack of CloudFormation becomes the proxy stack only at the end of an adoption.
     if config.deploy()?.stack(&host.exports.session.key)?.adopted.is_some() {
@@ -276,19 +278,19 @@ pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) ->
     })
 }
 
-/// Returns the stack with its plan, and stores the stack id in the record.
-async fn note_stack_id_and_read_plan(
+/// Returns the stack with its plan. A record without a stack id first gets one.
+async fn ensure_stack_id_and_read_plan(
     host: &AwsHost<'_>,
     config: &RunConfig,
     stack: &StackRef,
 ) -> Result<PlannedStack> {
     let session = host.exports.session;
-    let stack_id = note_stack_id(host).await;
+    let stack_id = ensure_stack_id(host).await;
     session.invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await
 }
 
-/// Stores the `AWS::StackId` in the record, and returns it.
-pub(crate) async fn note_stack_id(host: &AwsHost<'_>) -> String {
+/// Returns the recorded `AWS::StackId`. A record that has none first gets the id of the session, but only in memory.
+pub(crate) async fn ensure_stack_id(host: &AwsHost<'_>) -> String {
     let session = host.exports.session;
     let is_stored = host.exports.records.lock().await.stored(&StackPath::ROOT).is_some();
 

@@ -15,11 +15,12 @@
 //! again. The journal always says what has been done, so an invocation may die at any time.
 //! [`cdkd_core::lifecycle`] makes all decisions, and this function connects it to AWS.
 //!
-//! The *journal* is the stack's write-ahead log of AWS calls. *Producers* are the stacks that a stack depends on. A
-//! *proxy stack* is a small CloudFormation stack that offers the stack's exports to stacks that CloudFormation manages.
+//! The *journal* is the stack's write-ahead log of AWS calls. If the stack `App` imports a value from `Network`, then
+//! `Network` is a *producer* of `App`. A new `App` need not wait for all of `Network`: it may already create its
+//! *passive* resources, which do nothing until others use them, and can be deleted again (see `early`).
 //!
-//! A resource is *passive* if it does nothing until others use it, and can be deleted again. A *move* gives a
-//! resource another logical id or stack.
+//! A *proxy stack* is a small CloudFormation stack that offers the stack's exports to stacks that CloudFormation
+//! manages (see `proxy`).
 //!
 //! `handle` turns the action into a `Job`. The module `session` sets up the engine under the stack's lock, and `jobs` runs it. The
 //! engine reaches AWS through `host`, which passes each call to one of the `providers`.
@@ -108,15 +109,17 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let (work_outcome, mut stack) = Box::pin(in_session(&invocation, &run, &stack, &job)).await?;
 
     let documents = invocation.runs.documents(&run);
-    // `Restored` after an apply means that an alarm has stopped it. The document notes that the rollback is finished later,
-    // together with the other stacks.
+    // An apply ends with `Restored` if an alarm has stopped it. The earlier version is then live again as far as
+    // possible, but the new resources still exist. `Interrupted` tells later steps that the rollback has yet to be
+    // finished, together with that of the other stacks.
     if matches!((&job, &work_outcome), (Job::Apply, Worked::Restored(_))) {
         stack = documents.write_of(&stack, &Interrupted { execution: run.execution.clone() }).await?;
     }
 
     let mut response = Response::from_work(work_outcome, stack);
-    // In a run that watches alarms, a rolled-back stack stays locked, so that moves can still be rolled back. So the
-    // status becomes `Done`, and the stack's commit reports the error.
+    // In a run that watches alarms, a rolled-back stack stays locked, so that *moves* (resources that got another
+    // logical id or stack) can still be rolled back. So the status becomes `Done`, and the error is stored in
+    // `RolledBackStack`, for the stack's commit to report.
     if let Some(error) = response.error.as_ref().map(CaughtError::explain)
         && UnfinishedState::from_error(&error) == UnfinishedState::RolledBack
         && watches_alarms(&invocation, &run).await?

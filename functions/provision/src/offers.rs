@@ -34,8 +34,9 @@ impl OfferedValues {
         });
         let has_new_values = document.add(values);
         if has_new_values {
-            // No export in the state record names these resources yet. If the run dies, only this mark makes a later
-            // delete look for stacks that use them.
+            // Later stacks are about to use these resources, but no export in the state record names them yet. `expose`
+            // marks them in the record, so that a later delete looks for such stacks even if the run dies. Only tests
+            // switch a safeguard off.
             if Safeguard::ExposeEarlyValues.is_on() {
                 let mut records = exports.records.lock().await;
                 exports.record.borrow_mut().expose(&document.resources());

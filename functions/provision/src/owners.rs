@@ -16,6 +16,8 @@ pub(crate) async fn claim(session: &Session, identity: &ResourceIdentity) -> Res
     let Invocation { aws, settings, .. } = &session.invocation;
     let own_claim = Claim { stack: session.key.clone(), execution: session.run.execution.clone() };
     let key = own_claim.key(identity);
+    // `change` passes the stored claim, if there is one, and writes what the closure returns. With `None`, it writes
+    // nothing and returns `false`.
     let take_if_free = async |existing: Option<&[u8]>| {
         if let Some(existing) = existing {
             let existing = parse_claim(existing, &key)?;

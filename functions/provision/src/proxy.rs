@@ -31,7 +31,7 @@ impl Exports<'_> {
     }
 
     /// Saves in the record whether the proxy stack may have exports and imports, so that later runs maintain it.
-    pub async fn note_proxy(&self, settings: ProxySettings) -> Result<()> {
+    pub async fn save_proxy_settings(&self, settings: ProxySettings) -> Result<()> {
         let mut records = self.records.lock().await;
         if self.record.borrow().proxy() != settings {
             self.record.borrow_mut().set_proxy(settings);
@@ -42,7 +42,7 @@ impl Exports<'_> {
     }
 
     /// Saves in the record which outputs an adoption leaves in the proxy stack, because other stacks read them.
-    pub async fn note_read_outputs(&self, names: &BTreeSet<String>) -> Result<()> {
+    pub async fn save_read_outputs(&self, names: &BTreeSet<String>) -> Result<()> {
         let mut records = self.records.lock().await;
         if self.record.borrow().proxy_outputs() != *names {
             self.record.borrow_mut().set_proxy_outputs(names.clone());
@@ -54,7 +54,7 @@ impl Exports<'_> {
 
     /// Saves in the record that an adoption leaves a proxy stack only to keep the stack id, so that a destroy deletes
     /// it.
-    pub async fn note_kept_id(&self) -> Result<()> {
+    pub async fn save_keeps_stack_id(&self) -> Result<()> {
         let mut records = self.records.lock().await;
         if !self.record.borrow().proxy_keeps_id() {
             self.record.borrow_mut().note_proxy_keeps_id();
@@ -64,15 +64,17 @@ impl Exports<'_> {
         Ok(())
     }
 
-    /// Before an apply: takes out the exports that change, and adds the imports.
+    /// Prepares the proxy stack for an apply: removes the exports that change (`proxy.leaving`), and imports the
+    /// CloudFormation exports that the stack uses (`foreign_exports`), so that nobody can change or delete them.
     pub async fn open_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
         let earlier_settings = self.record.borrow().proxy();
         if !earlier_settings.has_any() {
+            // The stack has had no proxy stack so far. This fails if another CloudFormation stack has its name.
             self.proxy().check().await?;
         }
         // The record says first that there may be a proxy stack, so that a later run finds it if this one
         // dies.
-        self.note_proxy(earlier_settings.or(proxy.settings)).await?;
+        self.save_proxy_settings(earlier_settings.or(proxy.settings)).await?;
 
         let protected_imports: Vec<(&ExportName, _)> =
             if proxy.settings.imports { plan.imports.foreign_exports.iter().collect() } else { Vec::new() };
@@ -101,8 +103,10 @@ impl Exports<'_> {
         Ok(())
     }
 
-    /// Copies the published exports to the proxy stack, except those that stay only until the clean-up. Exports that
-    /// move here from other stacks are added only with `is_clean_up`.
+    /// Copies the published exports to the proxy stack, except those that stay only until the clean-up.
+    ///
+    /// An export that moves here from another stack of the run (`proxy.arriving`) has to leave the proxy stack of that
+    /// stack first. So it is added only in the clean-up (`is_clean_up`).
     pub async fn publish_proxy(&self, plan: &Plan, proxy: &ProxyPlan, is_clean_up: bool) -> Result<()> {
         let records = self.records.lock().await;
         let published_records: Vec<&Record> = records.all_records().map(|(_, record)| record).collect();
@@ -136,13 +140,15 @@ impl Exports<'_> {
     async fn try_restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) -> Result<()> {
         let record = self.record.borrow().clone();
         if !record.was_deployed() && record.is_empty() {
+            // The first deploy has failed and left no resources. Empty content deletes the proxy stack.
             return self.proxy().change(&|_| Proxy::default()).await.map(drop);
         }
 
         let records_at_start = self.records_at_start_of_run(stack).await?;
         let records_at_start: Vec<&Record> = records_at_start.iter().collect();
         self.proxy().change(&|present_content| present_content.rolled_back(proxy, &records_at_start)).await?;
-        self.note_proxy(record.proxy().without(proxy.added)).await
+        // `proxy.added` are the settings that this deploy has added to the record.
+        self.save_proxy_settings(record.proxy().without(proxy.added)).await
     }
 
     /// Returns copies of the records in which an export is withdrawn only if it already was when the run began.
@@ -172,7 +178,7 @@ impl Exports<'_> {
             ..present_content.clone()
         };
         self.proxy().change(&next_content).await?;
-        self.note_proxy(proxy.settings).await
+        self.save_proxy_settings(proxy.settings).await
     }
 
     /// Destroys a stack that has a proxy stack: removes the proxy's exports, runs `delete_resources`, and then removes the

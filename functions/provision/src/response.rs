@@ -12,11 +12,15 @@ pub(crate) struct Response {
     pub status: Status,
     /// How many resources are to be deleted. This is 0 until it is known.
     pub deletes: usize,
-    /// The error with which the stack fails. With `done`, the stack is rolled back, and stays locked because the run watches alarms.
+    /// The error with which the stack fails. It comes with `failed`, but also with `done` if the stack cannot end yet:
+    ///
+    /// - An alarm has stopped the apply, and the rollback is finished later.
+    /// - The rollback is postponed (`awaits_consumers`).
+    /// - The stack is rolled back, and stays locked because the run watches alarms.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<CaughtError>,
-    /// Whether the stack has failed, but postpones its rollback because dependent stacks may have started to create
-    /// resources.
+    /// Whether the stack has failed, but postpones its rollback because dependent stacks may have created resources
+    /// from its outputs. They have to roll these back first.
     #[serde(rename = "awaitsConsumers", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_consumers: bool,
     pub stack: StackRef,

@@ -71,9 +71,10 @@ impl Secrets {
         Ok(Node::Map(readable))
     }
 
-    /// Reads the secrets of a call that an earlier invocation has made, to recognize them when AWS repeats
-    /// them. A secret that is gone cannot be told from other text.
-    pub async fn read_versions(&self, intent: &Intent) -> Result<()> {
+    /// Reads the secrets of a call that an earlier invocation has made, in the versions that it has sent, so that they
+    /// are masked when AWS repeats them. If one cannot be read any more, this still succeeds, but all messages of AWS
+    /// are hidden from then on.
+    pub async fn read_secrets_of_earlier_call(&self, intent: &Intent) -> Result<()> {
         let sent_body = Node::from_document(&intent.body)?;
         self.read_secrets_of_handler(&intent.type_name, &sent_body).await?;
         match self.reader.read_versions(sent_body.secrets(), &intent.versions).await {
@@ -100,17 +101,19 @@ impl Secrets {
         Ok(())
     }
 
-    /// Reads the secrets of a resource, as far as possible, only to recognize them when AWS repeats them.
+    /// Reads the secrets in the recorded properties of a resource, so that they are masked when AWS repeats them. This
+    /// never fails: after any error, the secret counts as unreadable.
     pub async fn recognize(&self, state: &ResourceState) {
         for secret in state.lifted().secrets() {
             if self.reader.read_secrets([secret]).await.is_err() {
-                self.note_unreadable_secret_of(state);
+                self.remember_unreadable_secret_of(state);
             }
         }
     }
 
-    /// Notes that models of the resource's type, and of the types of its parts, may contain an unreadable secret.
-    fn note_unreadable_secret_of(&self, state: &ResourceState) {
+    /// Remembers that models of the resource's type may contain an unreadable secret. So may those of its *parts*, if
+    /// cdkd splits the resource, as it splits an `AWS::IAM::Policy` into one inline policy per role.
+    fn remember_unreadable_secret_of(&self, state: &ResourceState) {
         let types_of_parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
         let mut properties_by_type = self.properties_with_unreadable_secret.borrow_mut();
         for type_name in types_of_parts.chain([state.type_name().to_owned()]) {
@@ -143,7 +146,7 @@ impl Secrets {
         })
     }
 
-    /// Masks the secrets in the message of a request.
+    /// Masks the secrets in the message of a failed status. Unlike `Context::masked`, this leaves the model as it is.
     pub fn mask_status(&self, mut progress: Progress) -> Progress {
         if let Status::Failed { message, .. } = &mut progress.status {
             *message = self.redacted(message);
@@ -159,7 +162,8 @@ impl Secrets {
         flow: &SecretFlow,
         response: &Response<'_>,
     ) -> Result<Value> {
-        // An unreadable secret cannot be found in the data, so all values are masked, unless the handler has set `NoEcho`.
+        // An unreadable secret cannot be found in the data, so all values are masked. That is not needed if the handler
+        // has set `NoEcho`, because the reader then conceals the whole response.
         let may_contain_unreadable_secret = self.has_sent_unreadable_secret.get() && !flow.given.is_empty();
         if may_contain_unreadable_secret && data.get(NO_ECHO).is_none() {
             // The data is not the model of a resource type, so no type name applies.

@@ -2,8 +2,8 @@
 //! the job, this checks the lock, loads the state record and assumes the stack's role. Afterwards it saves the record
 //! and the list of finished steps, even if the job has failed.
 //!
-//! `session.found` is the journal as this invocation found it: its `changes` to the record, its `open` calls, and the number of
-//! its `intents`.
+//! `session.found` is the journal as earlier invocations have left it. `changes` are the changes that it makes to the
+//! record, `open` are the calls without an outcome, and `intents` is the number of calls that it has announced.
 
 use std::time::Duration;
 
@@ -93,14 +93,15 @@ async fn run_and_save(
 
     let config = documents.read::<RunConfig>().await?;
     if !matches!(job, Job::Apply) {
-        // `prepared.json` lists the locks that `prepare` has read, so that a scan of other stacks can skip them.
+        // Before a delete, cdkd scans other stacks for uses of the resource. `prepared.json` lists the locks that
+        // `prepare` has read, so that such a scan need not read them again.
         documents.recall_locks_of_large_run().await;
     }
 
-    let acting = Box::pin(assume_role(session, &config, job, &mut records)).await?;
+    let with_stack_role = Box::pin(assume_role(session, &config, job, &mut records)).await?;
 
     // Set up the engine, and run the job while its progress is reported.
-    let context = Context::new(session, acting, records.record.clone(), margin);
+    let context = Context::new(session, with_stack_role, records.record.clone(), margin);
     let host = AwsHost::new(&context, records, &config);
     let engine = Engine::new(&host, engine_settings(&context, &config, job), &session.found);
 
@@ -147,7 +148,7 @@ async fn assume_role(
     } else {
         config.deploy()?.stack(key)?.role.clone()
     };
-    let acting = invocation.acting_as(role.as_ref()).await?;
+    let with_stack_role = invocation.acting_as(role.as_ref()).await?;
 
     // The record is marked as being destroyed before the first delete, so that the mark is there however the run ends.
     let begins_destroy = run.operation == RunOperation::Destroy
@@ -156,17 +157,19 @@ async fn assume_role(
         records.record.set_being_destroyed(true);
     }
 
-    // Both `note` functions change the record in memory, and return whether it has to be saved. The ownership is the app
-    // and the expiry of a stack that was never deployed.
+    // `note_first_ownership` records the app and the expiry of a stack that was never deployed, so that a prune or the
+    // expiry finds what a failed first deploy leaves behind. It and `role::note` change the record only in memory, and
+    // return whether it has to be saved.
     let has_new_ownership = match config.deploy().and_then(|task| task.stack(key)) {
         Ok(stack_config) => note_first_ownership(records, stack_config, &session.stack_id),
+        // A destroy has no deploy settings to record.
         Err(_) => false,
     };
     let has_new_role = role::note(records, role.as_ref(), &session.stack_id);
     if has_new_role || has_new_ownership || begins_destroy {
         records.save().await?;
     }
-    Ok(acting)
+    Ok(with_stack_role)
 }
 
 /// Saves the records and writes down what the invocation did. Returns the stack with the digest of that
@@ -186,8 +189,8 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
     let finished_steps = log.done.take();
     let failed_steps = log.failed.take();
 
-    // If the journal has intents, go on even without steps: an earlier try of this invocation may have done all the work and
-    // written the document, and later steps need its digest.
+    // Nothing is written if there are no steps and the journal had no calls. If it had calls, an earlier try of this
+    // invocation may have done all the work and written the document, whose digest later steps need.
     if finished_steps.is_empty() && failed_steps.is_empty() && session.found.intents == 0 {
         return Ok(stack.clone());
     }
@@ -196,7 +199,8 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
     let documents = session.invocation.runs.documents(&session.run);
     let name = Done::name(Done::count(stack));
 
-    // An earlier try of this invocation did a part of the work, but its response was lost.
+    // `write_once` calls `merge` only if the document exists. An earlier try of this invocation has then done a part of
+    // the work, but its response was lost.
     let merge = |mut earlier: Done, current: Done| {
         earlier.steps.extend(current.steps);
         earlier.failed.extend(current.failed);
@@ -222,6 +226,7 @@ fn engine_settings(context: &Context<'_>, config: &RunConfig, job: &Job<'_>) -> 
             nonce: nonce.clone(),
             ends: invocation.deadline - context.margin,
             acting_role: role_name.to_owned(),
+            // The engine replaces this with its own deadline for retrying the delete of a resource that is in use.
             in_use_until: Timestamp::EPOCH,
         },
         routing: invocation.settings.routing(key, routing_config),

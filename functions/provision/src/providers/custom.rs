@@ -27,13 +27,13 @@ pub(crate) struct CustomProvider<'s> {
     context: &'s Context<'s>,
     handlers: custom::Handlers<'s>,
     /// The S3 keys of the responses that handlers have completed, by client token.
-    response_keys: RefCell<BTreeMap<String, String>>,
+    final_response_keys: RefCell<BTreeMap<String, String>>,
 }
 
 impl<'s> CustomProvider<'s> {
     pub fn new(context: &'s Context<'s>) -> Self {
         let handlers = custom::Handlers::new(&context.session.invocation);
-        Self { context, handlers, response_keys: RefCell::default() }
+        Self { context, handlers, final_response_keys: RefCell::default() }
     }
 
     /// Masks the secrets in a handler's response. Also remembers the S3 key of a final response, so that `forget` can
@@ -58,7 +58,7 @@ impl<'s> CustomProvider<'s> {
         {
             // The key of a response ends with the client token of its call.
             let client_token = response_key.rsplit('/').next().unwrap_or_default();
-            self.response_keys.borrow_mut().insert(client_token.to_owned(), response_key.to_owned());
+            self.final_response_keys.borrow_mut().insert(client_token.to_owned(), response_key.to_owned());
         }
 
         // The model is the `Data` of the response. Its secrets move to the resource's *attribute store*, a secret
@@ -104,7 +104,8 @@ impl<'s> CustomProvider<'s> {
         Ok(())
     }
 
-    /// Returns the stacks of this region that this stack imports from, unless the handler is in this stack.
+    /// Returns the stacks of this region that this stack imports from. The set is empty if the handler is in this
+    /// stack, or if no `call` with a new state says which function the handler is.
     fn other_stacks_that_may_have_handler(&self, call: Option<Sent<'_>>) -> BTreeSet<RecordKey> {
         // The `ServiceToken` of a custom resource is the ARN of its handler.
         let new_state = call.and_then(|call| call.intent.new_state());
@@ -180,7 +181,9 @@ impl Provider for CustomProvider<'_> {
     /// Deletes the response of a handler (requirement S20). If this fails, it is deleted at the end of the run, or expires.
     fn forget<'a>(&'a self, intent: &'a Intent) -> Pending<'a, ()> {
         Box::pin(async move {
-            let Some(key) = self.response_keys.borrow_mut().remove(&intent.client_token) else { return };
+            let Some(key) = self.final_response_keys.borrow_mut().remove(&intent.client_token) else {
+                return;
+            };
             if let Err(error) = self.handlers.forget_response(&key).await {
                 tracing::warn!(
                     key,

@@ -42,7 +42,9 @@ impl Provider for ServiceProvider<'_> {
                 if is_update_of_schedule { Some(secrets.body_with_plaintexts(call.intent)?) } else { None };
 
             let request = async {
+                // This refuses the change if the stack has a role that cdkd cannot assume.
                 services.check_may_change(type_name)?;
+                // This field marks a delete that has further parameters, or that takes a final snapshot.
                 if call.intent.body[WITH_OPTIONS].is_object() {
                     return self.begin_delete_with_options(call, &task).await;
                 }
@@ -50,6 +52,7 @@ impl Provider for ServiceProvider<'_> {
                     (Some(schedule), Some(patch)) => {
                         services.update_schedule(task.region, schedule, patch, task.before).await
                     }
+                    // A call for a schedule in a group has a patch if it is an update, so this one is a delete.
                     (Some(schedule), None) => cloud.delete_schedule(schedule).await,
                     (None, _) => services.carry_out(&task).await,
                 }
@@ -129,6 +132,7 @@ impl Provider for ServiceProvider<'_> {
                 Err(failure) if failure.throttled() || failure.unknown() => {
                     Err(failure.into_error(&format!("call `{}`", request.action)))
                 }
+                // After any other failure, the result is `Null`.
                 response => Ok(response.unwrap_or_default()),
             }
         })

@@ -60,7 +60,7 @@ impl Provider for StackProvider<'_> {
             let response = Box::pin(self.begin(call.intent.clone(), &desired)).await?;
             self.context.note_rate(rate(ProviderKind::SingleResourceStack, type_name), sent_at, &response);
             if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &response {
-                self.note_wait_condition(type_name, &desired, request_token).await;
+                self.remember_wait_condition(type_name, &desired, request_token).await;
             }
             Ok(self.complete_and_mask(Some(call), response).await)
         })
@@ -119,6 +119,7 @@ impl Provider for StackProvider<'_> {
         desired: &'a Value,
     ) -> Pending<'a, ProviderResult<bool>> {
         Box::pin(async move {
+            // Without a schema, any update counts as a possible replacement.
             let schema = self.schema(state.type_name()).await?;
             Ok(schema.is_none_or(|schema| schema.may_replace(state.properties(), desired)))
         })
@@ -131,7 +132,7 @@ impl Provider for StackProvider<'_> {
     fn resume<'a>(&'a self, open: &'a Open) -> Pending<'a, ()> {
         Box::pin(async move {
             if let Some(request_token) = &open.request_token {
-                self.note_wait_condition(&open.intent.type_name, &open.intent.body, request_token).await;
+                self.remember_wait_condition(&open.intent.type_name, &open.intent.body, request_token).await;
             }
         })
     }
@@ -248,7 +249,8 @@ impl<'s> StackProvider<'s> {
             return Ok(self.unadopted_resource(address).send(&intent, properties).await);
         }
 
-        // A new wait condition is refused if its handle is unadopted.
+        // A wait condition is created in the CloudFormation stack of its handle. cdkd adds none to the original stack
+        // of an unadopted handle, so it refuses the call.
         if let Some((_, handle_state)) = &handle_resource
             && let Some(address) = unadopted::Address::from_state(handle_state)
         {
@@ -280,7 +282,7 @@ impl<'s> StackProvider<'s> {
         let recorded_state = record.borrow().resource(&intent.address);
         let Some(mut state) = recorded_state else { return Ok(Ok(())) };
 
-        // An earlier try may have imported it.
+        // The import is skipped if the resource has a stack already, for example from an earlier try.
         if state.stack().is_none() {
             match self.context.stacks().import(intent, desired, &state).await {
                 Ok(stack) => state.set_stack(&stack),
@@ -304,8 +306,14 @@ impl<'s> StackProvider<'s> {
         unadopted::handler_properties(&properties, address.stack, &self.context.record.borrow())
     }
 
-    /// If the call belongs to a wait condition, remembers its handle so that the wait can be stopped.
-    async fn note_wait_condition(&self, type_name: &ResourceType, properties: &Value, request_token: &str) {
+    /// If the call belongs to a wait condition, remembers its handle so that the wait can be stopped. If the deploy has
+    /// failed already, the wait is stopped at once.
+    async fn remember_wait_condition(
+        &self,
+        type_name: &ResourceType,
+        properties: &Value,
+        request_token: &str,
+    ) {
         let Some(url) = single_resource_stack::handle(type_name, properties) else { return };
         self.waiting_handle_urls.borrow_mut().insert(request_token.to_owned(), url.to_owned());
         if self.has_deploy_failed.get() {
@@ -313,8 +321,9 @@ impl<'s> StackProvider<'s> {
         }
     }
 
-    /// Reverts manual changes through Cloud Control, because CloudFormation ignores them. `progress` is CloudFormation's
-    /// response to the request.
+    /// Reverts manual changes (drift) through Cloud Control. CloudFormation does not revert them, because it does
+    /// nothing while its template stays the same. `progress` is CloudFormation's response to the request, and is
+    /// returned unchanged if there is nothing to revert.
     async fn revert_manual_changes(
         &self,
         intent: &Intent,
@@ -369,6 +378,7 @@ impl<'s> StackProvider<'s> {
     /// in the stack. Returns `false` if time ran out, and the next invocation has to continue.
     async fn remove_from_stack(&self, state: &ResourceState) -> bool {
         let Some(stack) = state.stack() else { return true };
+        // A wait condition has no stack of its own to leave. It is deleted with the stack of its handle.
         if single_resource_stack::is_in_stack_of_handle(state) {
             return true;
         }
@@ -477,6 +487,7 @@ impl<'s> StackProvider<'s> {
 /// Whether a resource may have manual changes that Cloud Control has to revert. `progress` is CloudFormation's response
 /// to the request.
 fn needs_revert(intent: &Intent, state: &ResourceState, progress: &Progress) -> bool {
+    // Only an update reverts anything, and Cloud Control cannot change a type that only CloudFormation supports.
     if intent.operation != Operation::Update || is_made_by_cloudformation(&intent.type_name) {
         return false;
     }
@@ -484,7 +495,8 @@ fn needs_revert(intent: &Intent, state: &ResourceState, progress: &Progress) -> 
     if progress.status == Status::Success {
         return true;
     }
-    // CloudFormation never reports that for a template with a macro, so the marks in the record decide.
+    // For a template with a macro, CloudFormation never reports that there is nothing to do. So the record decides,
+    // which lists the properties that somebody has changed in AWS.
     let has_macro = state.properties().get(TRANSFORM).is_some();
     has_macro && state.changed_by_hand().next().is_some()
 }

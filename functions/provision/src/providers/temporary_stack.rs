@@ -53,6 +53,7 @@ impl Provider for TemporaryStackProvider<'_> {
         call: Sent<'a>,
         request_token: &'a str,
     ) -> Pending<'a, Result<ProviderResult<Progress>>> {
+        // Each token of this provider is a stage. For any other token, `poll` returns an internal error.
         let Some(stage) = Stage::parse(request_token) else { return self.poll(request_token) };
 
         Box::pin(async move {
@@ -63,7 +64,8 @@ impl Provider for TemporaryStackProvider<'_> {
             }
 
             let response = self.stack_update(call)?.advance(&stage).await;
-            // Mask the message of a failure that has just occurred.
+            // `Stage::Failed` carries the message of AWS into the journal. The message is masked once, when a working
+            // stage turns into `Failed`.
             let response = secrets.mask_response(response, |mut next| {
                 let was_working = matches!(stage, Stage::Changing | Stage::Importing | Stage::Deleting);
                 if was_working && let Some(Stage::Failed { message, .. }) = &mut next {
