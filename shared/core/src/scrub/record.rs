@@ -53,8 +53,9 @@ const DESCRIPTIVE_FIELDS: [&str; 5] =
 
 /// Parses a record, to find out which secrets it may have.
 ///
-/// A scrub spends most of its time on parsing, and most records have no sign of a secret. For such a record, only the fields that
-/// [`producers`] needs are returned.
+/// A scrub spends most of its time on parsing, and most records have no sign of a secret. For such a record, only the
+/// fields that [`producers`] needs are returned. So the result must not be passed to `clean`, which needs the whole
+/// record.
 pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
     #[derive(Deserialize)]
     struct Reads {
@@ -88,12 +89,12 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         }
         let Some(state) = ResourceState::from_value(stored_state) else { continue };
 
-        // Attributes of a custom resource that are named like credentials.
+        // A custom resource may have attributes that are named like credentials.
         for (name, plain) in state.exposed_credentials() {
             found.push((generated_attribute(state.type_name(), state.id(), &name), Zeroizing::new(plain)));
         }
 
-        // A credential that is part of the physical id.
+        // The physical id of some types ends with a credential.
         let identifier = state.cloud_control_id().unwrap_or(PhysicalId::unknown());
         if let Some(plain) =
             SecretIdentifier::parse(state.type_name(), identifier).and_then(SecretIdentifier::credential)
@@ -101,7 +102,7 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
             found.push((credential_in(state.type_name(), identifier), Zeroizing::new(plain.to_owned())));
         }
 
-        // Attributes that AWS generates as secrets.
+        // AWS generates some attributes as secrets. Another tool may also have copied them to `observedProperties`.
         for attribute in secret_attributes {
             for field in ["attributes", "observedProperties"] {
                 let returned = schema::attribute(state.type_name(), &stored_state[field], attribute);
@@ -191,7 +192,8 @@ pub fn clean(
         RecordCleaner { cleaner: Cleaner::new(redactor, unreadable_secrets, evidence), in_template };
     let mut cleaned = Map::new();
 
-    // The notes only repeat the outputs, so the credentials in their physical ids are removed without a finding.
+    // `conceal_all` removes the credential from each physical id that ends with one. The notes only repeat the outputs,
+    // so no finding is reported for them.
     let mut output_notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
     for note in output_notes.values_mut() {
         conceal_all(note, &mut |_, _| {});
@@ -212,7 +214,7 @@ pub fn clean(
         set_output_notes(&mut cleaned, output_notes);
     }
 
-    // Report the plaintexts that remain in any field.
+    // A last pass reports the plaintexts that remain in any field, including those that were not cleaned.
     for (name, value) in &cleaned {
         record_cleaner.cleaner.report_remaining(&Node::Map([(name.clone(), lift(value, None))].into()));
     }
@@ -298,8 +300,9 @@ impl RecordCleaner<'_> {
         Value::Object(cleaned)
     }
 
-    /// Cleans a list of references to other stacks that is only informative, so that its names may be masked. The name of a stack
-    /// cannot be masked, so such an entry is removed.
+    /// Cleans a list of weak references to other stacks, such as `outputReads`. Unlike in `imports`, the names of
+    /// outputs and exports may be masked here. The name of a stack cannot be masked, so an entry with a secret in that
+    /// name is removed.
     fn clean_reads(&mut self, reads: &[Value]) -> Value {
         let mut cleaned = Vec::new();
         for read in reads {
@@ -386,7 +389,8 @@ impl RecordCleaner<'_> {
             self.within("physicalId", |this| this.cleaner.report_name(id, Obstacle::Identifier));
         }
 
-        // The properties come first: they say which secret AWS repeats in the other fields.
+        // The properties are cleaned first. AWS often repeats a property in `attributes` and `observedProperties`, so
+        // the cleaned properties then show which secret belongs there.
         let recorded_notes = value["metadata"]["cdkd"].get("texts");
         let recorded_properties = lift(&value["properties"], recorded_notes);
         let properties = self.clean_properties(type_name, recorded_properties.clone(), in_template);
@@ -395,8 +399,9 @@ impl RecordCleaner<'_> {
         }
         self.clean_attempted_properties(&mut state);
 
-        // Some attributes are only masked. A reference in the attributes of a custom resource would be passed on as literal text. And
-        // where cdkd has written the entry, it has already masked what is not visible anyway.
+        // An attribute normally gets the reference that the property in the same place has. In two cases it gets only a
+        // mask. A reference in the attributes of a custom resource would be passed on as literal text. And where cdkd
+        // has written the entry, it has already masked what is not visible anyway.
         let is_written_by_cdkd = value["metadata"]["cdkd"].is_object();
         let only_masks_attributes = schema::is_custom(type_name) || is_written_by_cdkd;
 
@@ -445,7 +450,8 @@ impl RecordCleaner<'_> {
         *properties = self.within("attempted", |this| this.clean_value(properties, None, Field::Other));
     }
 
-    /// Cleans the metadata of a resource state. `cdkd` has identifiers, tokens and the notes about the properties, and stays as it is.
+    /// Cleans the metadata of a resource state, except for its member `cdkd`. That has identifiers and tokens, which
+    /// must stay. `store_properties` renews its notes, and `clean_attempted_properties` cleans the properties in it.
     fn clean_metadata(&mut self, metadata: &Map<String, Value>) -> Value {
         let mut cleaned = metadata.clone();
         for (name, value) in &mut cleaned {
@@ -490,7 +496,8 @@ fn store_properties(state: &mut Map<String, Value>, properties: &Node, recorded_
     }
 }
 
-/// Writes a cleaned field into a resource state. `metadata.cdkd` stays as `state` has it, because its notes may have been renewed.
+/// Writes a cleaned field into a resource state. A cleaned `metadata` still has the original `cdkd`. So that member
+/// stays as `state` has it, where its notes may have been renewed and its attempted properties cleaned.
 fn store_field(state: &mut Map<String, Value>, name: &str, mut cleaned: Value) {
     if name == "metadata"
         && let Some(cdkd) = state.get(name).and_then(|metadata| metadata.get("cdkd"))

@@ -1,8 +1,9 @@
 //! The results of a scrub, the search for leaked secrets: which secrets were stored in plain text, where and since when, and
 //! which stacks could not be examined.
 //!
-//! [`Findings`] collects the matches in the objects of one stack or run. [`Examined`] is the stored result for that stack or run,
-//! and [`Report`] sums up all of them.
+//! A `Finding` is one match in one S3 object. [`Findings`] collects the matches in the objects of one stack or run, and
+//! groups them by secret, each as a `FoundSecret`. [`Examined`] is the stored result for that stack or run, and
+//! [`Report`] sums up all of them.
 
 mod text;
 
@@ -81,7 +82,8 @@ impl FoundSecret {
         }
     }
 
-    /// Merges `since` and `rotated` from another finding of the same secret.
+    /// Merges `since` and `rotated` from another finding of the same secret. The secret counts as rotated only if
+    /// neither finding has its current value.
     fn merge_since_and_rotated(&mut self, other: &Self) {
         self.since = self.since.min(other.since);
         self.rotated = match (self.rotated, other.rotated) {
@@ -134,10 +136,11 @@ pub struct Examined {
     /// Why the stack was not examined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Cause>,
-    /// The stacks from which a stack that was not examined may have secrets.
+    /// The stacks from which this stack reads values, and so may have got secrets. If the stack was not examined, they
+    /// decide the order in which the user should scrub again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reads: Vec<RecordKey>,
-    /// What the next scrub needs to know about a clean stack.
+    /// What the next scrub needs to know in order to skip the stack. With `None`, the stack is not remembered as clean.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clean: Option<CleanStack>,
 }
@@ -174,13 +177,13 @@ impl Examined {
         self.outcome = self.outcome.max(findings.outcome(dry_run));
     }
 
-    /// Adds the result of an interrupted attempt, which has already removed some plaintexts. Both attempts may have seen the same
-    /// versions, so their counts are not summed.
+    /// Adds the result of an interrupted attempt, which may have removed some plaintexts that this attempt can no
+    /// longer find. Both attempts may have seen the same versions, so the higher count is taken instead of the sum.
     pub fn add_earlier_try(&mut self, earlier: Self) {
         self.merge(earlier.secrets, usize::max);
 
-        // The earlier attempt has written the plaintexts that must stay into a new S3 version, which this attempt has not
-        // listed.
+        // The earlier attempt has written the plaintexts that must stay into a new S3 version, which this attempt has
+        // not listed. So its outcome counts if it is worse.
         self.outcome = self.outcome.max(earlier.outcome);
         self.depends_on_app |= earlier.depends_on_app;
     }
@@ -219,7 +222,7 @@ impl Examined {
 pub struct Findings {
     /// The leaked secrets, by reference and region.
     secrets: BTreeMap<(String, String), FoundSecret>,
-    /// Whether any plaintext stays.
+    /// Whether any leaked plaintext could not be removed. Matches by chance do not count.
     pub left: bool,
     /// See [`Examined::depends_on_app`].
     depends_on_app: bool,
@@ -228,6 +231,7 @@ pub struct Findings {
 }
 
 impl Findings {
+    /// Whether no leak was found. There may still be matches by chance.
     pub fn is_empty(&self) -> bool {
         self.secrets.is_empty()
     }
@@ -245,7 +249,8 @@ impl Findings {
     }
 
     /// Adds the findings in one version of an object. `region` is that of the stack. `is_newest` gets the index of a
-    /// plaintext (see [`Finding::numbers`]), and says whether it is the current value of its secret, if that is known.
+    /// plaintext (see [`Finding::numbers`]), and says whether it is the current value of its secret. It returns `None`
+    /// if that is not known.
     pub fn add(
         &mut self,
         object: &StoredObject,
@@ -254,6 +259,7 @@ impl Findings {
         is_newest: impl Fn(usize) -> Option<bool>,
     ) {
         for finding @ Finding { secret, numbers, location, stays } in found {
+            // A deploy can remove these obstacles without changing the object, so they have to be judged again.
             self.depends_on_app |=
                 matches!(stays, Some(Obstacle::InApp | Obstacle::InOutput | Obstacle::OnlyLooksRandom));
             if finding.is_by_chance() {
@@ -336,7 +342,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// Returns the secrets of all stacks, those that are still in use first, then the oldest.
+    /// Returns the secrets of all stacks and runs. Those that are not known to be rotated come first, and within each
+    /// group the oldest leak.
     fn secrets(&self) -> Vec<FoundSecret> {
         let mut all: BTreeMap<(&str, &str), FoundSecret> = BTreeMap::new();
         for secret in self.examined.iter().flat_map(|examined| &examined.secrets) {
@@ -427,7 +434,8 @@ impl Report {
             warnings: Vec::deserialize(&document["warnings"]).ok()?,
         };
 
-        // The document lists a clean stack only if it has a warning.
+        // The document lists a clean stack only if it has a warning. The other clean stacks are counted as `unchanged`,
+        // so that the totals stay the same.
         let clean = usize::deserialize(&document["counts"]["clean"]).ok()?;
         report.unchanged = clean.saturating_sub(report.count(Outcome::Clean));
         Some(report)
@@ -499,8 +507,9 @@ impl Report {
         Error::new(Code::PlaintextSecretsFound, message).hint(hint)
     }
 
-    /// Returns the command that sends the new values of rotated secrets to the affected stacks. Returns `None` if no stack is
-    /// affected, because the command without stacks would revert the drift of other apps too.
+    /// Returns the command that sends the new values of rotated secrets to the affected stacks, which it does by
+    /// reverting their drift. Returns `None` if no stack is affected, because the command without stacks would revert
+    /// the drift of other apps too.
     fn command_to_deliver(&self) -> Option<NextCommand> {
         let mut stacks = Vec::new();
         for examined in self.examined.iter().filter(|examined| !examined.secrets.is_empty()) {

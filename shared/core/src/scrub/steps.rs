@@ -27,6 +27,7 @@ pub struct SearchPlan {
     pub all: bool,
     /// When the search began.
     pub began: Timestamp,
+    /// The number of batches.
     pub batches: usize,
     /// How many stacks have not changed since they were clean.
     pub unchanged: usize,
@@ -46,9 +47,11 @@ pub struct Batch {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BatchResult {
     pub execution: String,
-    /// One element for each unit that was examined so far, in the order of the batch.
+    /// The results of the first units of the batch, in its order and without gaps. The index is the position of the
+    /// unit.
     pub examined: Vec<Examined>,
-    /// The results of units that have finished before an earlier unit, by their positions in the batch.
+    /// The results of units that have finished before an earlier unit, by their positions in the batch. `add` moves
+    /// them to `examined` as soon as the gap is closed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ahead: BTreeMap<usize, Examined>,
 }
@@ -81,7 +84,9 @@ pub struct BeforeRemoval {
     pub examined: Examined,
 }
 
-/// How far the examination of the [backlog](super::backlog) of one unit has come. The numbers are positions in the backlog.
+/// How far the examination of the [backlog](super::backlog) of one unit has come. The backlog is passed twice: `read`
+/// counts the pass that learns which secrets to look for, and `searched` the pass that removes them. The numbers are
+/// positions in the backlog.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BacklogProgress {

@@ -21,10 +21,11 @@ use crate::template::{
 };
 use crate::value::{Node, Reason, Secret, Text};
 
-/// The values that the template gives to the recorded properties and outputs.
+/// The values that the template gives to the recorded properties and outputs. The scrub compares the record with them,
+/// to see where it should have which secret.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Wanted {
-    /// The properties by the logical id of their resource. Some may be missing.
+    /// The properties by the logical id of their resource. A property that cannot be evaluated is missing.
     pub resources: BTreeMap<String, IndexMap<String, Node>>,
     /// The values by the keys that they have in the `outputs` of the record. A key is missing if the template does not say
     /// for certain which output it belongs to.
@@ -40,7 +41,8 @@ impl Wanted {
     }
 }
 
-/// Whether a template may refer to secrets. A reference may be put together from parts, so only its beginning is searched.
+/// Whether a template, or any other document, may refer to secrets. A reference may be put together from parts, so only
+/// its beginning `{{resolve:` is searched.
 pub fn may_have_secrets(template: &[u8]) -> bool {
     memchr::memmem::find(template, HEAD.as_bytes()).is_some()
 }
@@ -92,7 +94,7 @@ pub fn wanted(
         parameters: &parameters_of_deploy,
         conditions: &conditions,
         resources: &Recorded(record),
-        imports: &NotRead,
+        imports: &UnknownImports,
         lookups,
     };
 
@@ -132,9 +134,10 @@ fn evaluate_resources(
 
 /// Returns the template's value for each key in the `outputs` of the record, and warnings.
 ///
-/// A deploy publishes an output under its own name and under its export name. If both are the same key for two outputs,
-/// nobody can tell which value an earlier tool has stored there, so the key gets no value. That includes an
-/// output whose condition is false now. If the name of an export is not known, it could be any key (requirement S14).
+/// A deploy publishes an output under its own name and under its export name. Suppose that the output `A` is exported
+/// as `B`, and another output is named `B`. Nobody can tell which value an earlier tool has stored under `B`, so that
+/// key gets no value, even if the condition of one output is false now. If the name of an export is not known, it could
+/// be any key, so no key gets a value (requirement S14).
 fn evaluate_outputs(
     template: &Template,
     evaluate: impl Fn(&Value) -> Result<Node>,
@@ -202,19 +205,19 @@ fn warning_unknown_export(template: &Template, name: &str) -> String {
 }
 
 /// Gives an unknown value for each reference to another stack. The scrub searches these values for known secrets instead.
-struct NotRead;
+struct UnknownImports;
 
-impl Imports for NotRead {
+impl Imports for UnknownImports {
     fn import(&self, _: &ExportName) -> Result<Node, Error> {
-        Ok(not_read())
+        Ok(unknown_import())
     }
 
     fn output(&self, _: &OutputRead) -> Result<Node, Error> {
-        Ok(not_read())
+        Ok(unknown_import())
     }
 }
 
-fn not_read() -> Node {
+fn unknown_import() -> Node {
     Node::Text(Text::from_unknown(Reason::Other("a value of another stack".to_owned())))
 }
 

@@ -39,7 +39,8 @@ const DELIMITERS: [&str; 6] = [",", ".", "/", ":", ";", "|"];
 /// The type of a [`GeneratedSecret`] that is another text in Base64.
 const BASE64_TYPE_NAME: &str = "Fn::Base64";
 
-/// Returns the name of a new store. A repeated try has to give the same `seed`.
+/// Returns the name of a new store, which is derived from `seed`. A repeated try has to give the same `seed`, so that
+/// it finds the same store.
 pub fn name(seed: &str) -> String {
     PREFIX.chars().chain(Digest::compute(seed.as_bytes()).to_string().chars().take(32)).collect()
 }
@@ -54,7 +55,7 @@ fn store_and_key(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// Returns the store to which a text refers.
+/// Returns the name of the first attribute store to which a dynamic reference in the text refers.
 pub(crate) fn named_in(text: &str) -> Option<&str> {
     store_and_key(text).map(|(store, _)| store)
 }
@@ -74,7 +75,8 @@ pub fn pieces(attribute: &str) -> Text {
 pub(crate) fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
     let Some((_, key)) = store_and_key(&secret.token) else { return false };
 
-    // After its number, the key has the label and then the delimiters that the part is known not to contain.
+    // After its number, the key has the label and then the delimiters that the part is known not to contain. So the
+    // part `3-part-2c` has no comma, but may have any other delimiter. For other labels, the result is false.
     let mut key_parts = key.split('-').skip(1);
     matches!(key_parts.next(), Some(PART_LABEL | CREDENTIAL_LABEL))
         && key_parts.all(|excluded| excluded != hex::encode(delimiter))
@@ -90,7 +92,8 @@ pub fn is_kept_credential(secret: &Secret) -> bool {
     store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(CREDENTIAL_LABEL))
 }
 
-/// Returns the delimiters at which the kept parts of an attribute were split.
+/// Returns the delimiters at which the kept parts of an attribute were split. `attribute` is its stored text. The keys
+/// of all parts list the same delimiters, so only the first reference is read.
 pub(crate) fn delimiters_of(attribute: &str) -> BTreeSet<String> {
     let Some((_, key)) = store_and_key(attribute) else { return BTreeSet::new() };
 
@@ -140,6 +143,7 @@ pub struct AttributeStore {
     name: String,
     /// The values from the oldest to the newest. Earlier ones stay, because a rollback or another stack may need them.
     fields: Map<String, Value>,
+    /// Whether a value was added, so that the store has to be written to Secrets Manager.
     has_changed: bool,
 }
 
@@ -153,7 +157,7 @@ impl AttributeStore {
         }
     }
 
-    /// Returns what has to be written to Secrets Manager, if anything.
+    /// Returns the JSON that has to be written to Secrets Manager, or `None` if no value was added.
     pub fn new_content(&self) -> Option<String> {
         self.has_changed.then(|| serde_json::to_string(&self.fields).unwrap_or_default())
     }
@@ -200,8 +204,9 @@ impl AttributeStore {
         }
     }
 
-    /// Splits a text at the `delimiters`, and replaces each part with a reference unless it `is_visible` anyway. The delimiters
-    /// stay, so that templates can still split the text.
+    /// Splits a text at the `delimiters`, and replaces each part with a reference unless it `is_visible` anyway. The
+    /// delimiters stay, so that templates can still split the text: `a,b` becomes two references with a comma between
+    /// them.
     pub(crate) fn conceal_parts(
         &mut self,
         text: &str,
@@ -310,7 +315,8 @@ impl AttributeStore {
     }
 }
 
-/// Whether a value is no credential, whatever its name says.
+/// Whether a value cannot be a credential, whatever its name says: it is empty, a boolean, the mask, or an address such
+/// as a URL or an ARN.
 pub(crate) fn is_no_credential(text: &str) -> bool {
     text.is_empty() || is_address(text) || ["true", "false", MASK].contains(&text)
 }

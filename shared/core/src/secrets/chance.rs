@@ -3,6 +3,14 @@
 //! A JSON secret often has settings beside its password, such as `"region": "us-east-1"` or `"stage": "prod"`. Masking every
 //! `prod` would damage the state record. So the redactor and the scrub ask these functions whether a key names a credential, and
 //! whether a value is only a common word, a name or an address.
+//!
+//! Four similar functions tell whether the key of a field points to a credential:
+//!
+//! - `names_credential` accepts a word for a credential anywhere in the key, unless the last word only describes it, as
+//!   in `TokenUrl`.
+//! - `is_credential_by_key` also accepts vague keys such as `key` or `auth`, if the value fits.
+//! - `ends_in_credential` requires the word at the end of the key, so it rejects `PASSWORD_RESET_PAGE`.
+//! - `mentions_password` accepts only words for passwords, and none for tokens or API keys.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,7 +20,8 @@ use serde_json::Value;
 
 use crate::arn::Arn;
 
-/// A longer value hardly ever stands somewhere by chance.
+/// The length of the longest text that can count as a plain word or number. A longer value hardly ever occurs by
+/// chance.
 pub(super) const LONGEST_BY_CHANCE: usize = 15;
 
 /// A name that contains one of these texts refers to a credential.
@@ -52,6 +61,7 @@ impl KnownTexts {
     }
 }
 
+/// Whether a text is one ARN and nothing else. A text with spaces or other unusual characters is not.
 pub fn is_arn(text: &str) -> bool {
     text.starts_with("arn:aws")
         && Arn::parse(text).is_some()
@@ -92,7 +102,8 @@ pub(crate) fn is_inside_word(text: &str, part: &Range<usize>) -> bool {
         || text.get(part.end..).is_some_and(|after| after.starts_with(char::is_alphabetic))
 }
 
-/// Whether the key of a field says that its value is a credential.
+/// Whether the key of a field says that its value is a credential. The value decides only for vague keys such as `key`,
+/// `auth` and `secretId`.
 pub(super) fn is_credential_by_key(key: &str, value: &str) -> bool {
     names_credential(key) || is_passphrase(key, value) || is_secret_id(key, value)
 }
@@ -189,7 +200,7 @@ pub(crate) fn names_credential(name: &str) -> bool {
         is_in_word_list(DESCRIBING_WORDS, last)
             || is_in_word_list(DESCRIBING_WORDS, last.trim_end_matches('s'))
     });
-    // Such tokens are published in DNS.
+    // DKIM tokens and the tokens that verify a domain are published in DNS.
     let is_public = joined.contains("dkimtoken") || joined == "verificationtoken";
     let is_api_parameter = is_in_word_list("clienttoken nexttoken servicetoken", &joined);
     let is_exempt = describes_credential || is_public || is_api_parameter;
@@ -246,8 +257,8 @@ pub(crate) fn is_address(value: &str) -> bool {
         return false;
     }
 
-    // A URL of AWS may have ids in its path, as those of token issuers and queues do. In other URLs, such a part may be the token
-    // of a webhook.
+    // In the path of a URL, a part that is not a word or a number may be the token of a webhook. Only a URL of AWS may
+    // have such ids, as those of token issuers and queues do.
     let is_of_aws = host.ends_with(".amazonaws.com")
         && path.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
     scheme.split([':', '+']).all(is_name) && (is_name(path) || is_of_aws)

@@ -1,8 +1,9 @@
 //! Decides during a deploy whether a property with a hidden secret really changes.
 //!
-//! The state record may have `***` or a dynamic reference where the template has another text. The plan reads no secrets, and so
-//! leaves such a value *undecided*. The deploy then compares the *live forms*, which are the texts with the secret values filled
-//! in.
+//! The state record may have `***` or a dynamic reference where the template has another text. The plan reads no
+//! secrets, and so leaves such a value *undecided*. The deploy then compares the *live forms*, which are the texts with
+//! the secret values filled in. The Lambda function `provision` reads these values, and `lifecycle/masked.rs` acts on
+//! the result.
 
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -25,15 +26,19 @@ pub struct UndecidedValue {
 /// Whether the resource already has the desired value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
+    /// The resource has the desired value.
     Same,
     /// Both texts resolve to the same value today, but AWS does not return the value that the resource got when it was deployed.
     SameToday,
+    /// The resource has another value.
     Different,
+    /// Neither the record nor AWS shows whether the resource has the desired value.
     Unknown,
 }
 
 impl UndecidedValue {
-    /// Whether the text on record refers to a secret of the user, and the desired one no longer does.
+    /// Whether the text on record refers to a secret of the user, and the desired one no longer refers to that secret.
+    /// Generated secrets and those in an attribute store are not the user's.
     pub(crate) fn drops_reference(&self) -> bool {
         let mut user_secrets =
             self.recorded.secrets().filter(|secret| secret.minted.is_none() && !is_kept(secret));
@@ -45,8 +50,8 @@ impl UndecidedValue {
     ///
     /// A secret may have been rotated since the last deploy, so the value in AWS takes precedence over the recorded reference.
     pub fn compare(&self, recorded_live: Option<&str>, desired_live: &str, in_aws: &[&Value]) -> Comparison {
-        // The recorded text with a wildcard, or gap, for each secret. Without gaps, or if the desired value differs outside of
-        // them, AWS need not be asked.
+        // The pattern is the recorded text with a wildcard (a *gap*) for each secret, such as `user:***`. Without gaps,
+        // or if the desired value differs outside of them, the value in AWS is not needed.
         let pattern = Pattern::new(&self.recorded.stored().unwrap_or_default());
         let live_forms_are_equal = recorded_live == Some(desired_live);
         if pattern.gaps() == 0 {
@@ -58,16 +63,18 @@ impl UndecidedValue {
 
         let texts_in_aws: Vec<Zeroizing<String>> =
             in_aws.iter().filter_map(|value| json::scalar(value).map(Zeroizing::new)).collect();
-        let aws_has_recorded_form = texts_in_aws.iter().any(|text| pattern.matches(text));
+        let aws_value_fits_pattern = texts_in_aws.iter().any(|text| pattern.matches(text));
 
         if live_forms_are_equal {
             if texts_in_aws.iter().any(|text| is_spelling_of(text, desired_live)) {
                 return Comparison::Same;
             }
-            // AWS has another value of the recorded form, or returns nothing useful.
-            return if aws_has_recorded_form { Comparison::Unknown } else { Comparison::SameToday };
+            // If AWS has another value that fits the pattern, the secret may have been rotated since the deploy.
+            // Otherwise AWS returns nothing useful, and only today's values are known to be equal.
+            return if aws_value_fits_pattern { Comparison::Unknown } else { Comparison::SameToday };
         }
 
+        // The live forms differ, or the recorded one cannot be read. So only the value in AWS can decide.
         let aws_has_old_value = texts_in_aws.iter().any(|text| Some(text.as_str()) == recorded_live);
         if aws_has_old_value {
             return Comparison::Different;
@@ -75,7 +82,7 @@ impl UndecidedValue {
         if texts_in_aws.iter().any(|text| text.as_str() == desired_live) {
             return Comparison::Same;
         }
-        if aws_has_recorded_form { Comparison::Different } else { Comparison::Unknown }
+        if aws_value_fits_pattern { Comparison::Different } else { Comparison::Unknown }
     }
 
     /// Returns the values at this text's pointer in `model`, the properties that AWS has returned. `properties` are the desired

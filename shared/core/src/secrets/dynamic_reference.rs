@@ -79,8 +79,8 @@ pub fn find_all(text: &str) -> Vec<DynamicReference<'_>> {
     text.match_indices(HEAD).filter_map(|(start, _)| token_at(text, start)).collect()
 }
 
-/// Whether a string is too short for a dynamic reference or has no brace. This is a fast check that most
-/// strings of a template pass.
+/// Whether a string is too short for a dynamic reference or has no brace. This is true for most strings of a template,
+/// and spares them the slower search.
 fn cannot_contain_reference(text: &str) -> bool {
     text.len() < HEAD.len() || !text.as_bytes().contains(&b'{')
 }
@@ -105,7 +105,8 @@ pub fn stored_pieces(text: &str) -> Text {
     pieces_with(text, |token| Some(Piece::Secret(token.secret())))
 }
 
-/// Splits a string of a template into pieces.
+/// Splits a string of a template into pieces. Unlike in `stored_pieces`, a reference to `ssm` becomes an unknown piece,
+/// because its parameter may not be a secret.
 pub fn pieces(text: &str) -> Text {
     pieces_with(text, |token| Some(token.piece()))
 }

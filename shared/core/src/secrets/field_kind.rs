@@ -51,7 +51,8 @@ impl FieldKind {
     pub fn classify(key: &str, value: &str) -> Self {
         let by_value = Self::classify_value(key, value);
 
-        // A password may look like the name of a host, but not like a URL or an ARN.
+        // The value alone decides if the key names no credential. It also decides if it is a URL or an ARN, whatever
+        // the key says: a password may look like the name of a host, but not like these.
         let is_url_or_arn = is_address(value) && value.contains(':');
         if !is_credential_by_key(key, value) || is_url_or_arn {
             return by_value;
@@ -60,9 +61,9 @@ impl FieldKind {
             return Self::Credential;
         }
 
-        // The key only mentions a credential, as `PASSWORD_HINT` does, and the value reads as words. Tokens and API keys are
-        // generated, so the value can at most be a password that a person has chosen. That is too uncertain to treat it as a
-        // credential.
+        // The key only mentions a credential, as `PASSWORD_HINT` does, and the value reads as words. Tokens and API
+        // keys are generated, so the value can at most be a password that a person has chosen. That is too uncertain
+        // for `Credential`, so a value that could be one gets `Random`.
         let is_sentence_or_path = value.contains(' ') || value.starts_with('/');
         if mentions_password(key) && !is_sentence_or_path { Self::Random } else { Self::Setting }
     }
@@ -74,6 +75,7 @@ impl FieldKind {
         if is_authorization || value.contains("PRIVATE KEY-----") {
             return Self::Credential;
         }
+        // A value that is itself a dynamic reference only says where a secret is.
         if value.starts_with(HEAD) {
             return Self::Setting;
         }
@@ -112,7 +114,8 @@ impl FieldKind {
         if is_token { Self::Credential } else { Self::Random }
     }
 
-    /// Judges a URL without its scheme. The host name is ignored, because DNS names are public.
+    /// Judges a URL without its scheme. The host name is ignored, because DNS names are public. `is_plain_address` says
+    /// whether `is_address` accepts the whole URL.
     fn classify_url(key: &str, url: &str, is_plain_address: bool) -> Self {
         let (authority, path) = url.split_once('/').unwrap_or((url, ""));
         if authority.rsplit_once('@').is_some_and(|(user, _)| looks_random(user)) {
@@ -149,7 +152,8 @@ fn has_password_before_host(text: &str) -> bool {
         return false;
     }
 
-    // Without a scheme, `owner:ops@example.com` may as well be a label and a mail address.
+    // Without a scheme, `owner:ops@example.com` may as well be a label and a mail address. So the text then counts only
+    // in the form of a driver, such as `user:pw@tcp(host)`, or if the password looks generated.
     let is_oracle_login = user == "jdbc" && password.contains('/');
     let is_for_driver = is_oracle_login || host.starts_with("tcp(");
     let is_generated =
@@ -157,7 +161,7 @@ fn has_password_before_host(text: &str) -> bool {
     after_scheme.is_some() || is_for_driver || is_generated
 }
 
-/// Whether a text has a pair such as `Password=…`, or the query of a URL one such as `sig=…`.
+/// Whether a text has a pair such as `Password=…`, or is a URL with a query parameter such as `sig=…`.
 fn assigns_credential(text: &str) -> bool {
     let is_url = text.contains('?');
     let mut pairs = text.split(['?', '&']).filter_map(|pair| pair.split_once('='));
@@ -218,6 +222,7 @@ fn is_readable(part: &str) -> bool {
     let is_number = |piece: &str| piece.starts_with(|letter: char| letter.is_ascii_digit());
     let count_of_numbers = word_pieces.iter().filter(|piece| is_number(piece)).count();
 
+    // A random text such as `aB3xQ9zK` falls into many pieces with fewer than four characters on average.
     let has_short_pieces = word_pieces.len() > 3 && part.len() < word_pieces.len() * 4;
     let is_one_long_word = part.len() > LONGEST_WORD && !part.contains(char::is_uppercase);
     if count_of_numbers > 2 || has_short_pieces || is_one_long_word {

@@ -86,8 +86,8 @@ pub(super) struct Forms {
     spellings: Vec<Form>,
     /// How many characters the plaintext has.
     length: usize,
-    /// How many bytes its first [`MIN_DISTINCTIVE_LENGTH`] characters have, if more follow. The search for a cut-off plaintext starts from
-    /// these.
+    /// How many bytes its first [`MIN_DISTINCTIVE_LENGTH`] characters have. The search for a cut-off plaintext starts
+    /// from these. It is `None` if the plaintext is not longer than that, and no cut-off form is searched then.
     head_bytes: Option<usize>,
 }
 
@@ -109,6 +109,7 @@ struct Overhang {
 }
 
 impl Form {
+    /// Creates a form that matches anywhere, even inside of a word.
     fn exact(text: impl Into<String>) -> Self {
         Self {
             text: Zeroizing::new(text.into()),
@@ -118,7 +119,8 @@ impl Form {
         }
     }
 
-    /// Creates a form that AWS has derived from the plaintext.
+    /// Creates a form that AWS has derived from the plaintext. If it is shorter than `MIN_DISTINCTIVE_LENGTH`, it
+    /// matches only as a whole word.
     fn derived(text: impl Into<String>) -> Self {
         let form = Self::exact(text);
         Self { whole_word: form.text.chars().count() < MIN_DISTINCTIVE_LENGTH, ..form }
@@ -130,7 +132,7 @@ impl Form {
 
     /// Appends the ranges at which this form occurs.
     fn find(&self, haystack: &Haystack<'_>, found: &mut Vec<Range<usize>>) {
-        // This spares a short text its copy in lower case.
+        // A text that is shorter than the form cannot contain it, and so need not be copied in lower case.
         if haystack.text.len() < self.text.len() {
             return;
         }
@@ -179,6 +181,7 @@ impl Forms {
     /// Returns the places at which the plaintext stands in a text, in any form. They may overlap.
     pub fn find(&self, haystack: &Haystack<'_>) -> Vec<Range<usize>> {
         let mut found = Vec::new();
+        // A short plaintext has no spellings, and matches only if it is the whole text.
         if self.spellings.is_empty() {
             if !self.plain.is_empty() && haystack.text == self.plain() {
                 found.push(0..haystack.text.len());
@@ -270,11 +273,13 @@ fn in_base64(plain: &str) -> Vec<Form> {
     for engine in [&STANDARD, &URL_SAFE] {
         let whole = Zeroizing::new(engine.encode(plain));
         forms.push(Form::derived(whole.trim_end_matches('=')));
+        // Base64 encodes three bytes at a time, so the plaintext can begin at three offsets within a group.
         for bytes_before in 0..3 {
             let mut bytes = Zeroizing::new(vec![0; bytes_before]);
             bytes.extend(plain.as_bytes());
             let encoded = Zeroizing::new(engine.encode(&*bytes));
-            // Each character has six bits. Those at both ends may have bits of other bytes.
+            // Each character has six bits. The characters at both ends may also have bits of the neighbouring bytes,
+            // which are unknown. So only the `inner` characters are searched for.
             let start = (bytes_before * 8).div_ceil(6);
             let end = bytes.len() * 8 / 6;
             let overhang = Overhang { left: bytes_before > 0, right: bytes.len() % 3 > 0 };

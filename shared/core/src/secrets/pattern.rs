@@ -9,7 +9,7 @@ use crate::value::{MASK, Piece};
 
 /// A stored text in which each mask and each dynamic reference is a gap that may stand for anything.
 pub struct Pattern {
-    /// The texts around the gaps. There is one more than there are gaps.
+    /// The texts around the gaps. There is one more than there are gaps: `***@host` has an empty text and `@host`.
     parts: Vec<String>,
 }
 
@@ -18,11 +18,12 @@ impl Pattern {
         Self { parts: with_masks(stored).split(MASK).map(str::to_owned).collect() }
     }
 
+    /// Returns the number of gaps. It is 0 for a text without a mask or a dynamic reference.
     pub fn gaps(&self) -> usize {
         self.parts.len() - 1
     }
 
-    /// Whether anything of the text is known.
+    /// Whether the pattern has any text besides its gaps.
     pub fn has_text(&self) -> bool {
         self.parts.iter().any(|part| !part.is_empty())
     }
@@ -82,6 +83,7 @@ impl Pattern {
             return self.matches(other.prefix());
         }
 
+        // Both patterns have a gap, which can take in the middle parts of the other. So only their ends can conflict.
         let begin_alike =
             self.prefix().starts_with(other.prefix()) || other.prefix().starts_with(self.prefix());
         let end_alike = self.suffix().ends_with(other.suffix()) || other.suffix().ends_with(self.suffix());

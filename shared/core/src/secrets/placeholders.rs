@@ -6,8 +6,17 @@
 //! consists of its number between two Unicode noncharacters. If the text itself contains the first of these
 //! noncharacters, it is escaped.
 //!
-//! A record does not contain placeholders but dynamic references. Where these alone do not say which parts of
-//! a string are secrets, the record has a note about the string ([`SecretNotes`]).
+//! A value has three forms:
+//!
+//! - A `Node` has its secrets and its text as separate pieces.
+//! - JSON with placeholders comes from `SecretPlaceholders::substitute`, and `SecretPlaceholders::node` converts it
+//!   back.
+//! - The *stored form* in a record has dynamic references instead of placeholders. `SecretPlaceholders::stored` returns
+//!   it, and `lift` converts it to a `Node`.
+//!
+//! Where the stored form alone does not say which parts of a string are secrets, the record has a *note* about the
+//! string ([`SecretNotes`]). For example, a generated secret is stored as `***`, and only its note says from which
+//! resource it comes.
 
 use std::fmt::Write as _;
 
@@ -148,6 +157,7 @@ impl SecretPlaceholders {
         match value {
             Value::String(text) if text.contains(OPEN) || text.contains(HEAD) || text.contains(MASK) => {
                 let pieces = self.restore_text(text);
+                // A note is needed only if parsing the stored form would not give back the same pieces.
                 if pieces != dynamic_reference::stored_pieces(&pieces.stored().unwrap_or_default()) {
                     notes.insert(pointer.to_owned(), Node::Text(pieces).to_document());
                 }
@@ -177,7 +187,7 @@ pub fn note(node: &Node) -> Option<Value> {
     placeholders.notes(&value).shift_remove("")
 }
 
-/// Restores the secrets in a stored value.
+/// Parses a stored value into a `Node`, in which each secret is a piece of its own. This reads no secret values.
 ///
 /// The notes say which parts of a string are secrets. Strings without a note are split by
 /// [`dynamic_reference::stored_pieces`]. A note that does not fit its string is ignored, because another tool
@@ -186,8 +196,8 @@ pub fn lift(stored: &Value, notes: Option<&Value>) -> Node {
     lift_at(stored, "", notes)
 }
 
-/// Restores the secrets in a part of a stored value whose position in that value is not known. Notes are
-/// found by the text of their string.
+/// Like `lift`, for a part of a stored value whose position in that value is not known. Notes are found by the text of
+/// their string instead of its JSON pointer.
 pub(crate) fn lift_part(part: &Value, notes: Option<&Value>) -> Node {
     match part {
         Value::String(text) => {
@@ -202,7 +212,7 @@ pub(crate) fn lift_part(part: &Value, notes: Option<&Value>) -> Node {
     }
 }
 
-/// Restores the secrets in the part of a stored value at a JSON pointer.
+/// Like `lift`, for the part of a stored value at a JSON pointer.
 fn lift_at(stored: &Value, pointer: &str, notes: Option<&Value>) -> Node {
     match stored {
         Value::String(text) => lift_text(text, notes.and_then(|notes| notes.get(pointer))),
@@ -221,7 +231,7 @@ fn lift_at(stored: &Value, pointer: &str, notes: Option<&Value>) -> Node {
     }
 }
 
-/// Restores the secrets in a string by the first note that fits it, if there is one.
+/// Splits a string into text and secrets by the first note that fits it, or else by the dynamic references in it.
 fn lift_text<'n>(text: &str, notes: impl IntoIterator<Item = &'n Value>) -> Node {
     for note in notes {
         if let Ok(Node::Text(pieces)) = Node::from_document(note)

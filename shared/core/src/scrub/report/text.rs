@@ -25,8 +25,8 @@ impl Report {
         self.write(Detail::EveryObject)
     }
 
-    /// Returns the report with only the stacks in which each secret was found. Other documents only repeat what a state record
-    /// has.
+    /// Returns the report with only the stacks in which each secret was found, and a few places in their state records.
+    /// Other documents are not listed, because they only repeat what a state record has.
     pub fn brief_text(&self) -> String {
         self.write(Detail::Brief)
     }
@@ -91,10 +91,9 @@ impl Report {
         let mut named_locations = 0;
         for examined in &self.examined {
             let Owner::Stack(key) = &examined.owner else { continue };
-            let is_same = |in_stack: &&FoundSecret| {
-                in_stack.reference == secret.reference && in_stack.region == secret.region
+            let Some(in_stack) = examined.secrets.iter().find(|found| found.is_same_secret(secret)) else {
+                continue;
             };
-            let Some(in_stack) = examined.secrets.iter().find(is_same) else { continue };
 
             let paths = paths_in_state_records(in_stack);
             named_locations += paths.len().min(MAX_NAMED_PATHS);
