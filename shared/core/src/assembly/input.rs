@@ -26,8 +26,10 @@ use crate::json::scalar;
 use crate::name::{LogicalId, PhysicalId, Region, StackName};
 use crate::text::one_line;
 
-/// The input of `cdkd-deploy`, once it is checked. A field that needs no parsing is declared only in [`StartDeploy`], and is read through
-/// this type.
+/// The input of `cdkd-deploy`, once it is checked.
+///
+/// This type dereferences to [`StartDeploy`], so a field that needs no parsing, such as `options`, is declared only
+/// there. Where both types have a field, such as `region`, the parsed one here hides the other.
 #[derive(Clone, derive_more::Deref)]
 pub struct DeployInput {
     /// The input as it was written.
@@ -40,9 +42,10 @@ pub struct DeployInput {
     /// The region for stacks that do not name one.
     pub region: Option<Region>,
     pub parameters: StackValues,
-    /// The physical ids of existing resources that become part of the stacks, by their logical ids.
+    /// The physical ids of existing resources that become part of the stacks, by stack and logical id. They come from
+    /// the field `adopt` if that is an object. `"adopt": true` is [`AssemblySource::CloudFormation`] instead.
     pub existing: StackValues,
-    /// The logical ids of resources that leave the record but stay in AWS, if the last deploy is repeated.
+    /// The logical ids of resources that leave the record but stay in AWS. They are allowed only with `redeploy`.
     pub forget: Vec<String>,
     pub moves: MoveResources,
     /// Whether the deploy is refused if it would take a stack from the app that owns it.
@@ -51,7 +54,8 @@ pub struct DeployInput {
     pub stop_to_ask: bool,
     /// Whether a new resource that is retained and has a fixed name is imported if that name exists.
     pub import_existing_resources: bool,
-    /// For an adoption, the texts of the app's templates that have letters outside ASCII, which CloudFormation does not return.
+    /// The strings of the app's templates that have characters outside ASCII. CloudFormation returns such characters as
+    /// question marks, so an adoption restores them from this list.
     pub texts: Vec<String>,
     pub claims: Claims,
     /// The warnings about unknown fields.
@@ -101,6 +105,7 @@ pub struct DestroyConditions {
     pub plan_id: Option<String>,
     /// The resources with data that the destroy may delete.
     pub allow_data_loss: Vec<String>,
+    /// Whether the destroy is refused unless the stacks have expired.
     pub only_if_expired: bool,
 }
 
@@ -109,11 +114,11 @@ pub struct DestroyConditions {
 pub enum AssemblySource {
     /// A cloud assembly that was uploaded.
     Upload(Location),
-    /// CloudFormation. The run takes over the stacks as they are.
+    /// The run takes over the stacks as CloudFormation has them (`"adopt": true`).
     CloudFormation,
-    /// The last deploy. The run repeats it.
+    /// The run repeats the last deploy (`redeploy`).
     Records,
-    /// An earlier deploy, as `rollbackTo` names it.
+    /// The run rolls back to an earlier deploy. The string is the value of `rollbackTo`.
     History(String),
 }
 
@@ -182,7 +187,7 @@ pub struct DriftInput {
 /// The key under which [`StackValues`] has the values for every stack of the run.
 pub const ALL_STACKS: &str = "*";
 
-/// How messages call the input of a deploy.
+/// The name of the input of a deploy in error messages.
 const DEPLOY_INPUT_NAME: &str = forms::DEPLOY.name;
 
 /// Leaves out the fields that may have secrets.
@@ -197,7 +202,8 @@ impl fmt::Debug for DeployInput {
 }
 
 impl DeployInput {
-    /// Returns when new stacks are to expire.
+    /// Returns when new stacks are to expire, or `None` without `expireIn`. `parse` has already refused an invalid
+    /// value.
     pub fn expiry(&self) -> Option<Expiry> {
         Expiry::parse(self.expire_in.as_deref()?).ok()
     }
@@ -254,11 +260,11 @@ impl DeployInput {
                 .hint("add `\"redeploy\": true`, and leave out `assembly`"));
         }
 
-        // The remaining checks concern deploys without an upload.
         if let AssemblySource::Upload(_) = self.source {
             return Ok(());
         }
 
+        // The run is an adoption, a redeploy or a rollback, and so has no uploaded assembly.
         let is_rollback = matches!(self.source, AssemblySource::History(_));
         if self.stacks.is_empty() && !is_rollback {
             return Err(forms::DEPLOY.wrong_field("stacks", "a list of at least one stack name"));

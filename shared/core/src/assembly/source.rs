@@ -39,7 +39,8 @@ impl<'a> ZipBytes<'a> {
         let size = bytes.len() as u64;
         let mut tail = bytes_in_range(bytes, size.saturating_sub(TAIL), TAIL);
         let directory = locate_end(tail, size)?;
-        // A large central directory begins before the first `tail`, so a longer one is needed.
+        // The central directory, which lists the entries, is near the end of a zip. If it is too large for the last
+        // `TAIL` bytes, the tail is read again from the directory's start.
         if !directory.within(tail.len() as u64) {
             tail = bytes_in_range(bytes, directory.offset, directory.len);
         }

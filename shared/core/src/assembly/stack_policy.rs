@@ -32,9 +32,12 @@ pub(crate) const LONGEST_POLICY: usize = 16_384;
 
 const MODIFY: &str = "Update:Modify";
 
-/// Returns the policy for the update that rolls back an adoption. `adoption_template` is what the adoption has deployed. The update may
-/// delete the temporary secret through which the adoption has read attributes ([`probes`]). The policy names the type of that secret,
-/// because a policy may name no logical id that its template lacks.
+/// Returns the policy for the update that rolls back an adoption. `adoption_template` is what the adoption has
+/// deployed.
+///
+/// The update may only modify resources, with one exception: if the adoption has added a temporary secret to read
+/// attributes ([`probes`]), the update may delete it. The policy names the type of that secret, because a policy may
+/// name no logical id that its template lacks.
 pub fn for_rollback(adoption_template: &Value) -> String {
     let Some(type_name) = adoption_template["Resources"][probes::SECRET].get("Type") else {
         return ONLY_MODIFY.to_owned();
@@ -49,8 +52,10 @@ pub fn for_rollback(adoption_template: &Value) -> String {
     json!({ "Statement": statements }).to_string()
 }
 
-/// Returns the policy that the user has given a stack. If an adoption has set the `current_policy`, the user's policy
-/// is saved in the `template`.
+/// Returns the policy that the user has given a stack, or an empty string if the stack had none.
+///
+/// That is usually the `current_policy`. But an adoption replaces the policy with `DENY_ALL`, and saves the user's
+/// policy in the `template` that it gives to CloudFormation. In that case the saved policy is returned.
 pub fn set_by_owner(current_policy: &str, template: &Value) -> String {
     if is_being_adopted(template) && parse_policy(current_policy) == parse_policy(DENY_ALL) {
         return StackProtection::from_template(template).policy;

@@ -12,6 +12,7 @@ use crate::template::analysis::account_readers::READ_BY_OTHERS;
 const HASH_LENGTH: usize = 8;
 
 /// Returns what follows the prefix in the name of an automatic output or export, such as `RefQueue4A7E3555425E8BD3`.
+/// The prefix is `ExportsOutput` for `Fn::ImportValue`, and `PublishOutput` for `Fn::GetStackOutput`.
 fn expression(name: &str) -> Option<&str> {
     let last_part = name.rsplit([':', '~', '.']).next()?;
     last_part.strip_prefix("ExportsOutput").or_else(|| last_part.strip_prefix(READ_BY_OTHERS))
@@ -22,8 +23,8 @@ pub fn is_automatic(name: &str) -> bool {
     expression(name).is_some()
 }
 
-/// Says what such an output or export holds, for example "the ARN of Data/Orders". `paths` has the construct paths of its
-/// stack by logical id, as far as they are known.
+/// Says what an automatic output or export holds, for example "the ARN of Data/Orders". Returns `None` if the name is
+/// not one that CDK has made. `paths` has the construct paths of its stack by logical id, as far as they are known.
 pub fn in_words(name: &str, paths: &BTreeMap<ResourceAddress, String>) -> Option<String> {
     let expression = expression(name)?;
     let call = without_hash(expression).unwrap_or(expression);

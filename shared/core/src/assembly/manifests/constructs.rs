@@ -24,7 +24,8 @@ pub(crate) fn path_in(metadata: &Value) -> Option<&str> {
     metadata["aws:cdk:path"].as_str()
 }
 
-/// Leaves out the names that CDK gives to the main resource of a construct.
+/// Removes `/Resource` and `/Default` from the end of a path. CDK gives these names to the main resource of a
+/// construct, so `Api/Store/Resource` becomes `Api/Store`.
 pub fn shortened(path: &str) -> &str {
     let path = path.strip_suffix("/Resource").unwrap_or(path);
     path.strip_suffix("/Default").unwrap_or(path)
@@ -48,13 +49,14 @@ pub(super) fn source_in(trace: &Value) -> Option<String> {
     None
 }
 
-/// Returns the constructs by the ids of their resources. `templates` are those of a stack by their paths.
+/// Returns the constructs by the addresses of their resources. `templates` has the templates of a stack and its nested
+/// stacks, each with the path of its stack. A resource without a known construct path is left out.
 pub(crate) fn in_stack<'t>(
     templates: impl Iterator<Item = (&'t StackPath, &'t [u8])>,
     metadata: &Metadata,
 ) -> BTreeMap<ResourceAddress, Construct> {
     let mut constructs = BTreeMap::new();
-    for (nested, template) in templates {
+    for (stack_path, template) in templates {
         let template: Value = serde_json::from_slice(template).unwrap_or_default();
         for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
             let path = path_in(&resource["Metadata"]).or_else(|| unique_path(metadata, logical_id));
@@ -63,7 +65,7 @@ pub(crate) fn in_stack<'t>(
 
             // The position may be recorded for the resource itself, or for the construct around it.
             let source = metadata.sources.get(path).or_else(|| metadata.sources.get(short_path)).cloned();
-            constructs.insert(nested.join(logical_id), Construct { path: short_path.to_owned(), source });
+            constructs.insert(stack_path.join(logical_id), Construct { path: short_path.to_owned(), source });
         }
     }
     constructs

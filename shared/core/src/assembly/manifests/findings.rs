@@ -1,4 +1,8 @@
-//! Collects the errors and warnings that make the CDK CLI fail: annotations of constructs, and the report of validation plugins.
+//! Collects the errors and warnings that make the CDK CLI fail: annotations of constructs, and the report of validation
+//! plugins.
+//!
+//! The client uses them to find out whether it needs the CLI to report errors, and for `--strict`. A run does not use
+//! this module. It refuses stacks in `AssemblyReader::finish`.
 
 use serde_json::Value;
 
@@ -10,7 +14,8 @@ use crate::json::to_utf8;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Whether the CLI may refuse these stacks. This is also true for a document that cannot be read.
+    /// Whether the CLI may refuse these stacks. This is also true if a document cannot be read, or if a validation
+    /// plugin has not succeeded, whichever stack that concerns.
     pub has_errors: bool,
     /// The warnings, for which the CLI fails with `--strict`.
     pub warnings: Vec<String>,

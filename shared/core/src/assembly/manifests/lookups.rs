@@ -97,7 +97,8 @@ fn possible_owners<'a>(assembly: &'a Assembly, lookup: &MissingContext) -> Vec<&
     owners
 }
 
-/// Returns the stacks whose traces [`check`] needs for a stack.
+/// Returns the stacks whose traces [`check`] needs for a stack: all possible owners of each lookup that this stack may
+/// have made.
 pub(crate) fn stacks_to_read<'a>(assembly: &'a Assembly, stack: &AssemblyStack) -> Vec<&'a AssemblyStack> {
     let mut stacks = Vec::new();
     for lookup in &stack.missing {
@@ -147,7 +148,9 @@ fn may_have_made_lookup<'d>(
         return true;
     }
 
-    // Only an error points to another stack. A dummy value there proves nothing, because this stack may have branched on the same lookup.
+    // This stack has reported no error, so an error among the owners is that of another stack. Only such an error
+    // clears this stack. A dummy value in another stack does not, because this stack may have used the same lookup in
+    // an `if`, which leaves no dummy value in its template.
     let other_owner_has_errors = owners.iter().any(|owner| traces_of(owner).has_errors);
     !other_owner_has_errors
 }

@@ -88,7 +88,8 @@ pub struct StackArtifact {
     pub tags: IndexMap<String, String>,
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
-    /// Whether the app sets `notificationArns`. An empty list counts as set.
+    /// Whether the app sets `notificationArns`, even to an empty list. An empty list removes the topics of a deployed
+    /// stack, whereas the stack keeps them if neither the app nor the input sets any.
     pub declares_topics: bool,
     /// The role that CloudFormation would use (`cloudFormationExecutionRoleArn`). It contains placeholders.
     pub execution_role: Option<String>,

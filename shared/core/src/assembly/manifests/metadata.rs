@@ -29,6 +29,9 @@ pub enum Level {
 pub(crate) const DO_NOT_REFACTOR: &str = "aws:cdk:do-not-refactor";
 
 /// The part of a stack's metadata that a deploy needs.
+///
+/// The construct paths in `annotations` and `legacy_assets` keep their leading `/`. Those in the other fields have
+/// none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
     pub annotations: Vec<Annotation>,
@@ -37,9 +40,10 @@ pub struct Metadata {
     pub stack_tags: Vec<(String, String)>,
     /// The paths of constructs with an asset of the legacy synthesizer, which writes no asset manifest.
     pub legacy_assets: Vec<String>,
-    /// The paths of the constructs by their logical ids.
+    /// The paths of the constructs by the logical ids of their resources. An id can have several paths, because the
+    /// metadata also covers the nested stacks, which may use the same id.
     pub paths: BTreeMap<String, BTreeSet<String>>,
-    /// Where the app creates the constructs, by their paths.
+    /// Where the app creates each construct, as `file:line:column`, by the path of the construct.
     pub sources: BTreeMap<String, String>,
     /// The paths of the constructs that are marked with `DO_NOT_REFACTOR`.
     pub do_not_refactor: Vec<String>,

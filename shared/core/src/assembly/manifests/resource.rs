@@ -27,7 +27,7 @@ const MAX_NESTING_DEPTH: usize = 32;
 /// How many resources the hint of an error names at most.
 const MAX_CANDIDATES: usize = 20;
 
-/// The account and the region that are assumed where nothing names them.
+/// The account and the region that are assumed for a stack that names none, so that its template can be evaluated.
 pub(crate) const SOME_ACCOUNT: &str = "000000000000";
 pub(crate) const SOME_REGION: &str = "us-east-1";
 
@@ -43,6 +43,7 @@ pub struct DeclaredTemplate {
     /// The logical ids of the nested stacks, as in `Child~Grandchild`. It is empty for the root stack.
     pub path: StackPath,
     pub document: Value,
+    /// The asset manifests of the root stack.
     pub manifests: Vec<AssetManifest>,
 }
 
@@ -185,7 +186,7 @@ fn resources_with_types(
         let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         let document = without_loops(&document, stack).unwrap_or(document);
 
-        // This template is pushed after its resources.
+        // This template is added to `templates` after the loop, and gets this index then.
         let template_index = templates.len();
         for (logical_id, resource) in document["Resources"].as_object().into_iter().flatten() {
             if types.iter().any(|type_name| resource["Type"] == *type_name) {
@@ -235,7 +236,8 @@ fn construct_path(
     Some(shortened(shortest_path).to_owned())
 }
 
-/// Expands the loops of a template with the defaults of its parameters, so that the resources in them have logical ids.
+/// Expands the `Fn::ForEach` loops of a template with the defaults of its parameters, so that the resources in them
+/// have logical ids. If this returns `None`, the caller uses the template as it is.
 fn without_loops(document: &Value, stack: &AssemblyStack) -> Option<Value> {
     let environment = &stack.artifact.environment;
     let key =

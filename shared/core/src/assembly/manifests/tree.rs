@@ -138,7 +138,7 @@ impl<'a> ManifestWalk<'a> {
         Ok(())
     }
 
-    /// Notes that the artifact `id` stands for the nested assembly in `nested_folder`, and returns the manifest of that assembly.
+    /// Records that the artifact `id` stands for the nested assembly in `nested_folder`, and returns the manifest of that assembly.
     fn add_stage(
         &mut self,
         id: &str,
@@ -239,7 +239,8 @@ fn asset_manifests(manifest: &Manifest, dependencies: &[String]) -> Vec<String> 
         .collect()
 }
 
-/// Returns the missing context values that no manifest with stacks lists.
+/// Returns the missing context values that only manifests without stacks list. Nothing says which stage needs such a
+/// value, so every stack gets it.
 fn missing_for_every_stack(manifests: &IndexMap<String, Manifest>) -> Vec<MissingContext> {
     let (with_stacks, without_stacks): (Vec<&Manifest>, Vec<&Manifest>) =
         manifests.values().partition(|manifest| manifest.stacks().next().is_some());

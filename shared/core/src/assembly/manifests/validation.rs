@@ -9,7 +9,10 @@ use crate::error::{Code, Error, Result};
 /// The report on all stages. It is at the root of the assembly, if the app has one.
 pub(crate) const REPORT: &str = "validation-report.json";
 
-/// Refuses the selected stacks if a plugin has failed with a violation in one of them. Other violations become warnings.
+/// Refuses the selected stacks if a plugin has failed with a violation in one of them. The violations of other plugins
+/// become warnings of the selection. Violations in stacks that are not selected are ignored.
+///
+/// The selection must already have the warnings from annotations, so that none of them is added a second time.
 pub(crate) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
     let report = parse_json(report, Code::InvalidAssembly, &format!("the report `{REPORT}`"))?;
     let Violations { failures, warnings } = violations_in_selection(&report, selection);
@@ -78,7 +81,9 @@ fn describe(plugin: &Value, violation: &Value, path: &str) -> String {
     format!("{place}: {rule} ({}): {description}", text(&plugin["pluginName"]))
 }
 
-/// Whether a report has an error at a construct of a stack. Newer apps report their annotations there.
+/// Whether a report has an error at a construct of the stack with the construct path `stack`. Newer apps report their
+/// annotations there. An error of the whole app does not count, because the caller wants to know which stack has made a
+/// failed lookup.
 pub(crate) fn has_error_in(report: &[u8], stack: &str) -> bool {
     let report: Value = serde_json::from_slice(report).unwrap_or_default();
     for plugin in items(&report["pluginReports"]) {
@@ -100,7 +105,8 @@ pub(super) fn violating_paths(violation: &Value) -> impl Iterator<Item = &str> {
     constructs.iter().map(|construct| text(&construct["constructPath"])).chain(whole_app)
 }
 
-/// Whether a violation at a construct path concerns a stack.
+/// Whether a violation at a construct path concerns the stack with the construct path `stack`. An empty `path` stands
+/// for the whole app, and so concerns every stack.
 pub(crate) fn is_within(path: &str, stack: &str) -> bool {
     path.is_empty() || path.strip_prefix(stack).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

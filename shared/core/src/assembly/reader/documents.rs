@@ -29,7 +29,8 @@ pub(super) struct NestedTemplates {
 }
 
 impl AssemblyReader {
-    /// Returns the asset manifests of a stack once all are there. One that cannot be parsed is left out here, and reported by `finish`.
+    /// Returns the asset manifests of a stack, or `None` while one of them has not been supplied. One that cannot be
+    /// parsed is left out here, and reported by `finish`.
     pub(super) fn asset_manifests(&self, stack: &AssemblyStack) -> Option<Vec<AssetManifest>> {
         if !stack.asset_manifests.iter().all(|path| self.documents.contains_key(path)) {
             return None;

@@ -10,7 +10,8 @@ use crate::assembly::templates::include::without_includes;
 use crate::template::{Links, ParameterSources, Template, links};
 
 impl AssemblyReader {
-    /// Passes the links of these stacks to the selector, unless it has them.
+    /// Passes the links of these stacks to the selector, unless it has them. They are computed only once, so the
+    /// documents of the stacks must have been fetched before. A stack without a valid template gets empty links.
     pub(super) fn set_links(&self, selector: &mut StackSelector, stacks: &[usize]) {
         for &index in stacks {
             if !selector.has_links(index) {

@@ -39,8 +39,8 @@ pub struct AssemblyReader {
     request: Request,
     /// The documents that have to be supplied next, by their canonical paths.
     needed: IndexMap<String, Purpose>,
-    /// The account of the stacks that name none. `None` means the account of the request. The two differ when the client selects the stacks
-    /// for a run in another account.
+    /// The account of the stacks that name none. `None` means `request.account`. The two differ when the client selects
+    /// the stacks for a run in another account: `request.account` is then that account, and `home` is the caller's.
     home: Option<Account>,
     /// The manifests that have been read, by their folders.
     manifests: IndexMap<String, Manifest>,
@@ -48,8 +48,9 @@ pub struct AssemblyReader {
     selector: Option<StackSelector>,
     /// All other documents that have been supplied, by their canonical paths.
     documents: IndexMap<String, Vec<u8>>,
-    /// The paths of missing documents that no selected stack needs so far.
-    missing: BTreeSet<String>,
+    /// The paths of optional documents that turned out to be missing or unreadable. Such a document is requested again
+    /// only if a selected stack needs it.
+    unavailable: BTreeSet<String>,
     /// How many bytes have been supplied so far.
     bytes_read: u64,
 }
@@ -59,11 +60,13 @@ pub struct AssemblyReader {
 enum Purpose {
     /// It is the manifest of this folder.
     Manifest(String),
-    /// It belongs to the selected stack with this label.
+    /// It is an asset manifest, the metadata or an included file of the selected stack with this label. A label is the
+    /// name of a stack in messages.
     Document(String),
     /// It is a template of the selected stack with this name and this label.
     Template { name: String, label: String },
-    /// It belongs to a stack that is not selected, but may export what a selected one imports, or have made a lookup.
+    /// It belongs to a stack that may export what a selected one imports, or may have made a lookup. The document is
+    /// optional, because that stack is not selected.
     Candidate,
     /// It is the report of the policy validation, which the assembly does not have to contain.
     Report,
@@ -79,7 +82,7 @@ impl AssemblyReader {
             home: None,
             selector: None,
             documents: IndexMap::new(),
-            missing: BTreeSet::new(),
+            unavailable: BTreeSet::new(),
             bytes_read: 0,
         }
     }
@@ -124,9 +127,10 @@ impl AssemblyReader {
         Ok(reader)
     }
 
-    /// Takes the outcome of fetching a document. The template of a stack that is not selected may be unreadable.
+    /// Does the same as [`Self::supply`] with the result of a fetch, which may be an error. If the document belongs to
+    /// a stack that is not selected, and the error is the fault of the input, the document counts as missing.
     ///
-    /// Fails as [`Self::supply`], and with the error of a document that is needed.
+    /// Fails as [`Self::supply`], and with any other error of the fetch.
     pub fn supply_fetched(&mut self, path: &str, fetched: Result<Option<Vec<u8>>>) -> Result<()> {
         let is_candidate = matches!(self.needed.get(path), Some(Purpose::Candidate));
         match fetched {
@@ -154,8 +158,8 @@ impl AssemblyReader {
             ));
         };
         let Some(bytes) = decode(path, document, &purpose)? else {
-            // Without this note, the optional document would be requested again.
-            self.missing.insert(path.to_owned());
+            // An optional document is missing or unreadable. The reader remembers that, or it would ask for it forever.
+            self.unavailable.insert(path.to_owned());
             return self.request_next_documents();
         };
         self.count_against_limit(&bytes)?;

@@ -50,7 +50,8 @@ impl AssemblyReader {
         Ok(())
     }
 
-    /// When all requested documents are there, finds out which ones are needed next, if any.
+    /// Finds out which documents are needed next, if any. `supply` calls this after every document, but it does nothing
+    /// until all requested documents are there.
     pub(super) fn request_next_documents(&mut self) -> Result<()> {
         if !self.needed.is_empty() {
             return Ok(());
@@ -62,8 +63,9 @@ impl AssemblyReader {
             None => self.start_selection()?,
         };
 
-        // Each round may add stacks whose exports the selected ones import. The loop pauses whenever documents have to be fetched, and
-        // begins again when they have been supplied.
+        // Each round may add stacks whose exports the selected ones import. The function returns whenever documents
+        // have to be fetched. Once they are supplied, it is called again and starts the round from the top, where each
+        // step skips the documents that are already there.
         loop {
             self.request_documents_of_selected(&selector)?;
             if !self.needed.is_empty() {
@@ -122,7 +124,8 @@ impl AssemblyReader {
 
             // Included files and nested templates are found only through documents that have been read already.
             let location = TemplateLocation::stack(name.as_str());
-            let unread_includes = self.include_files(stack).map_err(|error| error.location(&location))?;
+            let unread_includes =
+                self.insert_included_files(stack).map_err(|error| error.location(&location))?;
             let unread_templates = self.nested_templates(stack)?.unread_files;
             for path in unread_templates {
                 self.needed.insert(path, template_purpose.clone());
@@ -136,7 +139,7 @@ impl AssemblyReader {
 
     /// Inserts the assets that the templates of a stack include with `AWS::Include` into these templates. Returns the paths of the files
     /// that have to be read first.
-    fn include_files(&mut self, stack: &AssemblyStack) -> Result<BTreeSet<String>> {
+    fn insert_included_files(&mut self, stack: &AssemblyStack) -> Result<BTreeSet<String>> {
         let mut unread_includes = BTreeSet::new();
         if self.request.publish_only {
             return Ok(unread_includes);
@@ -151,6 +154,7 @@ impl AssemblyReader {
             match include_assets(template, &manifests, &self.documents)? {
                 Some(Included::Template(template)) => drop(self.documents.insert(path, template)),
                 Some(Included::Missing(files)) => unread_includes.extend(files),
+                // The template includes no file.
                 None => {}
             }
         }
@@ -160,7 +164,7 @@ impl AssemblyReader {
     /// Requests the templates of stacks that may export what a selected one imports.
     fn request_candidate_templates(&mut self, selector: &StackSelector, candidates: &[usize]) {
         for stack in candidates.iter().filter_map(|index| selector.assembly.stacks.get(*index)) {
-            self.request_if_present(self.documents_with_exports(stack));
+            self.request_if_present(self.paths_for_templates(stack));
         }
     }
 
@@ -169,7 +173,8 @@ impl AssemblyReader {
         let assembly = &selector.assembly;
         for stack in selector.selected().filter_map(|index| assembly.stacks.get(index)) {
             for possible_owner in lookups::stacks_to_read(assembly, stack) {
-                let mut paths = self.documents_with_exports(possible_owner);
+                // The templates may have a dummy value, and the metadata may have the error of a failed lookup.
+                let mut paths = self.paths_for_templates(possible_owner);
                 paths.extend(possible_owner.artifact.metadata_file.clone());
                 self.request_if_present(paths);
             }
@@ -179,15 +184,16 @@ impl AssemblyReader {
     /// Requests optional documents, unless they have been read or are known to be missing.
     fn request_if_present(&mut self, paths: Vec<String>) {
         for path in paths {
-            if !self.documents.contains_key(&path) && !self.missing.contains(&path) {
+            if !self.documents.contains_key(&path) && !self.unavailable.contains(&path) {
                 self.needed.insert(path, Purpose::Candidate);
             }
         }
     }
 
-    /// Returns the paths of the documents that show what a stack exports: its template, and if that has nested stacks, the asset manifests
-    /// and the nested templates that are known so far but not read.
-    fn documents_with_exports(&self, stack: &AssemblyStack) -> Vec<String> {
+    /// Returns the paths of the documents that are needed to read all templates of a stack. At first that is only its
+    /// own template. If that turns out to have nested stacks, a later call adds the asset manifests, which lead to the
+    /// nested templates, and then the nested templates that are not read yet.
+    fn paths_for_templates(&self, stack: &AssemblyStack) -> Vec<String> {
         let root_template_file = &stack.artifact.template;
         let mut paths = vec![root_template_file.clone()];
 
