@@ -102,7 +102,8 @@ async fn retain_all(invocation: &Invocation, run: &Run, stacks: Vec<StackTreeIds
 
 /// Deletes all stacks in CloudFormation, which retains their resources.
 async fn delete_all(invocation: &Invocation, run: Run, stacks: Vec<StackTreeIds>) -> Result<Response> {
-    // The stacks that this invocation has updated.
+    // A stack that has to stay as a proxy stack is updated instead of deleted. This set has the ids of the stacks that
+    // this invocation has updated, so that a failed update is reported and not repeated.
     let mut updated_stacks = BTreeSet::new();
     let status = advance_until_done(invocation, stacks, async |stack| {
         delete_with_nested_stacks(invocation, &run, stack, &mut updated_stacks).await
@@ -111,7 +112,9 @@ async fn delete_all(invocation: &Invocation, run: Run, stacks: Vec<StackTreeIds>
     Ok(Response { status, run })
 }
 
-/// Calls `advance_stack` for each unfinished stack in rounds, until all stacks are done or the invocation runs out of time.
+/// Calls `advance_stack` for each unfinished stack in rounds, until all stacks are done or the invocation runs out of
+/// time. Each call takes one step, and finds out from CloudFormation how far its stack is. So the next invocation can
+/// begin again with all stacks.
 async fn advance_until_done(
     invocation: &Invocation,
     mut stacks: Vec<StackTreeIds>,
@@ -191,8 +194,9 @@ async fn delete_with_nested_stacks(
             .await?;
         match progress {
             StackProgress::Done => {}
-            // Nested stacks may import from each other.
+            // Nested stacks may import from each other, so the loop goes on to the one that has to be deleted first.
             StackProgress::Imported(refusal) if !is_root => refusals.push(refusal),
+            // CloudFormation is still working on this stack, or the root is still imported. The later stacks wait.
             progress => return Ok(progress),
         }
     }

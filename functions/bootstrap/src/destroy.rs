@@ -96,7 +96,8 @@ struct RegionStorage<'a> {
     region: &'a Region,
     storage: &'a Storage,
     created_by_cdkd: MadeStorage,
-    /// The bucket to which the handlers of custom resources send their responses, if the account has one in the region.
+    /// The bucket to which the handlers of custom resources send their responses. It is `None` in the region of the
+    /// installation, and if this account has no such bucket in the region.
     responses_bucket: Option<String>,
 }
 
@@ -187,8 +188,8 @@ async fn empty_and_delete(invocation: &Invocation, bucket: &Bucket<'_>) -> Resul
 }
 
 /// Fails while something may still need the storage: a record or a CloudFormation stack that names it, an unreadable
-/// record, or a run in progress. With `deletes_state_bucket`, any record and any other region's asset storage also
-/// prevent the delete.
+/// record, or any locked stack. With `deletes_state_bucket`, any record and any other region's asset storage also
+/// prevent the delete. `storage` is `None` if the region has no marker.
 async fn refuse_if_used(
     invocation: &Invocation,
     region: &Region,

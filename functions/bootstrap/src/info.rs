@@ -79,8 +79,8 @@ async fn count_record_versions(invocation: &Invocation, keys: Vec<&RecordKey>) -
     while let Some((key, object)) = reads.next().await {
         let Some(object) = object? else { continue };
         match serde_json::from_slice::<Value>(&object.body) {
-            // A record of version 1 does not say its version.
             Ok(Value::Object(record)) => {
+                // A record without a `version` has version 1.
                 let version = record.get("version").and_then(Value::as_u64).unwrap_or(1);
                 *count_by_version.entry(version.to_string()).or_default() += 1;
             }

@@ -32,7 +32,8 @@ pub(crate) struct Payload {
     action: Action,
     /// With `false`, only the state bucket is set up. Existing asset storage stays in use.
     assets: Option<bool>,
-    /// The same as `assets: false`, and runs give no notice about `cdk gc`.
+    /// This has the effect of `assets: false`. In a region without asset storage, it also records that the choice is on
+    /// purpose, so that runs give no notice about `cdk gc`.
     #[serde(default)]
     use_cdk_bootstrap_assets: bool,
     asset_bucket: Option<String>,
@@ -45,6 +46,7 @@ pub(crate) struct Payload {
     force: bool,
     #[serde(default)]
     dry_run: bool,
+    /// Whether `destroy` also deletes the state bucket.
     #[serde(default)]
     include_state_bucket: bool,
 }
@@ -104,8 +106,8 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     let account = &invocation.settings.account;
     let requested_bucket = payload.asset_bucket.as_deref();
     let requested_repository = payload.container_repo.as_deref();
-    // This call only checks the names, without a marker (`None`), so that invalid ones are refused before any AWS call.
-    // The second call below refuses names that contradict the marker, before anything is created.
+    // `choose_storage` is called twice. This call has no marker, and only refuses invalid names before any AWS call.
+    // The second call also refuses names that contradict the marker, before anything is created.
     choose_storage(None, requested_bucket, requested_repository, account, region)?;
     refuse_contradicting_options(payload)?;
 

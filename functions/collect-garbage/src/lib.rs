@@ -27,8 +27,9 @@ const MARGIN: Duration = Duration::from_secs(20);
 const ASSETS_PER_BATCH: usize = 10_000;
 /// How long the deletion of a batch may take. A run that needs one of its assets waits that long.
 const DELETE_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long after its last request a deletion counts as over. S3 may still carry out a request that was given up.
-const GRACE_PERIOD: Duration = Duration::from_secs(15);
+/// How much longer than `DELETE_TIMEOUT` a batch counts as being deleted. S3 may still carry out a request for which
+/// this function has stopped waiting.
+const LATE_REQUEST_ALLOWANCE: Duration = Duration::from_secs(15);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -86,6 +87,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let storage = &marker.storage;
     let checks_repository = true;
     invocation.assets.check_storage(&region, storage, checks_repository).await?;
+    // `None` means that the time has run out. The hashes found so far are cached for the next invocation.
     let Some(mut used_hashes) = invocation.garbage.used_hashes(margin).await? else {
         return Ok(json!({
             "message": "Not done yet: invoke the function again with the same payload. It continues from here.",
@@ -106,7 +108,8 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
         }
     }
 
-    // Each unused asset gets a verdict, which is a `Reason` too: marked, due (marked at least a day ago) or deleted.
+    // Each unused asset gets a verdict, which is a `Reason` too: marked, due (marked at least a day ago) or deleted. A
+    // dry run updates only its copy of the marks, and does not store it.
     let verdicts = if payload.dry_run {
         invocation.garbage.read_marks(&region).await?.update(&names(&unused), now)
     } else {
@@ -163,14 +166,16 @@ async fn mark_and_delete(
     let mut undeleted_images: BTreeSet<String> = BTreeSet::new();
     loop {
         // Each round updates the marks, and deletes one batch of the assets that are due. When time is short, the
-        // batch is empty, which ends the loop.
+        // batch is empty, which ends the loop. The assets of earlier batches are marked as being deleted, so they are
+        // no longer due, and their verdict is `Deleted`.
         let batch_limit = if invocation.time_left(margin).is_zero() { 0 } else { ASSETS_PER_BATCH };
-        let deletion_ends_by = settings::now() + DELETE_TIMEOUT + GRACE_PERIOD;
+        let deletion_ends_by = settings::now() + DELETE_TIMEOUT + LATE_REQUEST_ALLOWANCE;
         let mut verdicts = Vec::new();
         let mut batch = Vec::new();
         invocation
             .garbage
             .change_marks(region, |marks| {
+                // This closure runs again if another writer has changed the marks, so it replaces both results.
                 verdicts = marks.update(&unused_names, now);
                 let due = unused.iter().zip(&verdicts).filter(|(_, verdict)| **verdict == Reason::Due);
                 batch = due.map(|(asset, _)| *asset).take(batch_limit).collect();
@@ -205,7 +210,8 @@ fn deletion_timeout_error(region: &Region, asset_count: usize) -> Error {
     )
 }
 
-/// Deletes assets. Returns the names of the images that have to stay for now.
+/// Deletes assets. Returns the names of the images that ECR has refused to delete, because an image index still
+/// contains them.
 async fn delete_assets(
     invocation: &Invocation,
     region: &Region,
@@ -250,6 +256,7 @@ async fn write_report(
     let deleted = several(count_with_reason(Reason::Deleted), "asset");
     let due = count_with_reason(Reason::Due);
     let marked = count_with_reason(Reason::Marked);
+    // Outside a dry run, an asset is still due only if the time has run out before its batch.
     let done = payload.dry_run || due == 0;
     let message = if payload.dry_run {
         let due = several(due, "asset");

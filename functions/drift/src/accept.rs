@@ -84,7 +84,8 @@ struct NewStates<'r> {
     record: &'r Record,
     /// The states that change, or `None` for a resource that does not exist any more.
     states: BTreeMap<ResourceAddress, Option<ResourceState>>,
-    /// Lambda versions and API deployments that keep an old secret value or a change made by hand until they are replaced.
+    /// The *snapshots* (Lambda versions and API deployments) that keep an old secret value or a change made by hand
+    /// until they are replaced.
     snapshots_to_renew: Vec<ResourceAddress>,
 }
 
@@ -93,7 +94,8 @@ impl<'r> NewStates<'r> {
         Self { record, states: BTreeMap::new(), snapshots_to_renew: Vec::new() }
     }
 
-    /// Returns the state of a resource with the changes so far, such as those for its earlier parts.
+    /// Returns the state of a resource with the changes so far, such as those for its earlier parts. Returns `None` if
+    /// the resource is not on record, or is already accepted as deleted.
     fn current_state(&self, address: &ResourceAddress) -> Option<ResourceState> {
         match self.states.get(address) {
             Some(new_state) => new_state.clone(),
@@ -109,8 +111,10 @@ impl<'r> NewStates<'r> {
             return;
         };
 
-        // A resource in a CloudFormation stack of its own stays on record, because that stack still exists. Its state
-        // loses the updatable properties, so that the next deploy sees a change and creates the resource again.
+        // A resource that cdkd manages through a CloudFormation stack stays on record, because that stack still exists.
+        // Its state loses the updatable properties, so that the next deploy sees a change and creates the resource
+        // again. If the new resource would get another identifier, `deleted_by_hand` returns `None`, and the state
+        // stays as it is.
         if state.stack().is_some() {
             let schema = schema::lookup(&resource.type_name).unwrap_or_default();
             if let Some(remaining_properties) = deleted_by_hand(&schema, state.properties().clone()) {
@@ -120,9 +124,11 @@ impl<'r> NewStates<'r> {
             return;
         }
 
-        // A resource with several parts stays on record with those that still exist. Every part has a `PolicyDocument`.
+        // Any other resource leaves the record, unless this was only one of its parts and others still exist. Every
+        // part has a `PolicyDocument`, and marking that as changed makes the next deploy write the parts again.
         state.remove_part(&resource.identifier, &resource.type_name);
         state.add_changed_by_hand(["PolicyDocument"]);
+        // `resource.part` is empty for a resource that is not deployed in parts.
         let has_remaining_parts = !resource.part.is_empty() && !state.cloud_control_parts().is_empty();
         self.states.insert(address.clone(), has_remaining_parts.then_some(state));
     }
@@ -138,9 +144,11 @@ impl<'r> NewStates<'r> {
             self.snapshots_to_renew.push(address.clone());
             outdated_properties.clear();
         }
+        // The resource is a Lambda version that was published with code or settings that were changed by hand.
         if findings.has_frozen_patch || !findings.frozen_settings.is_empty() {
             self.snapshots_to_renew.push(address.clone());
         }
+        // The snapshots that have captured an outdated property of this resource have the old secret value too.
         let snapshots_with_outdated_properties = showing(self.record, address, &outdated_properties);
         self.snapshots_to_renew.extend(snapshots_with_outdated_properties);
 
@@ -151,6 +159,7 @@ impl<'r> NewStates<'r> {
         let Some(mut state) = self.current_state(address) else { return };
         state.add_changed_by_hand(changed_properties(drifted));
         state.add_changed_by_hand(outdated_properties.iter().map(String::as_str));
+        // List items that were added by hand go into the record, so that the next deploy removes exactly these.
         accept_items(&mut state, &observed_of(resource, &findings.model), drifted);
         self.states.insert(address.clone(), Some(state));
     }
@@ -164,7 +173,8 @@ impl<'r> NewStates<'r> {
         }
     }
 
-    /// Returns the resource with the names of the properties whose drift the next deploy reverts.
+    /// Returns a copy of the resource whose `accepted` has the properties that its new state lists as changed by hand.
+    /// Later checks compare these with the observation instead of the template, until a deploy reverts them.
     fn with_accepted_properties(&self, resource: &Resource) -> Resource {
         let mut resource = resource.clone();
         if let Some(Some(state)) = self.states.get(&resource.address) {

@@ -38,7 +38,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
     let part_name = batch.batch.to_string();
     let Batch { execution, accept: accepts_drift, reads_per_second, stacks } =
         documents.read_part(&part_name, &batch.digest).await?;
-    // An invocation that ran out of time has checked the first stacks.
+    // An earlier invocation that ran out of time has stored the results of the first stacks.
     let earlier_result = documents.read_own_part::<BatchResult>(&part_name).await?;
     let mut checked_stacks = earlier_result.map(|result| result.checked).unwrap_or_default();
     let rates = CallRates::with_limit(reads_per_second);
@@ -55,7 +55,8 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
             break;
         }
 
-        let checker = Checker { invocation, run: &batch.run, key, rates: &rates, values: &secret_values };
+        let checker =
+            Checker { invocation, run: &batch.run, key, rates: &rates, secret_values: &secret_values };
         let started_at = system::now();
         // To accept drift, wait for a stack that another run is changing. A mere check reports it as busy.
         let longest_wait = if accepts_drift { LOCK_TIMEOUT } else { Duration::ZERO };
@@ -87,7 +88,8 @@ pub(crate) struct Checker<'c> {
     pub run: &'c Run,
     pub key: &'c RecordKey,
     pub rates: &'c CallRates,
-    pub values: &'c SecretValues,
+    /// The current and earlier values of secrets, which the stacks of a batch share.
+    pub secret_values: &'c SecretValues,
 }
 
 impl Checker<'_> {
@@ -113,11 +115,12 @@ impl Checker<'_> {
                 Ok(Err(error)) => CheckedStack::failed(key.clone(), &error),
                 Err(_timed_out) => CheckedStack::failed(key.clone(), &too_large_error(key)),
             };
+            // Only a stack that another run was changing (`busy`) is compared again.
             if !stack.busy || settings::now() >= deadline {
                 return stack;
             }
 
-            // Taking the lock frees a stack whose run has died.
+            // The lock may belong to a run that has died. Taking it with no work to do frees such a stack.
             let is_still_locked =
                 Box::pin(Session::alone(invocation, run, key, async |_| Ok(()))).await.is_err();
             if is_still_locked {
@@ -126,7 +129,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Accepts the drift that the check has found, and notes the outcome in `stack`.
+    /// Accepts the drift that the check has found, and sets `accepted` or `error` in `stack`. A busy stack has no
+    /// changes, because it was not compared, so it only gets the error.
     async fn accept_drift(&self, stack: &mut CheckedStack) {
         if stack.busy {
             stack.error = Some((&locked_error(self.key)).into());
@@ -166,6 +170,8 @@ impl Checker<'_> {
             match outcome {
                 ReadOutcome::Deleted => checked.changed.push(deleted(resource)),
                 ReadOutcome::Exists(findings) => {
+                    // An observation stays until the resource is deployed again or its drift is accepted, so that each
+                    // check compares with the same values.
                     if observations.observed(resource).is_none() {
                         updated.set(resource, observed_of(resource, &findings.model));
                     }
@@ -185,6 +191,7 @@ impl Checker<'_> {
             let revisions = self.invocation.state.revisions(self.key);
             checked.name_constructs(&revisions.construct_paths(&revisions.source(tree.all())).await);
         }
+        // There is no change to report and nothing to store, so it does not matter whether a run has interfered.
         if checked.changed.is_empty() && updated == observations {
             return Ok(checked);
         }
@@ -246,10 +253,12 @@ pub(crate) fn split_resources(record: &Record, account: &Account, region: &Regio
         };
         match parts {
             Ok(parts) => readable.extend(parts.into_iter().map(|mut part| {
+                // A recorded ARN may have masks in place of its region and account, which are filled in here.
                 part.identifier = provider::located(&part.identifier, account, region);
                 part.with_defaults()
             })),
-            // An empty reason means that the report does not mention the resource.
+            // The reason is empty for a nested stack. The report leaves it out, because its resources have states of
+            // their own.
             Err("") => {}
             Err(reason) => {
                 not_compared.push(NotCompared::new(

@@ -64,8 +64,8 @@ impl StackReading<'_> {
         FunctionCode { aws: &self.checker.invocation.aws, region: &self.checker.key.region }
     }
 
-    /// Compares the live code with `deployed_source`. If the live hash equals `deployed_hash`, nothing is
-    /// downloaded.
+    /// Compares the live code with `deployed_source`. `deployed_hash` is the hash that Lambda returned when the code
+    /// was last found unchanged, if there is one. If the live hash equals it, nothing is downloaded.
     async fn compare_with_source(
         &self,
         resource: &Resource,
@@ -80,6 +80,7 @@ impl StackReading<'_> {
 
         Ok(match deployed_source {
             CodeSource::Image(uri) => live_code.compare_image(uri),
+            // The live archive is too large to come from inline code, so it need not be downloaded.
             CodeSource::Inline(_) if !live_code.may_be_inline() => CodeComparison::Differs,
             CodeSource::Inline(inline_code) => match &live_code.location {
                 Some(location) => {

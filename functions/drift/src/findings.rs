@@ -32,7 +32,8 @@ pub(crate) struct Findings {
     /// The outdated texts that only a replacement could update, which might lose data.
     pub undeliverable: Vec<OutdatedText>,
     pub not_compared: Vec<NotCompared>,
-    /// The hash of a function's code, if the code is unchanged.
+    /// The hash of a function's code, if the code is unchanged. It is stored in the observations, so that the next
+    /// check need not download the code.
     pub code_hash: Option<CodeHash>,
     /// Whether the resource is a Lambda function whose code could be compared.
     pub is_code_compared: bool,
@@ -43,13 +44,14 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Notes that a property was not compared.
+    /// Adds a property to `not_compared`, for a reason other than a failed read.
     pub fn skip(&mut self, resource: &Resource, property: &str, reason: &str) {
         let whole = NotCompared::new(resource.name(), resource.type_name.clone(), reason);
         self.not_compared.push(NotCompared { property: Some(property.to_owned()), ..whole });
     }
 
-    /// Notes that a property was not compared because of an error.
+    /// Adds a property to `not_compared` because of an error. It counts as `unreadable` only if more permissions or a
+    /// retry could help.
     pub fn skip_after_error(&mut self, resource: &Resource, property: &str, error: &Error) {
         // Neither more permissions nor a retry helps if the secret is gone or belongs to another account.
         let is_lasting =

@@ -67,6 +67,7 @@ async fn find_consumers(invocation: &Invocation, stacks: &mut [CheckedStack]) ->
     let regions = View::new(invocation).all_extracts().await?;
     for stack in changed {
         let records = regions.iter().flat_map(|region| region.iter());
+        // `None` asks for the importers of any export of the stack.
         let found = scan::consumers(&stack.key, None, records)?;
         let mut consumers: Vec<RecordKey> =
             found.consumers.into_iter().map(|consumer| consumer.key).collect();

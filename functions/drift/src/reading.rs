@@ -42,8 +42,9 @@ pub(crate) struct StackReading<'r> {
     pub record: &'r Record,
     /// What AWS had at an earlier check.
     pub observations: &'r Observations,
-    /// All values that the stack's secrets have had. They are masked in everything that is read.
+    /// This hides the secrets in everything that is read, including the values that they had before a rotation.
     pub secrets: StackSecrets,
+    /// This reads only the current values of the secrets, with which `rotation` compares the live properties.
     pub current_secrets: SecretReader,
     /// The deadline for downloading assets, so that large ones leave time for the rest of the check.
     pub downloads_until: Timestamp,
@@ -87,8 +88,9 @@ impl<'r> StackReading<'r> {
     pub async fn begin(checker: &'r Checker<'r>, record: &'r Record, observations: &'r Observations) -> Self {
         let invocation = checker.invocation;
         let region = &checker.key.region;
-        let secret_read = checker.values.read_all(&secrets_of(record), region, &[]).await;
-        // The redactor is usable only if it knows all values that the secrets have had.
+        let secret_read = checker.secret_values.read_all(&secrets_of(record), region, &[]).await;
+        // The redactor is usable only if the read has succeeded, and no secret is `lost` without any readable value.
+        // Without a redactor, `StackSecrets` hides every text that is not in the record.
         let redactor = match secret_read {
             Ok(values) if values.lost.is_empty() => Some(values.redactor),
             _ => None,
@@ -180,7 +182,9 @@ impl<'r> StackReading<'r> {
             )));
         }
 
-        // List items that are resources of their own are not drift. Other stacks are read only if a list still differs.
+        // A list item that is a resource of its own is not drift, such as a policy that is attached to a role. The
+        // first comparison leaves out those of this stack. The records of all stacks are read only if such a list still
+        // differs.
         let mut differences = self.compare_without_listed(resource, &mut model, &self.listed);
         if concern_lists(&resource.type_name, &differences.deployed) {
             differences = self.compare_without_listed(resource, &mut model, other_stacks.listed().await?);
@@ -190,6 +194,7 @@ impl<'r> StackReading<'r> {
         count_moves_by_hand(self.record, &resource.address, &mut differences);
         self.secrets.hide_in(&mut differences);
 
+        // The model keeps its plaintexts until `compare_secrets` has compared them, and is masked afterwards.
         let mut findings = Findings { model, differences, ..Findings::default() };
         if let Some(state) = state {
             self.compare_secrets(resource, state, &mut findings).await;
@@ -209,6 +214,8 @@ impl<'r> StackReading<'r> {
         let schema = schema::lookup(&resource.type_name).unwrap_or_default();
         let earlier_observation = self.observations.observed(resource);
         without_other_resources(resource, model, listed);
+        // The comparison ignores properties that the template does not set. So a list that only other resources fill is
+        // expected to be empty, and an item that was added to it by hand still shows.
         let with_all_lists = with_lists_of_others(resource, listed);
         compare(&schema, &with_all_lists.expected(earlier_observation), earlier_observation, model)
     }

@@ -27,6 +27,7 @@ impl StackReading<'_> {
         let comparison = SecretComparison::new(state, resource, &findings.model);
 
         for text in self.outdated_texts(resource, &comparison, &texts, findings).await {
+            // A revert can deliver the new value by an update, or by a replacement that is known to lose nothing.
             if can_be_delivered(state, &text.source) {
                 findings.outdated.push(text);
             } else {
@@ -75,7 +76,8 @@ impl StackReading<'_> {
         let mut readable = Vec::new();
         for text in texts {
             if !comparison.is_returned(text, texts) {
-                // A value that somebody has removed is reported as drift.
+                // AWS does not return the value, so it cannot be compared. If somebody has removed it, the report
+                // already shows that as drift, and needs no second entry.
                 let has_drifted =
                     changed_properties(&findings.differences.deployed).any(|name| name == text.property());
                 if !has_drifted {

@@ -19,7 +19,9 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// Polls the alarms, at most once per [`PAUSE`].
 pub(crate) struct Watch<'s> {
     session: &'s Session,
+    /// The alarms to watch. If this is `None`, nothing is polled.
     triggers: Option<RollbackTriggers>,
+    /// The earliest time for the next poll.
     next_poll: Cell<Timestamp>,
 }
 
@@ -56,7 +58,9 @@ impl<'s> Watch<'s> {
     async fn find_problem(&self, triggers: &RollbackTriggers) -> Result<Option<AlarmProblem>> {
         let Session { invocation, run, .. } = self.session;
         let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
+        // The step `prepare` stores from when the alarms are watched. It stores no time if the run watches none.
         let Some(since) = prepared.watched_since else { return Ok(None) };
+        // Its list also has the alarms of the stacks that are redeployed only to get new values.
         let watched_alarms = prepared.triggers.as_ref().unwrap_or(triggers);
         alarms::first_problem(invocation, watched_alarms, Some(since)).await
     }

@@ -1,6 +1,12 @@
 //! Polls whether somebody has [cancelled](cdkd_core::run::cancellation) the deploy while `provision` runs a job, and
 //! tells the lifecycle engine, which makes the AWS calls. How the engine has to react depends on the job.
 //!
+//! | the engine's method | its effect |
+//! |---|---|
+//! | `interrupt` | starts no further step, and leaves the calls that AWS has accepted to the next invocation |
+//! | `give_up_calls` | stops waiting for the calls that were made until the given time |
+//! | `cancel` | interrupts an apply; a rollback continues, but stops waiting for handlers that have not responded |
+//!
 //! *Early creates* are the creates that a new stack makes while its dependencies are still deploying.
 
 use std::convert::Infallible;
@@ -34,6 +40,7 @@ pub(crate) async fn run_cancellable<T>(
     }
 }
 
+/// Polls until it is dropped, and never returns. Once the run is cancelled, it tells the engine again at each poll.
 async fn forward_cancellation(session: &Session, engine: &Engine<'_>, job: &Job<'_>) -> Infallible {
     loop {
         system::sleep(INTERVAL).await;
@@ -44,7 +51,8 @@ async fn forward_cancellation(session: &Session, engine: &Engine<'_>, job: &Job<
             Job::Recover => engine.give_up_calls(Timestamp::MAX),
             // The next invocation finds the cancellation before its first step, and leaves the deletes to a later run.
             Job::CleanUp => engine.interrupt(),
-            // The stack has made only early creates. The job stops waiting for them one interval after the cancellation.
+            // The stack's regular apply was never planned, so it has made only early creates. The job stops waiting for
+            // the calls that were made until one interval after the cancellation.
             Job::RollBack(rollback) if !rollback.has_had_turn() => {
                 engine.give_up_calls(requested_at + INTERVAL);
                 engine.cancel(requested_at);

@@ -117,7 +117,8 @@ impl<'s> Context<'s> {
         self.call_rates.note(limiter_name, sent_at, is_throttled);
     }
 
-    /// Sends a request, reports its outcome to the rate limiter, and masks the secrets in its response.
+    /// Sends a request, reports its outcome to the rate limiter, and masks the secrets in its response. It does not
+    /// wait for the rate limiter, so the caller calls `wait_for_turn` first if it has to.
     pub async fn request(
         &self,
         limiter_name: &str,
@@ -130,8 +131,9 @@ impl<'s> Context<'s> {
         self.secrets.mask_response(response, |progress| self.masked(progress, call))
     }
 
-    /// Masks the secrets in the message and the model of a response. Without a `call`, or if a secret is unreadable, the model
-    /// is left out, and read later.
+    /// Masks the secrets in the message and the model of a response. The model is left out, and read later, in two
+    /// cases. Without a `call`, it is not known which secrets can have reached the resource. And AWS may repeat a
+    /// secret that cdkd cannot read, and so cannot recognize.
     pub fn masked(&self, mut progress: Progress, call: Option<Sent<'_>>) -> Progress {
         if let Some(model) = progress.model.take()
             && let Some(call) = call
@@ -163,7 +165,8 @@ impl<'s> Context<'s> {
             return name.to_owned();
         }
 
-        // The name is unique to the call. Without a call, it is unique to this session.
+        // The name is unique to the call in progress, or else to the call whose response the recorded attributes come
+        // from. If there is neither, it is unique to the run's lock on the stack.
         let call_id = match address.call {
             Some(call) => Some(call.client_token.as_str()),
             None => address.state.and_then(ResourceState::response),
@@ -224,6 +227,7 @@ impl<'s> Context<'s> {
     async fn read_unmasked(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
         let type_name = address.type_name;
         let schedule = schedule(address);
+        // The limiter is for Cloud Control. Schedules in a group and unsupported types are read from their services.
         if schedule.is_none() && !direct_calls::lacks_cloud_control(type_name) {
             self.wait_for_turn(READS).await;
         }

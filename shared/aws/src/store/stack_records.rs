@@ -21,6 +21,7 @@ use crate::{Invocation, settings};
 /// The `ETag`s under which a record is stored in S3.
 #[derive(Clone, Debug, Default)]
 struct RecordEtags {
+    /// The `ETag` at the current location, or `None` if no record is there. A write then requires that there is none.
     etag: Option<String>,
     /// The `ETag` of a record at the old location of format version 1. The next write moves the record.
     legacy: Option<String>,
@@ -36,9 +37,11 @@ pub struct StackRecordStore {
     etags_by_path: BTreeMap<StackPath, RecordEtags>,
     /// The paths of the records that were deleted here.
     deleted_paths: BTreeSet<StackPath>,
-    /// Whether the history says that the last deploy has failed. Only the first invocation of a run knows that.
+    /// Whether the history says that the last deploy has failed. Only `open_checked` finds that out, in the run's first
+    /// invocation on the stack. After `open`, this is always `false`.
     pub has_failed_deploy: bool,
-    /// Whether somebody else may have overwritten one of the records, which still has to be checked.
+    /// Whether somebody else may have overwritten or deleted one of the records. `open` leaves the check to its caller,
+    /// as in `Session::record`. After `open_checked`, this is `false`.
     pub(super) is_doubtful: bool,
 }
 
@@ -79,7 +82,8 @@ impl StackRecordStore {
         let (tree, traces) =
             futures::try_join!(invocation.state.records().tree(key, changes), lost_records.traces(key))?;
         lost_records.check(key, &tree, Some(&traces)).await?;
-        // The stack has traces of earlier deploys, and its record is missing but not lost. The npm tool `cdkd` may have destroyed it.
+        // *Traces* are the revisions and history entries of earlier deploys. If the stack has some, and its record is
+        // missing but not lost, the npm tool `cdkd` may have destroyed the stack.
         let has_only_traces = tree.root().is_none() && traces.contradict(None);
         if has_only_traces {
             Box::pin(lost_records.note_removal_by_tool(key)).await?;
@@ -166,7 +170,8 @@ impl StackRecordStore {
         Ok(has_writes)
     }
 
-    /// Updates the index of exports with the records. A failure is returned as a warning.
+    /// Updates the index of exports with the records. The index is only a hint, so a failure is not an error: the
+    /// result is the text of a warning, or `None` if there is nothing to warn about.
     pub fn index(&self) -> Pending<'_, Option<String>> {
         Box::pin(async move {
             // `None` tells the index that a stack has no record.

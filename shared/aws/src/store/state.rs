@@ -32,7 +32,9 @@ impl StateBucket {
         Ok(is_written)
     }
 
-    /// Changes a derived document, as [`Store::change`](crate::store::Store::change) does.
+    /// Changes a derived document, as [`Store::change`](crate::store::Store::change) does, and removes its old
+    /// versions. Unlike `replace_derived`, it calls `change` again if another writer was faster. Returns `false` if
+    /// `change` has returned `None`.
     pub async fn change_derived(
         &self,
         key: &str,
