@@ -375,7 +375,7 @@ pub struct Cause {
 pub const DIAGNOSIS: &str = "diagnosis";
 
 impl Cause {
-    /// Converts the cause back into an error.
+    /// Converts the cause back into an error. A status such as `TIMED_OUT` is no code, and becomes an `InternalError`.
     pub fn to_error(&self) -> Error {
         Error::from_cause(&serde_json::json!(self))
     }
@@ -396,7 +396,7 @@ impl From<&Error> for Cause {
         Self {
             code: error.0.code.name().to_owned(),
             message: error.message_with_location(),
-            hint: error.shown_hint().map(str::to_owned),
+            hint: error.hint_or_default().map(str::to_owned),
             details,
         }
     }
@@ -427,7 +427,8 @@ impl Error {
         self
     }
 
-    /// Sets a hint with a command that destroys the consumers. If several such errors are combined, one command names them all.
+    /// Sets a hint with a command that destroys the consumers, and marks the error as having such a hint. When
+    /// `references/scan.rs` combines such errors, it writes one command for all of them. `Error::all` does not.
     #[must_use]
     pub(crate) fn hint_to_destroy_consumers(mut self, hint: String) -> Self {
         self.0.hint_destroys_consumers = true;
@@ -505,6 +506,8 @@ impl Error {
         &self.0.message
     }
 
+    /// Returns the hint that was set on this error. Without one, people see the default hint of the code, if it has
+    /// one.
     pub fn hint_text(&self) -> Option<&str> {
         self.0.hint.as_deref()
     }
@@ -611,7 +614,7 @@ impl Error {
         self.0.combined = combined;
     }
 
-    fn shown_hint(&self) -> Option<&str> {
+    fn hint_or_default(&self) -> Option<&str> {
         self.hint_text().or(self.code().default_hint())
     }
 
@@ -632,7 +635,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.0.code.name(), self.message_with_location())?;
-        if let Some(hint) = self.shown_hint() {
+        if let Some(hint) = self.hint_or_default() {
             write!(f, "\nhint: {hint}")?;
         }
         Ok(())

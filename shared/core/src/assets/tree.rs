@@ -5,8 +5,10 @@
 //! is followed as far as Linux follows it. A link may lead to any place in the assembly, but not out of it. The
 //! context of an image build keeps its links and empty folders, as Docker does.
 //!
-//! The caller adds all entries of the assembly to a [`FileTree`], and then looks up the folder of an asset and lists its files. `T` is
-//! whatever the caller needs to read a file, such as its entry in a zip.
+//! The function `publish-assets` adds the entries of the assembly to a [`FileTree`], and then looks up the folder of an
+//! asset and lists its files. `T` is whatever it needs to read a file, such as its entry in a zip. A link is added
+//! twice: `link` gets its target, so that it can be followed, and `entry` gets its `T`, so that an image build keeps
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +34,8 @@ enum Node<T> {
 #[derive(Clone, Debug)]
 pub struct FileTree<T> {
     nodes: BTreeMap<String, Node<T>>,
-    /// The archive's entries for the links and folders themselves, which only an image build needs. The path of a folder ends with a slash.
+    /// The archive's entries for the links and folders themselves. An image build needs them, and they are the only
+    /// trace of an empty folder. The path of a folder ends with a slash.
     link_and_folder_entries: BTreeMap<String, T>,
 }
 
@@ -42,6 +45,7 @@ pub enum FileTreeEntry<'a, T> {
     File(&'a T),
     /// A folder, with its path after links have been followed.
     Folder(String),
+    /// The path does not exist, or it leads through too many links, as in a cycle.
     Nothing,
 }
 
@@ -50,7 +54,7 @@ struct FolderToVisit {
     /// Its path in the assembly.
     folder: String,
     /// Its path in the archive of the asset.
-    folder_name: String,
+    path_in_archive: String,
     /// How many links have been followed to reach it.
     links_followed: usize,
 }
@@ -72,7 +76,8 @@ impl<T> FileTree<T> {
         self.nodes.insert(path, Node::Link(content));
     }
 
-    /// Adds the entry of a link, whose content is the target, or the empty one of a folder, whose path ends with a slash.
+    /// Adds the archive's own entry for a link or a folder. The path of a folder ends with a slash. The content of a
+    /// link's entry is its target, and that of a folder's entry is empty.
     pub fn entry(&mut self, path: String, entry: T) {
         self.link_and_folder_entries.insert(path, entry);
     }
@@ -139,9 +144,12 @@ impl<T> FileTree<T> {
     pub fn files_below(&self, folder: &str) -> Result<Vec<(String, &T)>> {
         let mut files_by_name = BTreeMap::new();
         let mut visited_count = 0;
-        let mut folders_to_visit =
-            vec![FolderToVisit { folder: folder.to_owned(), folder_name: String::new(), links_followed: 0 }];
-        while let Some(FolderToVisit { folder, folder_name, links_followed }) = folders_to_visit.pop() {
+        let mut folders_to_visit = vec![FolderToVisit {
+            folder: folder.to_owned(),
+            path_in_archive: String::new(),
+            links_followed: 0,
+        }];
+        while let Some(FolderToVisit { folder, path_in_archive, links_followed }) = folders_to_visit.pop() {
             let folder_prefix = if folder.is_empty() { folder } else { format!("{folder}/") };
             for (path, node) in self.nodes.range(folder_prefix.clone()..) {
                 let Some(relative_path) = path.strip_prefix(&folder_prefix) else { break };
@@ -152,7 +160,7 @@ impl<T> FileTree<T> {
                 if relative_path.contains(LINE_ENDS) {
                     continue;
                 }
-                let name = format!("{folder_name}/{relative_path}");
+                let name = format!("{path_in_archive}/{relative_path}");
                 let mut links_followed = links_followed;
                 let entry = match node {
                     Node::File(file) => FileTreeEntry::File(file),
@@ -165,7 +173,7 @@ impl<T> FileTree<T> {
                     FileTreeEntry::Folder(target) => {
                         folders_to_visit.push(FolderToVisit {
                             folder: target,
-                            folder_name: name,
+                            path_in_archive: name,
                             links_followed,
                         });
                     }

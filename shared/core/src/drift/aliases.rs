@@ -44,22 +44,24 @@ fn is_traffic_set_by_template(alias: &ResourceState, path: &str) -> bool {
 
 /// Whether `CodeDeploy` may shift the traffic of an alias. `stack_resources` are the resources of its stack.
 fn may_be_shifted(alias: &ResourceState, stack_resources: &[&ResourceState]) -> bool {
-    let is_in_cloudformation_stack = alias.stack().is_some();
-    if has_update_policy(alias) || is_in_cloudformation_stack {
+    let is_managed_by_cloudformation = alias.stack().is_some();
+    if has_codedeploy_policy(alias) || is_managed_by_cloudformation {
         return true;
     }
 
     // A record that comes from another tool has no update policies before its first deploy, so any alias may belong to
     // a deployment group.
     let has_deployment_group = stack_resources.iter().copied().any(is_deployment_group_for_lambda);
-    has_deployment_group && !stack_resources.iter().copied().any(has_update_policy)
+    has_deployment_group && !stack_resources.iter().copied().any(has_codedeploy_policy)
 }
 
 fn is_deployment_group_for_lambda(state: &ResourceState) -> bool {
     state.type_name() == DEPLOYMENT_GROUP && state.properties()["ECSServices"].is_null()
 }
 
-fn has_update_policy(state: &ResourceState) -> bool {
+/// Whether an alias has the update policy that hands its traffic to `CodeDeploy`. The record keeps the attribute
+/// `UpdatePolicy` among the properties.
+fn has_codedeploy_policy(state: &ResourceState) -> bool {
     state.properties()["UpdatePolicy"].get("CodeDeployLambdaAliasUpdate").is_some()
 }
 

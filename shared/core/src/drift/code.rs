@@ -3,6 +3,8 @@
 //! Cloud Control does not return code, and recording its hash would cost each deploy a request. So the check derives
 //! the expected code from the source in the state record: an asset, an image or inline code. It never reports a hash,
 //! because code may contain a secret.
+//!
+//! `functions/drift/src/code.rs` reads the function and the archives, and picks the comparison for the [`CodeSource`].
 
 use base64::Engine as _;
 use cdkd_archive::Archive;
@@ -55,6 +57,7 @@ impl LiveCode {
         }
     }
 
+    /// Whether the archive is small enough to be inline code. A larger one differs from it, and is not downloaded.
     pub const fn may_be_inline(&self) -> bool {
         self.size <= MAX_INLINE_ARCHIVE_BYTES
     }
@@ -68,8 +71,8 @@ impl LiveCode {
             return CodeComparison::Differs;
         }
 
-        // A digest and the tag of an asset are hashes of the content. Any other tag may have named another image at the
-        // time of the deploy.
+        // Equal URIs prove that the image is the same only if they end with a hash of its content, as a digest or the
+        // tag of an asset does. Any other tag may have named another image at the time of the deploy.
         let tag_or_digest = deployed_image.rsplit(':').next().unwrap_or_default();
         if is_content_addressed(tag_or_digest) {
             CodeComparison::Same(None)
@@ -134,7 +137,8 @@ pub enum CodeSource<'s> {
     },
     Inline(&'s str),
     Image(&'s str),
-    /// An object that may have been overwritten since the deploy.
+    /// Any other source, such as an S3 object whose key is no hash of its content, or a specific version of an object.
+    /// The deployed code cannot be derived from it here.
     OtherObject,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The user sees a drift report, and agrees to undo its changes. The revert is an ordinary deploy, whose plan could do
 //! more than that. The agreement covers the plan only if it loses no data, and changes only the reported resources and
-//! what follows from them.
+//! what follows from them. Otherwise `cdkdctl` asks again before it deploys.
 
 use super::report::{ChangedResource, CheckedStack};
 use crate::preview::has_unknown;
@@ -42,6 +42,7 @@ fn is_agreed_to(resource: &ResourceView, reported: &[ChangedResource]) -> bool {
 
 /// Whether a resource changes only because others do, like the version of a function or the policy for a queue that is created again.
 fn only_follows_others(resource: &ResourceView) -> bool {
+    // `Check` means that no change is known, but that something to which the resource refers may change.
     let may_follow = [Operation::Update, Operation::Replace, Operation::Check]
         .into_iter()
         .any(|operation| resource.is(operation));

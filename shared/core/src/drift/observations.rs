@@ -94,6 +94,8 @@ impl Observations {
         still_applies.then_some(observed)
     }
 
+    /// Stores the hash of a function's code, or forgets it for `None`. This does nothing unless `set` has given the
+    /// resource a baseline, in this check or an earlier one.
     pub fn set_code_hash(&mut self, resource: &Resource, hash: Option<CodeHash>) {
         if let Some(observed) = self.resources.get_mut(&resource.name()) {
             observed.code_hash = hash;

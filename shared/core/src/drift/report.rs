@@ -76,7 +76,7 @@ pub struct CheckedStack {
     /// Whether this check has marked the changes in the record, so that the next deploy reverts them. To *accept* drift means to
     /// record it, not to keep it.
     pub accepted: bool,
-    /// Whether the next deploy reverts changes that an earlier check has found.
+    /// Whether an earlier check has already marked changes in the record, which the next deploy reverts.
     pub accepted_earlier: bool,
     /// The stacks that import from this one, if anything has changed.
     pub consumers: Vec<RecordKey>,
@@ -143,6 +143,7 @@ pub struct Report {
 }
 
 impl Report {
+    /// Returns the resources with any difference, including those whose differences do not count as drift.
     fn changed(&self) -> impl Iterator<Item = &ChangedResource> {
         self.stacks.iter().flat_map(|stack| &stack.changed)
     }
@@ -175,6 +176,8 @@ impl Report {
 
     fn counts(&self) -> Value {
         let deleted = self.changed().filter(|resource| resource.deleted).count();
+        // Here `changed` counts only the drifted resources that still exist, and `others` the changed ones without
+        // drift.
         json!({
             "stacks": self.stacks.len(),
             "compared": self.compared(),
@@ -192,20 +195,21 @@ impl Report {
         json!({ "execution": execution, "counts": self.counts(), "stacks": stacks, "warnings": self.warnings })
     }
 
-    /// Returns the response of the execution. `report_key` and `text_key` are the keys of the documents in the runs bucket.
+    /// Returns the response of the execution. `report_key` and `text_key` are the keys of the documents in the runs
+    /// bucket. If the execution has to fail, the error carries the response in its detail `answer`.
     ///
     /// # Errors
     /// Returns `DriftCheckIncomplete` if a stack could not be checked, and `DriftFound` if anything has drifted and `fail_on_drift` is
     /// true. With `fail_on_drift`, a busy stack or a resource that could not be read makes the check incomplete, too.
     pub fn respond(&self, fail_on_drift: bool, report_key: &str, text_key: &str) -> Result<Value> {
-        let response = self.response(report_key, text_key);
+        let response = self.build_response(report_key, text_key);
         match self.check_outcome(fail_on_drift) {
             Ok(()) => Ok(response),
             Err(error) => Err(error.detail("answer", response)),
         }
     }
 
-    fn response(&self, report_key: &str, text_key: &str) -> Value {
+    fn build_response(&self, report_key: &str, text_key: &str) -> Value {
         let drifted_stacks = self.drifted_stacks();
         let mut listed_stacks = Vec::new();
         for stack in drifted_stacks.iter().take(MAX_LISTED_STACKS) {

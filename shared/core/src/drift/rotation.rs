@@ -9,8 +9,8 @@
 //! For example, a function's variable `URL` is `db://{{resolve:…}}@host`, and the secret is `new` now. If AWS has
 //! `db://old@host`, filling in `db://new@host` adds a difference, so `URL` is outdated.
 //!
-//! The caller gets the [`secret_texts`] of a resource, and builds a [`SecretComparison`]. It reads the secrets only for
-//! the texts that AWS returns (`is_returned`), and passes them to `outdated`.
+//! `functions/drift/src/rotation.rs` gets the [`secret_texts`] of a resource, and builds a [`SecretComparison`]. It
+//! reads the secrets only for the texts that AWS returns (`is_returned`), and passes them to `outdated`.
 
 use serde_json::Value;
 
@@ -69,8 +69,9 @@ pub struct OutdatedText {
 }
 
 impl OutdatedText {
+    /// Returns the entry for the report. Neither value may be shown, so `before` lists the outdated references instead.
+    /// It is the mask if there are none, which means that somebody has edited the text around the references.
     pub fn difference(&self) -> Difference {
-        // If AWS has the current values of all references, somebody has edited the text around them.
         let before = if self.references.is_empty() { MASK.to_owned() } else { self.references.join(", ") };
         Difference { property: self.source.location(), before: Some(before.into()), now: Some(HIDDEN.into()) }
     }
@@ -197,9 +198,11 @@ impl<'c> SecretComparison<'c> {
         outdated
     }
 
-    /// Whether a value causes a difference, either alone or together with the rest of `all_fillings`. Both tests are needed: one
-    /// remaining mask can hide a whole definition with substitutions, and one difference can cover a whole item of a
-    /// list.
+    /// Whether a value causes a difference, either alone or together with the rest of `all_fillings`.
+    ///
+    /// Each test misses a case. Alone, the value may change nothing, because one remaining mask can hide a whole
+    /// definition with substitutions. Together with the rest, it may add nothing to the count, because an item of a
+    /// list can count as one difference however many of its values differ.
     fn makes_difference(&self, filling: Filling<'_>, all_fillings: &[Filling<'_>]) -> bool {
         if self.adds_differences(&[filling], &[]) {
             return true;
@@ -289,19 +292,20 @@ pub fn can_be_delivered(state: &ResourceState, text: &SecretText) -> bool {
 
 /// Whether the plan of a revert, which sends the property of `text` again, may replace the resource.
 fn revert_may_replace(state: &ResourceState, schema: &TypeSchema, text: &SecretText) -> bool {
-    // This is what that plan would compare.
+    // A revert marks the property as changed by hand, and then plans a deploy. This imitates that plan's comparison.
     let mut marked_as_drifted = state.clone();
     marked_as_drifted.add_changed_by_hand([text.property().as_str()]);
     let before = comparable(&marked_as_drifted, &state.lifted());
 
-    schema.may_replace(&before, state.properties()) || !schema.mutable()
+    let supports_updates = schema.mutable();
+    schema.may_replace(&before, state.properties()) || !supports_updates
 }
 
 /// Whether a resource may be replaced only to give it the current value of a secret.
 fn is_safe_to_replace(state: &ResourceState, schema: &TypeSchema) -> bool {
     let type_allows_it = facts(state.type_name()).drift.is_replaced_for_secrets;
-    let is_in_cloudformation_stack = state.stack().is_some();
-    if !type_allows_it || is_in_cloudformation_stack {
+    let is_managed_by_cloudformation = state.stack().is_some();
+    if !type_allows_it || is_managed_by_cloudformation {
         return false;
     }
 

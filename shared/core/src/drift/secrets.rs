@@ -27,8 +27,8 @@ pub fn secrets_of(record: &Record) -> BTreeSet<Secret> {
 
 /// Recognizes and hides the texts that may contain a secret of one stack.
 pub struct StackSecrets {
-    /// Finds the plaintexts of the secrets. It is `None` if a secret cannot be read. Then any text that is not in the
-    /// record may contain one.
+    /// Finds the plaintexts of the secrets. It is `None` in a plan, which may not read secrets, and if a secret cannot
+    /// be read. Then any text may contain one, unless it is an ARN, a plain word or number, or in the record.
     redactor: Option<Redactor>,
     /// The texts of the state record, which are no secrets.
     on_record: KnownTexts,
@@ -47,7 +47,6 @@ impl StackSecrets {
 
     /// Whether a text may contain a secret.
     fn may_contain_secret(&self, text: &str) -> bool {
-        // ARNs, and texts that the record has anyway, are never hidden.
         if is_arn(text) {
             return false;
         }
@@ -56,6 +55,7 @@ impl StackSecrets {
             return !is_common(text) && !self.on_record.contains(text);
         };
 
+        // A plaintext that the record also has as an ordinary text is no reason to hide anything.
         let mut plaintexts = redactor.find(text).into_iter().filter_map(|found| text.get(found.range));
         plaintexts.any(|plaintext| !self.on_record.contains(plaintext))
     }

@@ -2,7 +2,7 @@
 //!
 //! A revert of drift creates the resource again under the same name, but the handler's settings, such as the
 //! notifications of a bucket, are gone. The custom resource's properties have not changed, so they have to be marked as
-//! changed for its handler to run again.
+//! changed for its handler to run again. `functions/drift/src/accept.rs` does that when it records the drift.
 
 use serde_json::Value;
 

@@ -22,8 +22,9 @@ const READS_PER_SECOND: f64 = 5.0;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CheckPlan {
     pub execution: String,
-    /// Whether the execution fails if anything has changed.
+    /// Whether the execution fails if anything has drifted, a resource cannot be read, or a stack is busy.
     pub fail: bool,
+    /// How many batches there are.
     pub batches: usize,
     #[serde(default)]
     pub warnings: Vec<String>,
@@ -41,7 +42,7 @@ pub struct Batch {
     pub stacks: Vec<RecordKey>,
 }
 
-/// The stacks of a batch, and how fast they may be read.
+/// The part of a [`Batch`] that [`batches`] decides: its stacks, and how fast they may be read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackGroup {
     pub stacks: Vec<RecordKey>,

@@ -36,8 +36,8 @@ pub enum StateObject {
 }
 
 impl StateObject {
-    /// Classifies an object by its key. The prefix of the records is ignored, because several installations may
-    /// share the bucket and the asset storage.
+    /// Classifies an object by its key, or returns `None` if it says nothing about assets. Records and locks count
+    /// under any prefix, because several installations may share the bucket and the asset storage.
     pub fn from_key(key: &str) -> Option<Self> {
         let is_record = key.ends_with("/state.json");
         let is_template = key.starts_with("cdkd-templates/");
@@ -79,9 +79,10 @@ pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>>
     Ok(hashes_in(body))
 }
 
-/// Returns the run that holds a lock, if it deploys or destroys. Its documents name the assets that it needs.
+/// Returns the run that holds a lock. Its documents name the assets that it needs. Returns `None` if the holder needs
+/// no assets: it is a drift check or a scrub, or it is another tool whose lock has expired.
 ///
-/// Fails with `StackLocked` if another tool holds the lock, because the assets that it needs are unknown.
+/// Fails with `StackLocked` if another tool still holds the lock, because the assets that it needs are unknown.
 pub fn run_at_work(lock: &Lock, key: &RecordKey, now: Timestamp) -> Result<Option<Run>> {
     match lock.execution().and_then(Run::from_execution) {
         Some(run) if run.operation.only_examines() => Ok(None),

@@ -2,8 +2,9 @@
 //! about them. For example, somebody has raised a function's timeout in the console, and the deploy sends the old
 //! value.
 //!
-//! The caller reads the resources of [`updates_to_read`], and passes each to [`PlannedUpdate::add_hotfixes`]. A value
-//! is reported if it has drifted, the update sends its property, and the template does not want the same value.
+//! `functions/resolve/src/read/hotfixes.rs` reads the resources of [`updates_to_read`], and passes each to
+//! [`PlannedUpdate::add_hotfixes`]. A value is reported if it has drifted, the update sends its property, and the
+//! template does not want the same value.
 
 mod items;
 #[cfg(test)]
@@ -38,10 +39,12 @@ use crate::value::MASK;
 /// which it is attached.
 pub struct PlannedUpdate<'p> {
     pub step: &'p Step,
+    /// The resource as it is on record before the step.
     pub state: &'p ResourceState,
     /// The physical resource to read.
     pub resource: Resource,
-    /// The recorded properties, with references instead of secrets.
+    /// The recorded properties, with references instead of secrets, which are compared with `desired`. The comparison
+    /// with AWS uses `resource.deployed` instead, which has a mask for each text with a secret.
     before: Value,
     /// The properties that the template wants.
     desired: Value,
@@ -55,8 +58,10 @@ pub fn updates_to_read(deployment: &Deployment, reads: UpdateReads) -> Vec<Plann
     let mut updates = Vec::new();
 
     for step in &planned.plan().applies {
-        // An open call is one that another run has sent, and whose outcome is not recorded. Nobody knows what it has changed.
-        if !stack.open_calls.contains(&step.address) {
+        // An open call is one that another run has sent, and whose outcome is not recorded. Its changes could not be
+        // told from hotfixes, so its resource is left out.
+        let has_open_call = stack.open_calls.contains(&step.address);
+        if !has_open_call {
             updates.extend(PlannedUpdate::for_step(step, &stack.routing.account, &stack.key().region));
         }
     }
@@ -134,7 +139,7 @@ impl<'p> PlannedUpdate<'p> {
             hotfixes.is_deleted = true;
             return;
         };
-        // AWS only reports that such a resource exists.
+        // The read of a type that Cloud Control does not support only tells whether the resource exists.
         if direct_calls::lacks_cloud_control(&self.resource.type_name) {
             return;
         }
@@ -143,7 +148,7 @@ impl<'p> PlannedUpdate<'p> {
         let sides = self.comparable_sides(&schema, live);
         self.add_overwrites(&schema, &sides, secrets, hotfixes);
 
-        // A plan may not read secrets, so it can only name the values that contain one.
+        // A plan may not read secrets, so it cannot compare the values that contain one. It lists their paths instead.
         for name in self.sent.iter().filter(|name| sides.live.get(name.as_str()).is_some()) {
             hotfixes.not_compared.extend(locations_with_secrets(&schema, &sides.deployed, name));
         }
@@ -206,12 +211,14 @@ impl<'p> PlannedUpdate<'p> {
         sides
     }
 
-    /// Whether AWS has the value that a failed update of cdkd has tried to set.
+    /// Whether a failed update of cdkd explains the drift of a property: AWS has the value that the update has tried to
+    /// set, or the update has tried to remove the property.
     fn is_from_failed_update(&self, schema: &TypeSchema, property: &str, live: &Value) -> bool {
         let Some((_, attempted)) = self.state.attempted().find(|(name, _)| *name == property) else {
             return false;
         };
-        attempted.is_null() || all_differences(schema, &json!({ property: attempted }), live).is_empty()
+        let tried_to_remove = attempted.is_null();
+        tried_to_remove || all_differences(schema, &json!({ property: attempted }), live).is_empty()
     }
 
     /// Converts a drifted value to the entry for the plan, and hides what may be a secret.
@@ -238,6 +245,8 @@ struct Sides {
     live: Value,
 }
 
+/// Whether a change counts as new code: an asset has another hash, or the property is listed in `not_sent_again`. That
+/// list has the write-only properties that an update sends only if they have changed, such as a function's `Code`.
 fn changes_code(type_name: &str, change: &PlannedChange) -> bool {
     let property = top_level_property(&change.path);
     is_new_code(change) || facts(type_name).request.not_sent_again.contains(&property)
@@ -270,6 +279,7 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
     let compared = with_forced_differences(step, resource, before, desired);
 
+    // The template no longer sets these properties, but an update cannot reset them, so AWS keeps their values.
     let kept = kept_by_aws(&schema, before, desired);
     let mut sent: Vec<String> =
         patch(&schema, &compared, desired).iter().filter_map(schema::patched).collect();
@@ -286,10 +296,12 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
     sent
 }
 
-/// Returns `before`, changed so that it differs from `desired` in the properties because of which the step is planned.
+/// Returns a copy of `before` from which a patch to `desired` includes the properties that the step is planned for
+/// (`step.why`).
 ///
-/// A drift check can mark a property for the next deploy to revert (`resource.accepted`). Such a property is sent although
-/// the record agrees with the template, which may even leave it out.
+/// A patch has only the properties that differ. But if a drift check has marked a property for the next deploy to
+/// revert (`resource.accepted`), the update sends it although the record agrees with the template. If the template
+/// leaves such a property out, the update removes it.
 fn with_forced_differences(step: &Step, resource: &Resource, before: &Value, desired: &Value) -> Value {
     let mut compared = before.clone();
     if let Some(properties) = compared.as_object_mut() {
@@ -310,13 +322,16 @@ fn with_forced_differences(step: &Step, resource: &Resource, before: &Value, des
 /// that scales. The update overwrites these too.
 fn all_differences(schema: &TypeSchema, expected: &Value, live: &Value) -> Vec<Difference> {
     let differences = compare(schema, expected, None, live);
+    // An entry of `others` without `before` is an addition, such as a list item of another resource. It is left out.
     let changed_by_aws = differences.others.into_iter().filter(|other| other.before.is_some());
 
     differences.deployed.into_iter().chain(changed_by_aws).collect()
 }
 
-/// Copies the deployed members into `desired` that the template removes and AWS still has. A comparison ignores members
-/// that a template leaves out, but the update would remove a value that somebody has given to such a member.
+/// Copies the deployed members into `desired` that the template removes and AWS still has.
+///
+/// For example, a variable was deployed as `1`, somebody has set it to `2`, and the new template drops it. The update
+/// overwrites the `2`, but a comparison ignores members that `desired` lacks. With the `1` put back, it finds the `2`.
 fn keep_removed_members(desired: &mut Value, deployed: &Value, live: &Value) {
     let Some(desired) = desired.as_object_mut() else { return };
 
@@ -327,7 +342,8 @@ fn keep_removed_members(desired: &mut Value, deployed: &Value, live: &Value) {
     }
 }
 
-/// Whether a difference between the template and AWS is about a value that has drifted.
+/// Whether `change`, a difference between the template and AWS, is about the same value as `drifted`, a difference
+/// between the deployed properties and AWS.
 fn overwrites(change: &Difference, drifted: &Difference) -> bool {
     if change.property != drifted.property {
         return is_within(&change.property, &drifted.property)
@@ -338,6 +354,7 @@ fn overwrites(change: &Difference, drifted: &Difference) -> bool {
     if change.now != drifted.now {
         return false;
     }
+    // A missing item has no value in AWS, so only its expected value tells it from other missing items.
     if is_missing_item_without_key(drifted) {
         return change.before == drifted.before;
     }
