@@ -58,7 +58,8 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let documents = &invocation.runs.documents(&run);
     let assembly = documents.read::<AssemblyDocument>().await?;
 
-    // Most regions have a marker, so the first templates are read at the same time as the markers.
+    // The templates have to be rewritten only in a region with a marker. Most regions have one, so the first templates
+    // are read ahead while the markers are read.
     let stacks = stacks_to_redirect(&assembly, &settings.account);
     let first_templates =
         stacks.iter().take(STACKS_AT_ONCE).map(|key| documents.read_templates_ahead(&assembly.config, key));
@@ -144,7 +145,8 @@ async fn rewrite_and_write(
     })
 }
 
-/// Returns a notice for each region in which assets go to the storage of `cdk bootstrap`, where `cdk gc` may delete them.
+/// Returns a notice for each region in which assets go to the storage of `cdk bootstrap`, where `cdk gc` may delete
+/// them. A region gets no notice if the user has explicitly chosen to keep that storage.
 async fn cdk_gc_notices(
     invocation: &Invocation,
     storages: &AssetStorages<'_>,
@@ -186,7 +188,8 @@ async fn notice_for_adopted_stack(
     Ok(has_own_storage.then_some(notice))
 }
 
-/// Reads the markers of the regions that may have storage of cdkd's own.
+/// Reads the marker of each region of `stacks`. The value for a region is the storage that its marker names, or `None`
+/// if it has no marker and so uses the storage of `cdk bootstrap`.
 async fn read_markers(
     invocation: &Invocation,
     assembly: &AssemblyDocument,
@@ -209,7 +212,7 @@ async fn read_markers(
 struct RewrittenStack {
     key: RecordKey,
     config: StackConfig,
-    /// The rewritten templates, with their keys.
+    /// The rewritten templates, with their S3 keys. This is empty if no template was rewritten.
     templates: Vec<(String, Vec<u8>)>,
     assets: Assets,
     /// Why an asset cannot be published. The stack is not deployed then.
@@ -248,7 +251,8 @@ async fn rewrite_stack(
         warnings: Vec::new(),
     };
 
-    // If an asset is refused, the other stacks of a deploy can still be deployed.
+    // In a real deploy of several stacks, a refused asset fails only its own stack, and the others can still be
+    // deployed. In a dry run, a run that only publishes, or a run of one stack, it fails this step.
     let deploys_others = !run.dry_run && !assembly.publish_only && assembly.config.stacks().len() > 1;
     let (redirections, assets) = match storages.assets_of(&key) {
         Ok(redirections_and_assets) => redirections_and_assets,

@@ -206,12 +206,13 @@ async fn each<'a, T, F: Future>(items: &'a [T], work: impl FnMut(&'a T) -> F) ->
     concurrently(AT_ONCE, items.iter().map(work)).await
 }
 
-/// Returns the first error of several results, as [`Error::first`] does.
+/// Succeeds if all results are `Ok`. Otherwise returns the error that [`Error::first`] chooses.
 fn all_of(outcomes: Vec<Result<()>>) -> Result<()> {
     Error::first(outcomes.into_iter().filter_map(Result::err).collect())
 }
 
-/// Returns `None` for a document that is missing or was changed. A run that has failed can do without it.
+/// Takes the result of reading a run's document, and returns `None` if the document is missing, malformed or was
+/// changed. A run that has failed can do without it.
 fn ignore_if_changed<T>(read: Result<T>) -> Result<Option<T>> {
     match read {
         Err(error) if matches!(error.code(), Code::RunDocumentChanged | Code::InvalidState) => Ok(None),

@@ -43,7 +43,7 @@ impl Reader {
         Ok(are_locked.contains(&true))
     }
 
-    /// Returns the last entry in the history of a stack, if that can be read.
+    /// Returns the last entry in the history of a stack. Returns `None` if there is none, or if it cannot be read.
     pub async fn last_run(&self, stack: &RecordKey) -> Option<(EntryKey, StoredEntry)> {
         let revisions = self.invocation.state.revisions(stack);
         let last = revisions.history().await.unwrap_or_default().entries.pop()?;
@@ -51,6 +51,7 @@ impl Reader {
         Some((last, stored))
     }
 
+    /// Whether somebody has cancelled the run. A check that fails counts as "no".
     pub async fn is_cancelled(&self, run: &Run) -> bool {
         self.invocation.runs.cancelled_at(run).await.is_some()
     }

@@ -15,8 +15,8 @@ use serde_json::Value;
 use super::Reader;
 use crate::each;
 
-/// How often a resource is read while AWS throttles the requests or does not answer.
-const TRIES: u32 = 8;
+/// The maximum number of times that a resource is read while AWS throttles the requests or does not answer.
+const MAX_TRIES: u32 = 8;
 
 /// The properties that AWS returns for a resource, with one entry per part if cdkd manages it in parts. An entry is
 /// `None` if it does not exist.
@@ -34,7 +34,8 @@ impl<'r> AdoptedResources<'r> {
         Self { invocation: &reader.invocation, rates: CallRates::default(), reserve }
     }
 
-    /// Returns the response for each read, or `None` if the time has run out.
+    /// Returns one entry for each of `reads`, in the same order. An entry is `None` if the time ran out before that
+    /// resource was read.
     pub async fn read(&self, key: &RecordKey, reads: &[ResourceRead]) -> Vec<Option<ProviderResult<Models>>> {
         each(reads, |read| async move {
             system::timeout(self.invocation.time_left(self.reserve), self.read_resource(key, read)).await.ok()
@@ -55,6 +56,7 @@ impl<'r> AdoptedResources<'r> {
 
         let schedule = Schedule::from_state(&read.state);
         let mut models = Vec::new();
+        // Most resources have one part, but an `AWS::IAM::Policy`, for example, has one for each role.
         for (type_name, identifier) in &read.addresses {
             models.push(self.read_with_retries(&live, type_name, identifier, schedule.as_ref()).await?);
         }
@@ -71,6 +73,7 @@ impl<'r> AdoptedResources<'r> {
         let region = live.region.as_str();
         let mut attempt = 1;
         loop {
+            // All services of a region share one rate limit, which adapts to whether AWS throttles the requests.
             self.rates.wait_for_turn(region, self.invocation.time_left(Duration::ZERO)).await;
             let sent_at = settings::now();
             let response = live.read(type_name, identifier, schedule).await;
@@ -78,7 +81,7 @@ impl<'r> AdoptedResources<'r> {
             self.rates.note(region, sent_at, is_throttled);
 
             let is_retryable = response.as_ref().is_err_and(|refused| refused.is_retryable());
-            if attempt == TRIES || !is_retryable {
+            if attempt == MAX_TRIES || !is_retryable {
                 return response;
             }
             system::sleep(settings::jitter(Duration::from_millis(250) * attempt)).await;

@@ -22,8 +22,9 @@ use crate::each;
 /// The documents needed to plan a stack in its *turn*, which comes when its dependencies are done.
 pub(crate) struct TurnDocuments {
     pub config: Rc<RunConfig>,
-    /// A run of a single stack may have skipped the step `prepare`.
+    /// This is `None` if the run has skipped the step `prepare`, as a run of a single stack may do.
     pub prepared: Option<Rc<Prepared>>,
+    /// Whether the run monitors rollback alarms. If not, `staged` is empty.
     pub watches_alarms: bool,
     /// The new outputs of earlier stacks of the run. While a run monitors rollback alarms, they are not in the state
     /// records yet.
@@ -47,23 +48,26 @@ impl Reader {
         self.documents(run).constructs().await
     }
 
-    /// Returns the result of reading the resources of an adoption. It is empty for any other run.
+    /// Returns what the action `survey` has found out about the resources of an adoption. The result is empty if `run`
+    /// has no digest of that document, as in any run that adopts nothing.
     pub async fn adoption_survey(&self, run: &Run) -> Result<Rc<Survey>> {
         Ok(self.documents(run).read_if_written().await?.unwrap_or_default())
     }
 
-    /// Returns what earlier invocations have surveyed for an adoption.
+    /// Returns what earlier invocations of the action `survey` have stored, so that this one can continue, or `None` if
+    /// they have stored nothing. Unlike `adoption_survey`, which is for later steps, this needs and checks no digest.
     pub async fn adoption_survey_so_far(&self, run: &Run) -> Result<Option<Survey>> {
         self.documents(run).read_own().await
     }
 
-    /// Returns the `ETag`s of the locks that this invocation has found to belong to cdkd. `prepared.json` passes them on, so that
-    /// later scans for consumers of exports, which need only the locks of other tools, do not read them again.
+    /// Returns the `ETag`s of the locks that are known to belong to cdkd. A scan for the consumers of exports reads the
+    /// locks of other tools, because such a tool may be about to record an import. `prepared.json` passes these `ETag`s
+    /// on, so that later scans can skip cdkd's own locks without reading them.
     pub fn known_locks(&self, run: &Run) -> Vec<String> {
         self.documents(run).known_locks()
     }
 
-    /// Gives an error the construct path of its resource.
+    /// Adds to an error the construct path of the resource that it is about.
     pub async fn locate(&self, run: &Run, error: Error) -> Error {
         self.documents(run).locate(error).await
     }
@@ -75,7 +79,7 @@ impl Reader {
         Ok(producers)
     }
 
-    /// Returns the error with which the assets of a stack could not be published.
+    /// Returns the error with which the assets of a stack could not be published, or `None` if no step has stored one.
     pub async fn failure_of_assets(&self, run: &Run, stack: &StackRef) -> Result<Option<Error>> {
         if !stack.documents.contains_key(UnpublishedAssets::NAME) {
             return Ok(None);

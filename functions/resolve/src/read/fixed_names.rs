@@ -26,7 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) type ExistingResources = BTreeMap<RecordKey, IndexMap<ResourceAddress, PhysicalId>>;
 
 impl Reader {
-    /// Returns the resources that exist under the names which the creates of a plan need.
+    /// Returns the resources to import: those that already exist under the names which the creates of a plan need. A
+    /// failed read is an error here, whereas `taken_names`, which only predicts, ignores it.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if one of them belongs to another stack, or cannot be read.
@@ -43,6 +44,8 @@ impl Reader {
         let mut wanted = Vec::new();
         for (ImportableName { stack, name }, model) in names.iter().zip(Error::collect(models.await)?) {
             let Some(model) = model else { continue };
+            // There is no id if the stack already has the resource under another logical id. That needs a move instead
+            // of an import.
             let Some(physical_id) = name.id_to_import(&model, &stack.record) else { continue };
             wanted.push(Wanted {
                 key: stack.key().clone(),
@@ -74,7 +77,8 @@ impl Reader {
         });
         let taken: Vec<Error> = conflicts.await.into_iter().flatten().collect();
 
-        // A run that is in progress, or has died, may have created these resources for this very stack.
+        // If the journal is not empty, a run that is in progress, or has died, may have created these resources for
+        // this very stack. No conflict is reported then.
         if taken.is_empty() || self.has_empty_journal(key).await { taken } else { Vec::new() }
     }
 

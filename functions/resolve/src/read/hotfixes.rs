@@ -20,7 +20,8 @@ use crate::each;
 
 /// How long all reads together may take. That is enough for the 500 resources of a large stack.
 const TIMEOUT_OF_ALL_READS: Duration = Duration::from_secs(20);
-/// How long to wait before a resource counts as deleted. Cloud Control may not find a new one at once.
+/// The pause before a resource that was not found is read a second time. Cloud Control may not find a new resource at
+/// once, so only the second miss counts as deleted.
 const RECHECK_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -43,7 +44,7 @@ impl Reader {
             }
         }
 
-        // The plan needs the rest of the function's time.
+        // The reads get at most a third of the remaining time, because the planning needs the rest.
         let time_limit = TIMEOUT_OF_ALL_READS.min(self.invocation.time_left(Duration::ZERO) / 3);
         let started_at = system::now();
         let rates = &CallRates::default();

@@ -13,13 +13,16 @@ use super::Reader;
 use crate::each;
 
 impl Reader {
+    /// Fails if the record of one of these stacks, or of a stack that is nested in one, is lost.
     pub async fn refuse_lost_records(&self, keys: &[RecordKey]) -> Result<()> {
         let lost_records = self.invocation.state.lost_records();
         Error::collect(each(keys, |key| lost_records.refuse(key)).await).map(drop)
     }
 
-    /// Fails if a resource that the plan creates may really be moving from another stack, whose record is lost.
+    /// Fails if a resource that the plan creates may really be moving from another stack, whose record is lost. Moves
+    /// are found by comparing the templates with the records, so without that record a move looks like a create.
     pub(super) async fn refuse_lost_sources(&self, plan: &RunPlan<'_>) -> Result<()> {
+        // A run that is not a deploy creates nothing.
         let Ok(task) = plan.config.deploy() else { return Ok(()) };
         let apps = source_apps(task);
 
@@ -35,12 +38,16 @@ impl Reader {
         Ok(())
     }
 
-    /// Whether the last deploy of any stack has failed, so that this run has to record a success even without changes.
-    /// Fails if a record is lost.
+    /// Whether the last deploy of any stack has failed. The action `check` must not end the run then, even if nothing
+    /// has changed, because a successful deploy has to delete the marker of that failure.
+    ///
+    /// This also fails if a record is lost. `stored_stack` skips that comparison with the traces for `check`.
     pub async fn has_failure_in_history(&self, plan: &RunPlan<'_>) -> Result<bool> {
         let lost_records = self.invocation.state.lost_records();
         let answers = each(&plan.stacks, |stack| async move {
             let traces = lost_records.traces(stack.key()).await?;
+            // A run that the record does not reflect may have changed nothing, so this is only a suspicion. `refuse`
+            // examines the S3 versions, and fails only if the record is really lost.
             if traces.contradict(Some(stack.record())) {
                 lost_records.refuse(stack.key()).await?;
             }

@@ -2,8 +2,9 @@
 //! nested stacks, its *revision* (the last deployed templates), and its *journal*.
 //!
 //! The journal is the write-ahead log of a run's AWS calls. If a run has died, the journal may have changes that the
-//! records lack, so they are applied to the records in memory. A *hint* is the position at which the previous step saw
-//! the journal end.
+//! records lack, so they are applied to the records in memory. The objects of a journal are numbered, and each step
+//! passes the next free number on in `StackRef::journal` (the *hint*). For example, if the hint is 3 and the next free
+//! number is still 3, nobody has worked on the stack between the two steps.
 //!
 //! A record is *lost* if somebody has deleted it, damaged it, or replaced it with an old or foreign copy. The *traces* of a stack
 //! are the history entries and templates that its runs have left in the state bucket, which show that it should have a record.
@@ -23,8 +24,8 @@ use cdkd_core::{Code, Result};
 
 use super::Reader;
 
-/// The hint that the action `check` passes when its own listing has shown that a stack has no journal. That action reads with
-/// `dry_run` set, because it holds no lock.
+/// The hint that the action `check` passes when its own listing has shown that a stack has no journal. That action
+/// reads with `dry_run` set, because it holds no lock. Only together with `dry_run` does this value skip any reads.
 pub(crate) const NO_JOURNAL: u64 = 0;
 
 impl Reader {
@@ -43,8 +44,9 @@ impl Reader {
         let read_begun =
             async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
 
-        // The traces cost a listing, so only a dry run reads them here. In a real run, the step `begin` has compared them with
-        // the records, and the action `check` does so at its end.
+        // Reading the traces costs a listing, which two kinds of callers can do without. In a real run, the step
+        // `begin` has already compared them with the records. The action `check`, which passes `NO_JOURNAL`, compares
+        // them later in `has_failure_in_history`. Every other read without locks needs them here.
         let lost_records = self.invocation.state.lost_records();
         let needs_traces = run.dry_run && stack.journal != Some(NO_JOURNAL);
         let read_traces =
@@ -58,8 +60,8 @@ impl Reader {
             read_traces,
         )?;
 
-        // The stack had a record when the run locked it, so a missing one may be lost. `refuse` examines the S3 versions of the
-        // records, and fails only if one is really lost.
+        // If the stack had a record when the run locked it, and has none now, the record may be lost. `refuse` examines
+        // the S3 versions of the records, and fails only if one is really lost.
         let had_record_when_locked = begun.as_ref().is_some_and(|begun| begun.revision.is_some());
         if had_record_when_locked && stored_records.root().is_none() {
             lost_records.refuse(&key).await?;
@@ -67,7 +69,8 @@ impl Reader {
         // This examines the S3 versions too, if the records or the traces look suspicious.
         lost_records.check(&key, &stored_records, traces.as_ref()).await?;
 
-        // The records say where their revision is. If that is the one that was read ahead, it is not read again.
+        // The revision was read above by the digest in `stack.revision`, which is only a hint. The records decide which
+        // revision is the deployed one. If it is that same one, it is not read again.
         let revision_source = revisions.source(stored_records.all());
         let revision = revisions.read_if_any(&revision_source, revision_read_ahead).await?;
         let has_stored_root = stored_records.all().any(|(path, _)| path.is_root());
@@ -107,8 +110,8 @@ impl Reader {
         Ok(apply_journal_changes(key, &stored, journal.changes))
     }
 
-    /// Reads the records as they are stored, and the journal. The changes are not applied. `tree` gets them only to find the
-    /// records of further nested stacks.
+    /// Reads the records as they are stored, and the journal, whose changes the caller has to apply. `tree` gets these
+    /// changes only because they may name nested stacks that the stored records do not name yet.
     async fn stored_records_and_journal(
         &self,
         run: &Run,
@@ -120,7 +123,8 @@ impl Reader {
             return Ok((record_store.tree(key, &[]).await?, Journal::default()));
         }
 
-        // Without a hint, the journal is read first. A run that ends in between moves its changes from there into the records.
+        // Without a hint, a real run reads the journal first. A run that ends between the two reads moves its changes
+        // from the journal into the records, so the opposite order could miss them in both places.
         if journal_end_hint.is_none() && !run.dry_run {
             let journal = read_journal(&self.invocation, key).await?;
             return Ok((record_store.tree(key, &journal.changes).await?, journal));
@@ -169,7 +173,8 @@ impl Reader {
         self.invocation.state.records().nested(key).await
     }
 
-    /// Reads the record of a stack whose values the run stops using.
+    /// Reads the record of a stack whose values the run stops using. Returns `None` if it has no record, or one that is
+    /// damaged or of an unknown version.
     pub async fn former_producer(&self, key: &RecordKey) -> Result<Option<Record>> {
         match Box::pin(self.invocation.state.other_records().tree(key, &[])).await {
             Ok(tree) => Ok(tree.merged()),

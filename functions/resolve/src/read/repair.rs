@@ -35,8 +35,10 @@ impl Reader {
         Ok(models)
     }
 
+    /// Returns `None` if the resource has no identifier, does not exist, or cannot be read even with a retry.
     async fn model_of_masked(&self, region: &Region, state: &ResourceState) -> Result<Option<Value>> {
         let Some((type_name, identifier)) = identifiers(state).pop() else { return Ok(None) };
+        // The region and the account in a recorded ARN may be masked too, so they are filled in first.
         let identifier = located(&identifier, &self.invocation.settings.account, region);
 
         match self.invocation.aws.cloud_control.for_region(region).read(&type_name, &identifier).await {

@@ -30,7 +30,8 @@ impl Reader {
     /// Whether Cloud Control confirms that a resource no longer exists.
     async fn is_gone(&self, key: &RecordKey, state: &ResourceState) -> bool {
         let retained_resource = Earlier::Retained(state);
-        // A resource counts as existing if only its id is known, or if one read cannot tell.
+        // A resource counts as existing if only its id is known, or if it is of a kind whose existence a single read
+        // cannot tell, such as one that cdkd manages in several parts.
         if !retained_resource.has_properties() || !retained_resource.can_be_read() {
             return false;
         }
@@ -42,8 +43,12 @@ impl Reader {
         )
     }
 
-    /// Returns the retained resources that still exist and match a create of the plan, by physical name or by logical
-    /// id. The stack's history is read only if the plan has such a create.
+    /// Returns the retained resources that still exist and match a create of the plan. The stack's history is read only
+    /// if the plan has a create that could match.
+    ///
+    /// For example, a deploy has removed and retained the bucket `Logs`, and the template now adds `Logs` again. If the
+    /// template asks for the same `BucketName`, the old bucket is in `to_reuse`. If only the logical id is the same, a
+    /// new bucket is created, and the old one is in `left_behind`.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if the plan needs the name of a retained resource that another stack has taken over since.
@@ -68,7 +73,8 @@ impl Reader {
 
             match check_unowned(&self.invocation, &[Wanted::retained(key, &address, &state)]).await {
                 Ok(()) => drop(retained_in_aws.to_reuse.insert(address, state)),
-                // The new resource's name is not known yet, and may differ. If it does not, the create fails.
+                // Another stack has taken the resource over, but the new resource's name is not known yet and may
+                // differ. So the plan is not refused. If the name turns out to be the same, the create fails.
                 Err(error) if error.code() == Code::CannotAdopt && plan.has_unknown_name(&address) => {}
                 Err(error) => return Err(error),
             }

@@ -27,7 +27,8 @@ use super::Reader;
 use super::hotfixes::FoundHotfixes;
 use crate::each;
 
-/// The facts that were read. The core borrows them as an [`ExternalState`], which documents each field.
+/// The facts that were read. The core borrows them as an [`ExternalState`], which documents each field. This is not the
+/// core's `Survey`, which has the resources of an adoption.
 #[derive(Default)]
 pub(crate) struct Survey<'v> {
     regions: Vec<Rc<RegionReferences>>,
@@ -81,13 +82,15 @@ impl Reader {
         let not_imported = self.not_imported_by_cloudformation(&required.handed_over).await?;
         let mut survey = Survey { not_imported, ..Survey::default() };
 
-        // The locks have to be read before the records.
+        // Another tool that holds a lock may be about to record an import. The locks are read before the records, so
+        // that a tool which finishes between the two reads is seen in at least one of them.
         if required.locks {
             survey.locks = view.locks().await?;
         }
         survey.regions = read_references(view, plan, &required).await?;
 
-        // `proxied` has the exports that CloudFormation stacks may import.
+        // CloudFormation stacks can import the exports that cdkd repeats in a proxy stack. `proxied` has those whose
+        // importers the verdict needs.
         for (key, exports) in required.proxied {
             let importers = self.invocation.cloudformation.importers(&key, exports).await;
             survey.importers.insert(key, propagate_if_retryable(importers)?);
@@ -112,7 +115,7 @@ impl Reader {
         Ok(survey)
     }
 
-    /// Returns the stacks that the run hands over to CloudFormation, but that have not been imported there.
+    /// Returns those of the stacks that are being released to CloudFormation that have no resources there yet.
     async fn not_imported_by_cloudformation(&self, handed_over: &[RecordKey]) -> Result<Vec<RecordKey>> {
         let cloudformation = &self.invocation.cloudformation;
         let answers =
@@ -193,9 +196,9 @@ impl Reader {
         reviewer::ask(&self.invocation, function, event).await
     }
 
-    /// Returns the first of the resources that a CloudFormation stack owns. A data store may have been imported into
-    /// any stack. Other resources are checked only if CloudFormation has a stack of the same name, as after an
-    /// interrupted release or adoption.
+    /// Returns the first of the resources that a CloudFormation stack owns. A data store, such as a bucket or a table,
+    /// is always checked, because it may have been imported into any stack. Other resources are checked only if
+    /// CloudFormation has a stack of the same name, as after an interrupted release or adoption.
     async fn first_owned_by_cloudformation(
         &self,
         key: &RecordKey,
@@ -207,7 +210,8 @@ impl Reader {
         for resource in resources.iter().filter(|resource| has_namesake || resource.is_store) {
             let owner = cloudformation.owner(&key.region, &resource.type_name, &resource.physical_id).await?;
 
-            // A single-resource stack is how cdkd itself manages the resource.
+            // cdkd itself manages some resources through a CloudFormation stack with only that resource. Such a stack
+            // is not a second owner.
             if let Some(owner) = owner
                 && !single_resource_stack::is_name(&owner.as_str().into())
             {

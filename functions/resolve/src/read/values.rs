@@ -20,12 +20,14 @@ impl Reader {
         View::new(&self.invocation)
     }
 
-    /// Returns the view for planning one stack just before it is deployed.
+    /// Returns the view for planning one stack just before it is deployed. It asks CloudFormation for the exports that
+    /// no record has, unless the options of the run forbid that.
     pub fn view_for_run<'v>(&'v self, run: &'v Run, task: &DeployTask) -> View<'v> {
         View::for_run(&self.invocation, run, task)
     }
 
-    /// Returns the view for planning a whole run in advance.
+    /// Returns the view for planning a whole run in advance. It differs from `view_for_run` only in a deploy to several
+    /// accounts: the outputs of other accounts that are yet to change count as unknown.
     pub fn view_ahead_of_run<'v>(&'v self, run: &'v Run, task: &DeployTask) -> View<'v> {
         View::ahead_of_run(&self.invocation, run, task)
     }
@@ -55,7 +57,8 @@ impl Reader {
         OtherStacks::new(&self.invocation)
     }
 
-    /// Finds the stacks of cdkd and of CloudFormation that import these exports of a stack.
+    /// Finds the stacks that import the exports `names` of a stack, so that the core can decide which of them have to
+    /// stay. In the result, `consumers` are stacks of cdkd, and `importers` are stacks of CloudFormation.
     pub async fn importers(
         &self,
         view: &View<'_>,

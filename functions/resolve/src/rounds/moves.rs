@@ -2,6 +2,10 @@
 //! kept instead of being deleted and created again. A move is either listed in the input, or detected because a removed
 //! resource equals an added one (a *newcomer*).
 //!
+//! For example, the queue `Jobs` gets the logical id `Tasks`, and an alarm that refers to it is renamed too. The first
+//! round finds that the newcomer `Tasks` equals `Jobs`, and moves it. Only then does the alarm evaluate to its recorded
+//! properties, so that the second round can move it as well.
+//!
 //! The core's `Mover` decides. This file evaluates the templates and plans for it, which needs reads from AWS. The
 //! module `run` calls [`search`] before it plans the stacks.
 //!
@@ -52,10 +56,12 @@ pub(super) async fn search(
     mover.move_listed()?;
     move_equal_in_rounds(reader, view, stacks, &mut mover).await?;
 
-    // A listed move that was not made is an error if it looks like a mistake.
+    // The input may list moves that were not made. This fails for those that look like a mistake, and returns notes
+    // about the others.
     let unmade = mover.account_for_entries(account)?;
 
-    // If automatic moves are off, find the moves that they would make, to suggest them to the user.
+    // If automatic moves are off, a dry run or a run that may stop to ask the user still finds the moves that they
+    // would make, to suggest them.
     let mut offered = Vec::new();
     let mut ambiguities = mover.ambiguities.clone();
     if makes_offers(run, task) && !move_requests.auto {
@@ -69,6 +75,7 @@ pub(super) async fn search(
         {
             return Err(error);
         }
+        // The copy began with the moves of `mover`, so only those after them are new.
         offered = worth_offering(trial_mover.moves.split_off(mover.moves.len()));
         ambiguities = trial_mover.ambiguities;
     }
@@ -148,6 +155,7 @@ async fn find_newcomers(
         newcomers.extend(newcomers_of_stack);
 
         for (key, listing) in &listings {
+            // This plans nothing. It stores the outputs and exports, so that the next stacks can import them.
             planned_stacks.plan(key, listing);
         }
     }

@@ -2,9 +2,11 @@
 //! Each stack is planned as if the stacks before it were already deployed. A later stack's plan can affect an earlier
 //! one, so the whole pass repeats until the plans agree. Start with [`deploy`].
 //!
-//! An `UnplannedStack` has everything from which a stack's plan is made. `PlanFeedback` is what one pass has
-//! learned for the next, for example that one stack writes an SSM parameter which a later stack has looked up with its old value.
-//! A *leftover* is an old resource that an earlier run failed to delete.
+//! For example, stack A writes an SSM parameter, and stack B looks it up. The first pass plans B with the old value.
+//! `PlanFeedback` takes the new value from the plan of A, and the second pass plans B with it.
+//!
+//! An `UnplannedStack` has everything from which a stack's plan is made. A *leftover* is an old resource that an
+//! earlier run failed to delete.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +45,8 @@ pub(crate) async fn deploy<'c>(
         return Ok(plan);
     }
 
-    // Only a plan tells which resources are new, and which names they get.
+    // The input asks to import resources that already exist under the names of new ones. Only a plan tells which
+    // resources are new, and which names they get. So the run is planned a second time if any are found.
     let names = importable_names(&plan, &reader.settings().account);
     let existing = Box::pin(reader.existing_resources(&names)).await?;
     if existing.is_empty() {
@@ -65,6 +68,8 @@ async fn plan_in_rounds<'c>(
     let mut feedback = PlanFeedback::default();
     let mut round = 1;
     loop {
+        // The feedback leaves out the followers (stacks that are redeployed only to get new values) that take part in a
+        // move but cannot be deployed, so that their resources do not move.
         let stacks_to_plan: Vec<&StackRef> =
             stacks.iter().filter(|stack| !feedback.leaves_out(&stack.key())).collect();
         let reads = each(&stacks_to_plan, |stack| {
@@ -98,7 +103,8 @@ async fn plan_stacks<'c>(
     let task = config.deploy()?;
     let mut record_digests = BTreeMap::new();
 
-    // A saved plan is valid only for these records, so take their digests before the moves change them.
+    // A dry run may save its plan, and a later run may deploy it by its `planId`. Such a plan is valid only for the
+    // records from which it was made, so their digests are taken before the moves change them in memory.
     let uses_or_saves_plan = task.guards.approved.is_some() || task.to_save.is_some();
     if uses_or_saves_plan {
         record_digests.extend(stacks.iter().map(|stack| (stack.key().clone(), stack.digest_of_records())));
@@ -114,7 +120,8 @@ async fn plan_stacks<'c>(
     expiring_stacks::inherit(&mut stacks, &moves.decided);
 
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
-    // The input may allow the delete of a leftover. One that stays keeps the resources of other stacks whose values it has imported.
+    // The input may allow the data of a leftover to be lost, so that it can be deleted. A leftover that stays may still
+    // use values that it has imported, so the resources of other stacks behind these values have to stay too.
     mark_allowed_leftovers(&task.guards.data.allowed, &mut stacks, &paths);
     mark_held_by_leftovers(&mut stacks);
     let paths_by_stack = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
@@ -129,6 +136,8 @@ async fn plan_stacks<'c>(
             view.import(stack.key(), &stack.reads(), &planner.planned_stacks, &planner.dropped).await;
         let outcome = match imported {
             Ok(mut imported) => {
+                // Only the stacks that already import a retired export may go on using it, so the plan has to know
+                // which exports are retired.
                 planner.note_retired(stack.key(), &mut imported);
                 stack::plan(reader, &stack, &imported).await
             }

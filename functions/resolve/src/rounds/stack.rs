@@ -58,11 +58,12 @@ pub(super) async fn unplanned(
     let mut stack =
         baseline.into_unplanned(with_parameter_values, run, task, settings.routing(&key, Some(config)))?;
 
-    // Attributes that the record has only masked are read from AWS again.
+    // cdkd 0.1.0 has wrongly masked some attributes as secrets. Their real values are read from AWS again.
     let models = Box::pin(reader.models_of_masked(&key.region, &stack.record)).await?;
     repair_attributes(&mut stack, &models);
 
-    // Last, check the templates. Their `Rules` sections may need lookups in the account.
+    // Last, check the templates. Their `Rules` sections may need lookups in the account. The check also returns what
+    // each template reads from other stacks, which `stack.reads()` needs later.
     stack.own_reads = reader.with_lookups(&stack, || stack.check()).await?;
     if stack.new_nested().next().is_some() {
         let recorded_nested_stacks = reader.nested_records(&key).await?;
@@ -80,7 +81,9 @@ pub(super) async fn unplanned(
 pub(super) async fn plan(reader: &Reader, stack: &UnplannedStack, imported: &Imported) -> Result<Planned> {
     let planned = reader.with_lookups(stack, || stack.plan(imported)).await?;
 
-    // Only the plan shows which facts about the account are needed to judge it.
+    // Only the plan shows which facts about the account are needed to judge it. The resources of other stacks matter if
+    // it removes an item that was added to a list by hand, such as a policy of a role, because another stack may manage
+    // that item by now.
     let others = reader.other_stacks();
     let mut facts = AccountFacts::default();
     if planned.needs_resources_of_others() {

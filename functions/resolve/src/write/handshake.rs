@@ -2,6 +2,10 @@
 //! *intent* (the imports that it adds and the exports that it removes) into its own state records, and only then reads
 //! other stacks' records. Of two conflicting runs, at least one therefore sees the other, and undoes its intent.
 //!
+//! For example, one run removes an export of stack A while another adds an import of it to stack B. The first marks the
+//! export as withdrawn in the record of A, and then reads B. The second records the import in B, and then reads A.
+//! Whichever reads last finds the intent of the other.
+//!
 //! The protocol is in [`cdkd_core::run::stack::references::intent`]. This file does the reads and writes (*effects*)
 //! that it asks for.
 
@@ -59,7 +63,8 @@ impl Writer {
         staged: &PlannedStacks,
     ) -> Result<(HandshakeResult, StackRef)> {
         let mut intent = deploy.planned.intent();
-        // The records of these producers do not have the new values yet, and this run holds their locks.
+        // The handshake reads the record of each source (a stack whose values this one uses) again. Staged sources are
+        // left out, because their records do not have the new values yet, and this run holds their locks.
         intent.sources.retain(|source| !staged.has(&source.key));
         let session_work = Session::work_on(&self.invocation, run, stack, async |session| {
             let participant = Participant::open(session, stack, Some(deploy)).await?;
@@ -67,9 +72,10 @@ impl Writer {
             let handshake_result =
                 drive(&effects, Handshake::new(vec![intent], stacks_of_run, dropped)).await;
 
-            // The outer result tells the session whether the records are complete. A refusal has restored them, so it
-            // goes into the inner result. A failed save goes into the outer one, because then only the journal leads to
-            // the records of new nested stacks.
+            // The session takes an `Ok` from this closure to mean that the records have all changes of the journal.
+            // That is true after a refusal, which has restored the records, so a refusal is returned as `Ok(Err(_))`. A
+            // failed save is returned as `Err(_)`, because then only the journal leads to the records of new nested
+            // stacks.
             if effects.has_failed_save.get() { handshake_result.map(Ok) } else { Ok(handshake_result) }
         });
         let (handshake_result, journal) = session_work.await?;
@@ -93,7 +99,7 @@ impl Writer {
             let mut intents: Vec<_> =
                 participants.iter().map(|participant| participant.destroy_intent(&task.retained())).collect();
 
-            // CloudFormation has imported these stacks, so their importers must not stop the run.
+            // These stacks were released to CloudFormation, so their consumers lose nothing and must not stop the run.
             if task.hand_over {
                 for intent in &mut intents {
                     intent.takes = ExportLoss::Nothing;
@@ -139,10 +145,13 @@ impl<'a> Participant<'a> {
     async fn write_intent(&self) -> Result<Reply> {
         let mut records = self.records.lock().await;
         if let Some(DeployIntent { planned, config }) = self.deploy {
+            // A nested stack keeps its imports in a record of its own, so new nested stacks are put on record first.
             let nested_changes = begin_nested(planned.plan(), &records.record);
             self.session.change(&mut records, nested_changes).await?;
             planned.write_intent(&mut records, &self.session.stack_id);
             if self.records_before.is_empty() {
+                // The stack is new. Its app and expiry are recorded now, so that a prune or the expiry schedule finds
+                // what a failed first deploy leaves behind.
                 note_first_ownership(&mut records, config, &self.session.stack_id);
             }
         } else {
@@ -154,8 +163,8 @@ impl<'a> Participant<'a> {
         Ok(Reply::Saved { changed, withdrawing })
     }
 
-    /// Undoes the intent.
-    async fn roll_back(&self) -> Result<Reply> {
+    /// Undoes the intent in the records. No resource has to be rolled back for that.
+    async fn undo_intent(&self) -> Result<Reply> {
         let documents = self.session.invocation.runs.documents(&self.session.run);
         let begun = documents.read_of::<Begun>(self.stack).await?;
         let mut records = self.records.lock().await;
@@ -173,7 +182,7 @@ impl<'a> Participant<'a> {
 
     /// Updates the index of exports.
     async fn update_index(&self) {
-        // A stack that this run has created is not in the index yet.
+        // A stack that had no record before the handshake is not in the index yet, so it needs no update.
         if !self.records_before.is_empty() {
             self.records.lock().await.index().await;
         }
@@ -220,7 +229,7 @@ impl EffectHandler for HandshakeEffects<'_> {
                     let saved = match draft {
                         Draft::Intent => participant.write_intent().await,
                         // `Found` stands for the records as they were before the handshake.
-                        Draft::Found => participant.roll_back().await,
+                        Draft::Found => participant.undo_intent().await,
                     };
                     saved.inspect_err(|_| self.has_failed_save.set(true))
                 }

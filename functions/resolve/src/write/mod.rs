@@ -63,7 +63,7 @@ impl Writer {
             state.revisions(key).clear_failure().await?;
         }
 
-        // Later steps read the exports of CloudFormation from the documents of the run.
+        // A run asks CloudFormation for its exports only once, so those that were read are stored for later steps.
         let run_with_exports = view.keep_foreign_exports(run.clone()).await?;
         let documents = self.invocation.runs.documents(&run_with_exports);
         // These are the `ETag`s of the locks that are known to be cdkd's own. A later scan for consumers need not read them again.
@@ -109,7 +109,8 @@ impl Writer {
         stack: &StackRef,
         document: PlanDocument,
     ) -> Result<Resolved> {
-        // The `false` tells `write_once` that the stored plan is unchanged, and need not be written again.
+        // `write_once` calls this closure if it finds a stored plan. The `false` says that the closure has not changed
+        // that plan, so that it need not be written again.
         let keep_earlier = |earlier: PlanDocument, _| (earlier, false);
         let (document, stack) = self
             .invocation

@@ -7,8 +7,11 @@
 //! failed, and digests may be missing. So `ignore_if_changed` turns a changed document into `None`, and the `read_own` methods
 //! read what this execution has written without a digest.
 //!
-//! `Keep` says what a record keeps of the run. `Journal` is only the journal's changes. `JournalWithoutClaims` also gives up the
-//! export names that the run has claimed. `Attempt` does both, and records the state in which the failed deploy left the stack.
+//! `Keep` says what is written to a record before the stack is unlocked:
+//!
+//! - `Journal` writes only the changes in the journal.
+//! - `JournalWithoutClaims` also gives up the export names that the run has reserved for new exports.
+//! - `Attempt` does both, and records the state in which the failed deploy has left the stack.
 
 use std::rc::Rc;
 
@@ -163,8 +166,8 @@ pub(crate) async fn end_stack(
     Ok(EndedStack { summary: ended.summary, stack, error })
 }
 
-/// Ends the run in all of its stacks, whether it still holds their locks or not, and writes its result.
-/// Returns the summaries.
+/// Ends the run in all of its stacks, whether it still holds their locks or not, and writes its result. Returns the
+/// summaries. `error` decides the outcomes of the stacks, and `cause` is what `result.json` reports.
 pub(crate) async fn abort_all(
     invocation: &Invocation,
     run: &Run,
@@ -177,7 +180,8 @@ pub(crate) async fn abort_all(
         .flatten()
         .unwrap_or_default();
 
-    // This must not depend on locks, because a retry does not find those that the first try has removed.
+    // The progress is read from the documents, and not from the locks, because a retry does not find the locks that the
+    // first try has removed.
     let progress_reads = each(stacks, |stack| read_progress(invocation, run, stack, &unchanged)).await;
     let mut progress = Vec::new();
     let mut reports = Vec::new();
@@ -233,7 +237,8 @@ async fn read_progress(
     Ok(ProgressAndReport { progress: StackProgress { key, ended: None, started }, report: None })
 }
 
-/// Returns the run's configuration, if this execution has written it and it can still be read.
+/// Returns the run's configuration, if this execution has written it and it can still be read. Its digest is checked
+/// only if `run` has one.
 pub(crate) async fn config(invocation: &Invocation, run: &Run) -> Result<Option<Rc<RunConfig>>> {
     let documents = invocation.runs.documents(run);
     if run.documents.contains_key(RunConfig::NAME) {
@@ -281,8 +286,10 @@ pub(crate) async fn close_unfinished(
 
 /// Writes the actual state of the stack to its records.
 async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
-    // `session.found` is the journal as this invocation found it.
-    let state = match keep {
+    // `session.found` is the journal as this invocation found it. `record_of_any_run` returns the records with the
+    // changes of that journal applied, so saving them is all that `Keep::Journal` needs. `failed_state` is `None` if no
+    // failed deploy has to be recorded.
+    let failed_state = match keep {
         Keep::Journal if session.found.changes.is_empty() => return Ok(()),
         Keep::Journal => return session.record_of_any_run().await?.save().await.map(drop),
         Keep::JournalWithoutClaims => None,
@@ -295,7 +302,7 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
     session.change(&mut records, nested).await?;
 
     // `Begun` has what the run found when it locked the stack. A rollback returns to that.
-    let begun = match state {
+    let begun = match failed_state {
         Some(UnfinishedState::RolledBack) => {
             let documents = session.invocation.runs.documents(&session.run);
             ignore_if_changed(documents.read_of::<Begun>(stack).await)?
@@ -304,14 +311,14 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
     };
 
     // This is the core's function, which changes the records only in memory. If it restores exports, the index needs them again.
-    let closed = abort::close_unfinished(&mut records, state, begun.as_ref(), &session.found.open);
+    let closed = abort::close_unfinished(&mut records, failed_state, begun.as_ref(), &session.found.open);
     if closed.exports_again {
         records.index().await;
     }
 
     let revisions = session.invocation.state.revisions(&session.key);
     // This mark is only informational, so a failure must not keep the stack locked.
-    if state == Some(UnfinishedState::RolledBack)
+    if failed_state == Some(UnfinishedState::RolledBack)
         && let Err(error) = Box::pin(revisions.mark_rolled_back(&session.run.name)).await
     {
         tracing::warn!(
@@ -337,7 +344,7 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
     let obsolete = revisions.obsolete(stored_revisions, &records).await?;
     revisions.delete(&obsolete).await?;
 
-    if matches!(state, Some(UnfinishedState::RolledBack | UnfinishedState::Failed)) {
+    if matches!(failed_state, Some(UnfinishedState::RolledBack | UnfinishedState::Failed)) {
         futures::try_join!(revisions.mark_failure(), keep_attempt(session, &records))?;
     }
     Ok(())

@@ -47,8 +47,10 @@ pub(crate) enum FinishResponse {
 
 /// How the run has ended in one stack.
 struct StackEnd {
-    /// A stack that was not started has none.
+    /// This is `None` if the stack was not started.
     report: Option<StackReport>,
+    /// Whether the run may have called a custom resource handler in this stack. If it has in no stack, `finish` need
+    /// not look for responses to delete.
     may_have_called_handlers: bool,
 }
 

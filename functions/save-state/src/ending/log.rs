@@ -17,7 +17,8 @@ use cdkd_core::run::{Run, RunOperation, cancellation};
 use cdkd_core::{Error, Result};
 use serde_json::json;
 
-/// Marks a deploy as complete if all its stacks have finished.
+/// Marks a deploy as complete in the log if at least one stack has published changes, and all others have too or are
+/// unchanged. A deploy in which all stacks are unchanged is logged by `note_confirmation` instead.
 pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summaries: &[StackSummary]) {
     if run.operation == RunOperation::Deploy
         && is_complete(summaries)
@@ -64,6 +65,8 @@ pub(crate) async fn with_way_back(
     let finished_before_cancel =
         if cancellation::is_cause_of(&error) { cancellation::to_roll_back(summaries) } else { Vec::new() };
     let has_rolled_back_stack = summaries.iter().any(|summary| summary.outcome == Outcome::RolledBack);
+    // The hint is only for a run that was cancelled after some stacks had finished, or that has rolled a stack back.
+    // Any other error stays as it is.
     if finished_before_cancel.is_empty() && !has_rolled_back_stack {
         return error;
     }
@@ -89,6 +92,7 @@ pub(crate) async fn with_way_back(
         clauses.push("some stacks had already finished".to_owned());
     }
 
+    // If the log gives no way back, the hint is to roll the finished stacks back to before this run.
     let before = run.name.clone();
     let way_back = in_log
         .way_back

@@ -51,7 +51,8 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
         tracing::warn!(execution, failed_run = 1, "a run has failed");
     }
 
-    // Whether there is a notice does not depend on the stacks, so find that out before reading the configuration.
+    // A run that could change nothing, such as a dry run, gets no notice. That does not depend on its stacks, so it is
+    // checked before the configuration is read.
     if Notice::for_run(&run, &ended, &[]).is_none() {
         return Ok(Notified { notified: 0 });
     }
@@ -76,7 +77,7 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
 }
 
 /// Whether the execution is a wave: a child execution that deploys some of the stacks of a large run. The end of a wave
-/// is not the end of the run.
+/// is not the end of the run. In the ARN of such a child, a `/` follows the name of the state machine.
 fn is_wave(execution: &str) -> bool {
     let machine = Arn::parse(execution).and_then(|arn| arn.resource_name());
     machine.is_some_and(|machine| machine.contains('/'))
