@@ -25,7 +25,7 @@ const CONCURRENT_READS: usize = 3;
 /// How many compressed bytes are processed at once. Inflated, they are at most a thousand times as many.
 const DECODE_STEP_BYTES: usize = 8 << 10;
 
-/// A reader for ascending ranges of a file.
+/// A reader for ascending ranges of an image archive. A range counts in the uncompressed tarball.
 pub(crate) struct ArchiveReader<'a> {
     publishing: &'a Publishing<'a>,
     file: &'a SourceFile,
@@ -81,7 +81,7 @@ impl<'a> ArchiveReader<'a> {
     pub async fn open(publishing: &'a Publishing<'a>, file: &'a SourceFile) -> Result<Self> {
         let first_len = MIN_RANGE_REQUEST_BYTES.min(file.len);
         let first_bytes =
-            publishing.source.fetch(publishing.invocation, file, file.offset, first_len).await?;
+            publishing.assembly.fetch(publishing.invocation, file, file.offset, first_len).await?;
         // In a zip, the entry's header comes before the content.
         let header_len = match &file.entry {
             Some(entry) => content_start(entry, &first_bytes)?,
@@ -136,7 +136,8 @@ impl<'a> ArchiveReader<'a> {
         }
 
         let offset = content_offset + range.start;
-        let bytes = self.publishing.source.fetch(self.publishing.invocation, self.file, offset, len).await?;
+        let bytes =
+            self.publishing.assembly.fetch(self.publishing.invocation, self.file, offset, len).await?;
         Ok(Window { start: range.start, bytes })
     }
 }
@@ -160,9 +161,9 @@ impl Window {
 impl<'a> CompressedStream<'a> {
     /// The first `header_len` bytes of the file are the header of its zip entry, and are dropped.
     fn new(publishing: &'a Publishing<'a>, file: &'a SourceFile, header_len: u64) -> Self {
-        let fetches = split_into_reads(0, file)
-            .into_iter()
-            .map(move |piece| publishing.source.fetch(publishing.invocation, file, piece.offset, piece.len));
+        let fetches = split_into_reads(0, file).into_iter().map(move |piece| {
+            publishing.assembly.fetch(publishing.invocation, file, piece.offset, piece.len)
+        });
         let mut left_to_skip = header_len;
         let pieces = stream::iter(fetches).buffered(CONCURRENT_READS).map(move |piece| {
             let mut piece = piece?;

@@ -27,13 +27,15 @@ const CACHE_REPOSITORY: &str = "cdkd-build-cache";
 pub(crate) struct Builds<'a> {
     publishing: &'a Publishing<'a>,
     execution: &'a str,
+    /// This is `None` if the installation does not build images.
     builder: Option<ImageBuilder>,
-    /// The builds that existed before this invocation started any.
+    /// The latest builds of the CodeBuild project, listed once before this invocation starts any.
     existing_at_start: OnceCell<Vec<Build>>,
     /// Limits the concurrent uploads of build contexts, because each needs memory.
     context_uploads: Semaphore,
-    /// Whether a build is still running. That counts as progress, even if nothing was published.
-    pub running: Cell<bool>,
+    /// Whether time ran out while a build was running, or was waiting for room in the queue of CodeBuild. That counts
+    /// as progress, even if nothing was published.
+    pub has_unfinished_build: Cell<bool>,
 }
 
 impl<'a> Builds<'a> {
@@ -46,7 +48,7 @@ impl<'a> Builds<'a> {
             builder,
             existing_at_start: OnceCell::new(),
             context_uploads: Semaphore::new(2),
-            running: Cell::new(false),
+            has_unfinished_build: Cell::new(false),
         }
     }
 
@@ -71,7 +73,8 @@ impl<'a> Builds<'a> {
         if build.reference != reference {
             return false;
         }
-        // A running build counts even if another run has started it. A build of this run is never repeated.
+        // A running build counts even if another run has started it. A build of this run counts even if it has ended,
+        // so that a later invocation reports its failure instead of building again.
         build.status == BuildStatus::Running || build.execution == self.execution
     }
 
@@ -90,7 +93,7 @@ impl<'a> Builds<'a> {
                     return Err(build_failed(image, &build, reason(&lines).unwrap_or(why), &lines).into());
                 }
                 BuildStatus::Running if self.publishing.is_out_of_time() => {
-                    self.running.set(true);
+                    self.has_unfinished_build.set(true);
                     return Err(Stop::OutOfTime);
                 }
                 BuildStatus::Running => {}
@@ -141,7 +144,7 @@ impl<'a> Builds<'a> {
             role_account: None,
         };
 
-        let job = plan::plan_job(self.publishing.source, &folder, self.execution, |tree, folder| {
+        let job = plan::plan_job(self.publishing.assembly, &folder, self.execution, |tree, folder| {
             Ok(tree.context_below(folder))
         })?;
         // The semaphore is never closed.
@@ -164,7 +167,7 @@ impl<'a> Builds<'a> {
             }
 
             if self.publishing.is_out_of_time() {
-                self.running.set(true);
+                self.has_unfinished_build.set(true);
                 return Err(Stop::OutOfTime);
             }
             system::sleep(POLL_INTERVAL).await;

@@ -58,8 +58,9 @@ pub(crate) struct Images<'a> {
     share_permits: Semaphore,
     upload_permits: Semaphore,
     pub builds: Builds<'a>,
-    /// How many layers this invocation has uploaded that the next one can reuse. They count as progress.
-    pub uploaded_layers: Cell<usize>,
+    /// How many layers this invocation has uploaded whose digests were known in advance. The next invocation finds them
+    /// in ECR by these digests and skips them, so they count as progress.
+    pub reusable_layer_uploads: Cell<usize>,
 }
 
 impl<'a> Images<'a> {
@@ -79,7 +80,7 @@ impl<'a> Images<'a> {
             share_permits: Semaphore::new(MAX_CONCURRENT_SHARES),
             upload_permits: Semaphore::new(MAX_CONCURRENT_UPLOADS),
             builds: Builds::new(publishing, execution),
-            uploaded_layers: Cell::new(0),
+            reusable_layer_uploads: Cell::new(0),
         }
     }
 
@@ -146,9 +147,9 @@ impl<'a> Images<'a> {
         {
             return published.has(tag, &stored_manifest.digest, &asset);
         }
-        // The index does not know the tag. A built image is accepted and added to the index, because every build gives
-        // another digest, so there is nothing to compare. An archive is published again, which skips the layers that
-        // ECR already has.
+        // ECR has the tag, but the index does not know it. A built image is accepted and added to the index, because
+        // every build gives another digest, so there is nothing to compare. An archive is published again, which skips
+        // the layers that ECR already has.
         let is_build = matches!(image.source, ImageSource::Build(_));
         if is_build {
             index.insert(&storage, tag, &stored_manifest.digest, &asset).await;
@@ -174,9 +175,9 @@ impl<'a> Images<'a> {
                     let Address { storage, name } = address;
                     self.publishing.index.insert(&storage, &name, &digest, &AssetToPublish::default()).await;
                 }
-                Err(Stop::OutOfTime) => self.publishing.note_out_of_time(&image.title),
+                Err(Stop::OutOfTime) => self.publishing.mark_out_of_time(&image.title),
                 Err(Stop::Refused(refusal)) => {
-                    self.publishing.note_refusal(address, image.destination(), refusal);
+                    self.publishing.mark_refused(address, image.destination(), refusal);
                 }
             }
         });
@@ -212,7 +213,8 @@ impl<'a> Images<'a> {
         }
     }
 
-    /// If the registry has the image under one of its other names, copies it from there and returns its digest.
+    /// If the registry has the image under one of its `other_names`, such as the one in the repository of `cdk
+    /// bootstrap`, copies it from there and returns its digest. Returns `None` if it has none of them.
     async fn copy_from_other_repository(
         &self,
         image: &Image,
@@ -248,7 +250,7 @@ impl<'a> Images<'a> {
         registry: &ImageRegistry,
         path: &str,
     ) -> Result<String, Stop> {
-        let FileTreeEntry::File(file) = self.publishing.source.tree.find(path)? else {
+        let FileTreeEntry::File(file) = self.publishing.assembly.tree.find(path)? else {
             return Err(Error::new(
                 Code::InvalidAssembly,
                 format!(
@@ -360,7 +362,7 @@ impl ImageCopy<'_> {
             position = end;
         }
         upload.finish().await?;
-        self.images.uploaded_layers.set(self.images.uploaded_layers.get() + 1);
+        self.images.reusable_layer_uploads.set(self.images.reusable_layer_uploads.get() + 1);
         Ok(())
     }
 }
@@ -440,6 +442,7 @@ impl Archive<'_> {
         let _permit = self.images.upload_permits.acquire().await;
         let size = blob.content.end - blob.content.start;
         let mut upload = self.registry.begin_upload(self.repository, size).await?;
+        // A blob has a `compressed_type` only if it has to be gzipped for the upload.
         let mut encoder =
             blob.compressed_type.is_some().then(|| GzEncoder::new(Vec::new(), Compression::fast()));
         let mut position = blob.content.start;
@@ -462,11 +465,12 @@ impl Archive<'_> {
             upload.write(&encoder.finish().unwrap_or_default()).await?;
         }
         let published = upload.finish().await?;
+        // The next invocation cannot look up a blob whose digest is not known in advance, so its upload is no progress.
         if let Some(expected_digest) = &blob.digest {
             if *expected_digest != published.digest {
                 return Err(broken(self.file, "has a layer that does not match its digest").into());
             }
-            self.images.uploaded_layers.set(self.images.uploaded_layers.get() + 1);
+            self.images.reusable_layer_uploads.set(self.images.reusable_layer_uploads.get() + 1);
         }
         Ok(published)
     }

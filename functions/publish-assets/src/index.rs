@@ -59,9 +59,14 @@ impl<'a> PublishedIndex<'a> {
         self.at_start.get(storage)
     }
 
-    /// Adds an asset with the `ETag` or digest that it has now.
-    pub async fn insert(&self, storage: &str, name: &str, tag: &str, asset: &AssetToPublish) {
-        self.unwritten.borrow_mut().entry(storage.to_owned()).or_default().insert(name, tag, asset);
+    /// Adds an asset with the `ETag` or digest that it has now. `name` is its S3 key or its image tag. The entry is
+    /// written with the next save, and `published_to` does not show it.
+    pub async fn insert(&self, storage: &str, name: &str, etag_or_digest: &str, asset: &AssetToPublish) {
+        self.unwritten.borrow_mut().entry(storage.to_owned()).or_default().insert(
+            name,
+            etag_or_digest,
+            asset,
+        );
         if system::since(self.last_write.get()) > SAVE_INTERVAL {
             // The last write of the invocation tries again, and reports the error.
             let _ = self.write().await;

@@ -62,6 +62,7 @@ struct Payload {
 /// Returns `{done, published, skipped, left, stacks}`. Unless `done` is true, the function has to be invoked
 /// again.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    // A large run keeps its lists of stacks in a document, which `with_wave_queue` uses to complete the payload.
     with_wave_queue(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
 }
 
@@ -71,7 +72,8 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let run = &payload.run;
     check_not_dry_run(run)?;
 
-    // Several stacks may need one asset. `together` merges their lists, so that it is published once.
+    // Several stacks may need one asset. `merge_stack_assets` lists it only once, and returns `None` if there are no
+    // stacks.
     let documents = &invocation.runs.documents(run);
     let reads = payload.stacks.iter().map(|stack| documents.read_of::<StackAssets>(stack));
     let lists = try_concurrently(MAX_CONCURRENT_LIST_READS, reads).await?;
@@ -83,12 +85,12 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
 
     let storages = needed_by_stack.iter().flatten().map(|address| address.storage.clone()).collect();
     let regions = payload.stacks.iter().map(|stack| &stack.region).collect();
-    let (source, index, being_deleted) = futures::try_join!(
+    let (assembly, index, being_deleted) = futures::try_join!(
         OpenAssembly::open(&invocation, &upload, &assets),
         PublishedIndex::read(&invocation, storages),
         protect_from_garbage_collection(&invocation, regions, &assets),
     )?;
-    let publishing = Publishing::new(&invocation, &source, index, being_deleted);
+    let publishing = Publishing::new(&invocation, &assembly, index, being_deleted);
 
     // A publish-only run stops here if an asset is already known to fail, for example because the assembly lacks it.
     let jobs = publishing.plan_files(&assets.files, &run.execution);
@@ -118,11 +120,13 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let skipped = assets.len() - missing_count - failed_before_publishing;
     let left = missing_count - published - failed_while_publishing;
     if left > 0 {
-        // Without the index, the next invocation would publish the same assets again.
+        // A failed write of the index matters only if assets are left: the next invocation would then publish the same
+        // assets again.
         index_write_result?;
 
-        let has_made_progress =
-            published > 0 || images.uploaded_layers.get() > 0 || images.builds.running.get();
+        let has_made_progress = published > 0
+            || images.reusable_layer_uploads.get() > 0
+            || images.builds.has_unfinished_build.get();
         if !has_made_progress {
             return Err(publishing.too_slow_error());
         }
@@ -202,10 +206,11 @@ async fn protect_from_garbage_collection(
     Ok(being_deleted)
 }
 
-/// Why an asset was not published.
+/// Why the work on an asset has stopped before it was published.
 pub(crate) enum Stop {
-    /// Time is short.
+    /// The invocation is near its time limit. The asset has not failed, and is left to the next invocation.
     OutOfTime,
+    /// The asset has failed. This is not always a refusal by S3 or ECR, because `Refusal::Other` has any other error.
     Refused(Refusal),
 }
 
@@ -225,7 +230,7 @@ impl From<Error> for Stop {
 pub(crate) struct Publishing<'a> {
     invocation: &'a Invocation,
     /// The uploaded cloud assembly, from which the assets are read.
-    source: &'a OpenAssembly,
+    assembly: &'a OpenAssembly,
     /// cdkd's list of the assets that it has published before.
     index: PublishedIndex<'a>,
     /// The assets that `collect-garbage` is deleting, which have to be published again.
@@ -239,32 +244,32 @@ pub(crate) struct Publishing<'a> {
     /// The buckets and repositories that refuse every asset, each with its error.
     unusable_storages: RefCell<BTreeMap<String, Rc<Error>>>,
     /// The first asset for which the time was too short.
-    first_too_slow: RefCell<Option<String>>,
+    first_out_of_time: RefCell<Option<String>>,
 }
 
 impl<'a> Publishing<'a> {
     fn new(
         invocation: &'a Invocation,
-        source: &'a OpenAssembly,
+        assembly: &'a OpenAssembly,
         index: PublishedIndex<'a>,
         being_deleted: PublishAgain,
     ) -> Self {
         let limit = invocation.time_left(Duration::ZERO);
         Self {
             invocation,
-            source,
+            assembly,
             index,
             being_deleted,
             margin: (limit / 5).min(Duration::from_secs(15)),
             published: Cell::new(0),
             failed: RefCell::default(),
             unusable_storages: RefCell::default(),
-            first_too_slow: RefCell::default(),
+            first_out_of_time: RefCell::default(),
         }
     }
 
-    /// Whether an asset must not be started, because time is short or its storage refuses all assets. Also records that
-    /// reason.
+    /// Whether an asset must not be started. If its storage has refused all assets, this also marks the asset as
+    /// failed. If time is short, the asset is left to the next invocation.
     fn must_not_start(&self, asset: &str, address: &Address) -> bool {
         let storage_error = self.unusable_storages.borrow().get(&address.storage).cloned();
         if let Some(error) = storage_error {
@@ -273,13 +278,14 @@ impl<'a> Publishing<'a> {
         }
 
         if self.is_out_of_time() {
-            self.note_out_of_time(asset);
+            self.mark_out_of_time(asset);
         }
         self.is_out_of_time()
     }
 
-    fn note_out_of_time(&self, asset: &str) {
-        self.first_too_slow.borrow_mut().get_or_insert_with(|| asset.to_owned());
+    /// Remembers the first asset that is left to the next invocation, so that `too_slow_error` can name it.
+    fn mark_out_of_time(&self, asset: &str) {
+        self.first_out_of_time.borrow_mut().get_or_insert_with(|| asset.to_owned());
     }
 
     fn is_out_of_time(&self) -> bool {
@@ -293,12 +299,14 @@ impl<'a> Publishing<'a> {
         system::sleep(time_until_deleted.min(self.invocation.time_left(self.margin))).await;
     }
 
-    fn note_failure(&self, address: Address, error: Error) {
+    /// Marks only this asset as failed. For an error of its bucket or repository, use `mark_refused`.
+    fn mark_failed(&self, address: Address, error: Error) {
         self.failed.borrow_mut().insert(address, Rc::new(error));
     }
 
-    /// Records that a bucket or repository has refused an asset.
-    fn note_refusal(&self, address: Address, destination: Destination<'_>, refusal: Refusal) {
+    /// Marks an asset as failed because of `refusal`. If access is denied, or the bucket or repository does not exist,
+    /// the assets that have not started there yet fail with the same error.
+    fn mark_refused(&self, address: Address, destination: Destination<'_>, refusal: Refusal) {
         let refuses_all = matches!(refusal, Refusal::Denied { .. } | Refusal::NoStorage);
         let error = Rc::new(self.refusal_error(destination, refusal));
         if refuses_all {
@@ -340,7 +348,7 @@ impl<'a> Publishing<'a> {
 
     /// Returns the error for an invocation that has published nothing. The next one would not get further.
     fn too_slow_error(&self) -> Error {
-        let name = self.first_too_slow.borrow().clone().unwrap_or_default();
+        let name = self.first_out_of_time.borrow().clone().unwrap_or_default();
         Error::new(
             Code::AssetTooLarge,
             format!("asset `{name}` could not be published within the time limit of the Lambda function `cdkd-publish-assets`"),

@@ -18,8 +18,9 @@ use crate::{Address, Publishing};
 pub(crate) struct Job<'a> {
     pub file: &'a File,
     pub body: Body<'a>,
-    /// The expected size, checksum or source of the object. An existing object that matches is not written again. The
-    /// *source* identifies what the object was made from: a fingerprint of its files, or the execution that writes it.
+    /// What the object has to be: its size, its checksum or its `source`, which is a fingerprint of its files or the
+    /// execution that writes it. The index stores a hash of this and of the `ETag`, so an existing object is skipped
+    /// only if neither has changed.
     pub wanted: AssetToPublish,
     pub content_type: String,
     /// Its largest possible size in bytes.
@@ -39,9 +40,9 @@ impl Publishing<'_> {
     pub(crate) fn plan_files<'f>(&'f self, files: &'f [File], execution: &str) -> Vec<Job<'f>> {
         let mut jobs = Vec::new();
         for file in files {
-            match plan_job(self.source, file, execution, FileTree::files_below) {
+            match plan_job(self.assembly, file, execution, FileTree::files_below) {
                 Ok(job) => jobs.push(job),
-                Err(error) => self.note_failure(address(file), error.detail("asset", file.name.as_str())),
+                Err(error) => self.mark_failed(address(file), error.detail("asset", file.name.as_str())),
             }
         }
         jobs
@@ -53,15 +54,16 @@ pub(crate) fn address(file: &File) -> Address {
     Address { storage: file.bucket.clone(), name: file.key.clone() }
 }
 
-/// Plans one file asset. If it is to be a zip, `list_folder_files` lists the files of its folder.
+/// Plans one file asset. If it is to be a zip, `list_folder_files` lists the files of its folder. A file asset follows
+/// symbolic links there, and the context of an image build keeps them.
 pub(crate) fn plan_job<'a>(
-    source: &'a OpenAssembly,
+    assembly: &'a OpenAssembly,
     file: &'a File,
     execution: &str,
     list_folder_files: impl FnOnce(&'a FileTree<SourceFile>, &str) -> Result<Vec<(String, &'a SourceFile)>>,
 ) -> Result<Job<'a>> {
     let mut wanted = AssetToPublish::default();
-    let (body, max_size) = match (source.tree.find(&file.path)?, file.packaging) {
+    let (body, max_size) = match (assembly.tree.find(&file.path)?, file.packaging) {
         (FileTreeEntry::Nothing, _) => return Err(invalid_asset(file, "is missing")),
         (FileTreeEntry::Folder(_), Packaging::File) => {
             return Err(invalid_asset(file, "is a folder, but is to be published as a file"));
@@ -78,13 +80,14 @@ pub(crate) fn plan_job<'a>(
             (Body::File(source_file), source_file.size())
         }
         (FileTreeEntry::Folder(folder), Packaging::Zip) => {
-            let folder_files = list_folder_files(&source.tree, &folder)?;
+            let folder_files = list_folder_files(&assembly.tree, &folder)?;
             let items: Vec<_> = folder_files
                 .into_iter()
                 .map(|(name, source_file)| zip_item(name, source_file))
                 .collect::<Result<_>>()?;
 
-            // The size of an archive is known only if its files need not be compressed. Otherwise their `ETag`s identify it.
+            // The size of the archive is known in advance only if all its files are copied from an uploaded zip. If
+            // they have to be compressed, a fingerprint of their `ETag`s identifies the archive instead.
             wanted.size = archive::size(&items)?;
             if wanted.size.is_none() {
                 wanted.source =

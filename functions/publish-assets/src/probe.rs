@@ -53,11 +53,12 @@ impl Publishing<'_> {
                 Ok(listing) => {
                     listings.insert(bucket.to_owned(), listing);
                 }
-                // The later requests for single objects may still be allowed, or else tell what is wrong.
+                // Without a listing, `is_published` asks for each object. That may still be allowed, or else reports
+                // the refusal.
                 Err(Refusal::Denied { .. } | Refusal::NoStorage) => {}
                 Err(Refusal::Other(error)) => {
                     for job in &bucket_jobs {
-                        self.note_failure(address(job.file), error.clone());
+                        self.mark_failed(address(job.file), error.clone());
                     }
                 }
             }
@@ -65,8 +66,8 @@ impl Publishing<'_> {
         listings
     }
 
-    /// Whether the job's object exists as cdkd published it. If S3 refuses the lookup, that is recorded as a
-    /// failure.
+    /// Whether the job's object exists as cdkd published it. If S3 refuses the lookup, this returns `false` and marks
+    /// the asset as failed, so that `missing_files` leaves it out.
     async fn is_published(&self, job: &Job<'_>, listing: Option<&Listing>) -> bool {
         let bucket = &job.file.bucket;
         let key = &job.file.key;
@@ -80,7 +81,7 @@ impl Publishing<'_> {
             _ => match self.invocation.aws.store.etag_of(bucket, key).await {
                 Ok(etag) => etag,
                 Err(refusal) => {
-                    self.note_refusal(address(job.file), job.file.destination(), refusal);
+                    self.mark_refused(address(job.file), job.file.destination(), refusal);
                     return false;
                 }
             },

@@ -35,9 +35,11 @@ pub(crate) struct OpenAssembly {
 #[derive(Clone, Debug)]
 pub(crate) struct SourceFile {
     pub object: Rc<Object>,
-    /// The offset in that object, in bytes.
+    /// The offset in that object, in bytes. For a file in a zip, this is where its header begins, not its content.
     pub offset: u64,
-    /// How many bytes of the object have to be fetched to get the whole file.
+    /// How many bytes have to be fetched from `offset` to be sure to get the whole file. In a zip, the length of the
+    /// header is not known in advance, so this range may reach into the next files. For the size of the file, use
+    /// `size` (unpacked) or `stored_size` (as uploaded).
     pub len: u64,
     /// The entry of a zip, which says how to read the bytes. Without one, the bytes are the file.
     pub entry: Option<ZipEntry>,
@@ -87,7 +89,8 @@ impl OpenAssembly {
         Ok(Self { bucket: location.bucket().to_owned(), tree })
     }
 
-    /// Fetches a part of an object of the assembly. Returns fewer bytes only if the object ends earlier.
+    /// Fetches a range of the S3 object that contains `file`. `offset` counts from the start of that object, not of the
+    /// file. Returns fewer bytes only if the object ends earlier.
     pub async fn fetch(
         &self,
         invocation: &Invocation,
@@ -165,6 +168,8 @@ async fn add_zip(
             links.push(Link { entry, offset, len });
         }
 
+        // The entries of links and folders are kept apart from the files, for the context of an image build.
+        // `add_link_targets` then adds each link with its target, so that paths can follow it.
         if entry.link || entry.path.ends_with('/') {
             tree.entry(entry.path.clone(), file);
         } else {

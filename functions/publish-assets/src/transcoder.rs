@@ -60,6 +60,8 @@ impl Transcoder {
             (Body::Archive(_), None) => {
                 Mode::Deflate(DeflateEncoder::new(Vec::new(), Compression::default()))
             }
+            // The bytes need no conversion: the file goes from one zip into another, or is a single file that is not
+            // compressed.
             _ => Mode::Copy,
         };
         let source_bytes_left = source.stored_size();
@@ -130,7 +132,8 @@ impl Transcoder {
 
         self.output_size += last_bytes.len() as u64;
 
-        // The file leaves a zip, so the last bytes are content that has not been counted yet.
+        // If the file leaves a zip, the last bytes are content that has not been counted yet. If it enters one, they
+        // are compressed bytes, whose content `push` has counted.
         if source.entry.is_some() && self.archive_entry.is_none() {
             self.crc.update(&last_bytes);
             self.content_size += last_bytes.len() as u64;

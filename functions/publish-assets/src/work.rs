@@ -4,8 +4,12 @@
 //! - A small asset is built in memory. Several of them form a *group*, which shares one read of the uploaded zip.
 //! - A large asset is streamed, so that memory stays bounded.
 //!
-//! A `Job` is one object to write. Its `Body` is a single file, or the files of a zip to build. A `Span` is one
-//! range request that covers several neighbouring files, and `WINDOW` is its largest size.
+//! A `Job` is one object to write. Its `Body` is a single file, or the files of a zip to build (an *archive*). A `Span`
+//! is one range request that covers several neighbouring files, and `WINDOW` (8 MiB) is its largest size.
+//!
+//! For example, an uploaded zip has ten small folders of Lambda code side by side. The `Extent` of each job is the
+//! range with the files of its folder. One span covers all ten extents, so one read is enough to build and write the
+//! ten archives.
 
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::tasks::concurrently;
@@ -32,8 +36,8 @@ const MAX_CONCURRENT_GROUPS: usize = 2;
 const WRITES_PER_GROUP: usize = 16;
 /// How many objects are streamed at once.
 const MAX_CONCURRENT_STREAMS: usize = 2;
-/// The most memory, in kilobytes, for all objects that are created in memory, and for what one stream reads
-/// ahead.
+/// The most memory, in kilobytes, that the objects built in memory may take together. Each stream has the same limit
+/// for the bytes that it reads ahead.
 const MEMORY_KILOBYTES: u32 = 32 << 10;
 /// The size of one read of a stream, in bytes.
 const BYTES_PER_READ: u64 = 4 << 20;
@@ -77,14 +81,14 @@ impl<'a> Publishing<'a> {
     }
 
     /// Records the result of a write: the `ETag` in the index, or the error.
-    async fn note_outcome(&self, job: &Job<'_>, outcome: Result<String, Refusal>) {
+    async fn record_outcome(&self, job: &Job<'_>, outcome: Result<String, Refusal>) {
         let file = job.file;
         match outcome {
             Ok(etag) => {
                 self.published.set(self.published.get() + 1);
                 self.index.insert(&file.bucket, &file.key, &etag, &job.wanted).await;
             }
-            Err(refusal) => self.note_refusal(address(file), file.destination(), refusal),
+            Err(refusal) => self.mark_refused(address(file), file.destination(), refusal),
         }
     }
 
@@ -97,14 +101,14 @@ impl<'a> Publishing<'a> {
         let object = &source.object;
         let store = &self.invocation.aws.store;
         let copied = store.copy(
-            &self.source.bucket,
+            &self.assembly.bucket,
             &object.key,
             &object.etag,
             &job.file.bucket,
             &job.file.key,
             &job.content_type,
         );
-        self.note_outcome(job, copied.await).await;
+        self.record_outcome(job, copied.await).await;
     }
 
     /// Writes several objects whose files are side by side in the zip.
@@ -114,11 +118,11 @@ impl<'a> Publishing<'a> {
         // All files of the group are in the same zip, so any of them says which S3 object to read.
         let Some(source) = source_files(&first_job.body).next() else { return };
         if self.is_out_of_time() {
-            self.note_out_of_time(&first_job.file.name);
+            self.mark_out_of_time(&first_job.file.name);
             return;
         }
 
-        match self.source.fetch(self.invocation, source, span.offset, span.len).await {
+        match self.assembly.fetch(self.invocation, source, span.offset, span.len).await {
             Ok(span_bytes) => {
                 let writes = jobs
                     .iter()
@@ -127,7 +131,7 @@ impl<'a> Publishing<'a> {
             }
             Err(error) => {
                 for small_job in *jobs {
-                    self.note_failure(address(small_job.job.file), error.clone());
+                    self.mark_failed(address(small_job.job.file), error.clone());
                 }
             }
         }
@@ -146,9 +150,9 @@ impl<'a> Publishing<'a> {
             Ok(body) => {
                 let written =
                     self.invocation.aws.store.write(&file.bucket, &file.key, &job.content_type, body);
-                self.note_outcome(job, written.await).await;
+                self.record_outcome(job, written.await).await;
             }
-            Err(error) => self.note_failure(address(file), error.detail("asset", file.name.as_str())),
+            Err(error) => self.mark_failed(address(file), error.detail("asset", file.name.as_str())),
         }
     }
 
@@ -159,9 +163,9 @@ impl<'a> Publishing<'a> {
         }
 
         match self.stream(job).await {
-            Ok(etag) => self.note_outcome(job, Ok(etag)).await,
-            Err(Stop::Refused(refusal)) => self.note_outcome(job, Err(refusal)).await,
-            Err(Stop::OutOfTime) => self.note_out_of_time(&job.file.name),
+            Ok(etag) => self.record_outcome(job, Ok(etag)).await,
+            Err(Stop::Refused(refusal)) => self.record_outcome(job, Err(refusal)).await,
+            Err(Stop::OutOfTime) => self.mark_out_of_time(&job.file.name),
         }
     }
 
@@ -189,9 +193,10 @@ impl<'a> Publishing<'a> {
         let reads = ranges_to_read.iter().map(|range| {
             let read_ahead_memory = &read_ahead_memory;
             async move {
-                // Reads get their memory in the order in which the stream needs their bytes.
+                // The semaphore serves the reads in their order, so later reads cannot take the memory that the next
+                // one needs.
                 let permit = read_ahead_memory.acquire_many(kilobytes(range.len)).await;
-                let bytes = self.source.fetch(self.invocation, range.file, range.offset, range.len).await?;
+                let bytes = self.assembly.fetch(self.invocation, range.file, range.offset, range.len).await?;
                 Ok::<_, Error>((range, bytes, permit))
             }
         });
@@ -332,6 +337,8 @@ impl BodyWriter<'_, '_> {
     }
 
     async fn write(&mut self, bytes: &[u8]) -> Result<(), Stop> {
+        // The refusal becomes a plain error that names the bucket of this object. So `mark_refused` does not take it
+        // for a refusal of all assets.
         let written = self.sink.write(bytes).await;
         written.map_err(|refusal| {
             Stop::from(self.publishing.refusal_error(self.job.file.destination(), refusal))

@@ -81,10 +81,10 @@ pub(crate) async fn read_stacks(
                 // texts.
                 stack.restore_texts(&input.texts);
 
-                adoption.note_obstacle(check_hidden_parameters(&mut stack, &key, input))?;
+                adoption.ok_or_add_obstacle(require_no_echo_parameters(&mut stack, &key, input))?;
 
                 let in_use = outputs_in_use(invocation, &key, &stack, &adopted_names).await;
-                let in_use = adoption.note_obstacle(in_use)?.unwrap_or_default();
+                let in_use = adoption.ok_or_add_obstacle(in_use)?.unwrap_or_default();
                 let kept_outputs = adoption.add_stack(&key, &mut stack, &in_use, &reader_search)?;
 
                 // The time lets a later step notice that somebody has updated the stack since.
@@ -95,11 +95,12 @@ pub(crate) async fn read_stacks(
             FoundStack::OnRecord { record, mut outputs, .. } => {
                 let kept_outputs =
                     outputs_to_keep_of_recorded_stack(invocation, &key, &record, &adopted_names).await;
-                let kept_outputs = adoption.note_obstacle(kept_outputs)?.unwrap_or_default();
+                let kept_outputs = adoption.ok_or_add_obstacle(kept_outputs)?.unwrap_or_default();
 
-                // The other outputs disappear from CloudFormation, so no stack may read them.
+                // The other outputs disappear from CloudFormation, so it is an obstacle if a stack is known to read
+                // one.
                 outputs.retain(|name| !kept_outputs.contains(name));
-                adoption.note_obstacle(reader_search.check_unread(&key, &outputs))?;
+                adoption.ok_or_add_obstacle(reader_search.check_unread(&key, &outputs))?;
                 (None, kept_outputs)
             }
         };
@@ -110,10 +111,13 @@ pub(crate) async fn read_stacks(
             kept_outputs,
         });
     }
-    // Note the custom resources whose values are used as names, as credentials, or by another handler.
+    // Some custom resources return values that are used as names, as credentials, or by another handler. A release back
+    // to CloudFormation would create them again, and they might return other values. So they are listed as
+    // `name_sources`, which stay in CloudFormation until they change.
     note_name_sources(&stacks, &mut adoption.stacks);
 
-    // A dry run goes on, so that it also lists the obstacles that only a plan shows.
+    // `list_obstacles` fails if there are any. A real run ends with them here, and so does a dry run without a stack to
+    // plan. Any other dry run keeps them, and later adds those that only a plan shows.
     if !run.dry_run || stacks.is_empty() {
         list_obstacles(std::mem::take(&mut adoption.obstacles))?;
     }
@@ -135,13 +139,14 @@ async fn find_stacks(
 
     let mut found_stacks = Vec::new();
     for result in concurrently(UNLIMITED, stack_reads).await {
-        found_stacks.extend(adoption.note_obstacle(result)?);
+        found_stacks.extend(adoption.ok_or_add_obstacle(result)?);
     }
     Ok(found_stacks)
 }
 
 impl Adoption {
-    /// Adds the obstacles that are known so far to an error that ends the run.
+    /// Adds the obstacles that are known so far to an error that ends the run. The error stays as it is if the run
+    /// adopts no new stack, or if it is retryable.
     pub fn with_obstacles(&self, error: Error) -> Error {
         if self.stacks.is_empty() || error.kind() == Kind::Retryable {
             return error;
@@ -150,8 +155,9 @@ impl Adoption {
         list_obstacles(all).err().unwrap_or(error)
     }
 
-    /// Records the error of a check as an obstacle, and returns `None` for it. Fails only with a retryable error.
-    fn note_obstacle<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+    /// Returns the value of a check that has passed. If it has failed, adds its errors to the obstacles and returns
+    /// `None`, so that the other checks go on. Only a retryable error makes this fail.
+    fn ok_or_add_obstacle<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
             Ok(value) => Ok(Some(value)),
             Err(error) if error.kind() == Kind::Retryable => Err(error),
@@ -171,8 +177,9 @@ impl Adoption {
         in_use: &BTreeSet<String>,
         search: &ReaderSearch,
     ) -> Result<Vec<String>> {
-        let read_outputs = self.note_obstacle(search.outputs_of(key, stack))?.unwrap_or_default();
-        // This marks the templates whose policies or `cfn-init` configurations need CloudFormation.
+        let read_outputs = self.ok_or_add_obstacle(search.outputs_of(key, stack))?.unwrap_or_default();
+        // This marks each template that has a `CreationPolicy`, an `UpdatePolicy` or a `cfn-init` configuration as
+        // deployed by CloudFormation. The record then lacks both policies, and the next deploy adds them as a change.
         stack.note_cloudformation();
 
         let has_export_in_use = stack.exports.values().any(|output| in_use.contains(output));
@@ -228,6 +235,7 @@ fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedS
 
 /// A stack that the input names.
 enum FoundStack {
+    /// cdkd has no record of a deploy of this stack, so it was read from CloudFormation.
     ToAdopt(Box<StackDescription>),
     /// An earlier run has put the stack on record.
     OnRecord {
@@ -255,7 +263,8 @@ impl FoundStack {
     }
 }
 
-/// Reads a stack, and refuses one that cdkd has deployed itself.
+/// Reads a stack from CloudFormation, or from its record if cdkd has deployed or adopted it already. A stack on record
+/// is refused if CloudFormation has another stack of that name with resources.
 async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<FoundStack> {
     let region = &key.region;
     let name = key.stack.as_str();
@@ -306,7 +315,11 @@ async fn read_cloudformation_stack(invocation: &Invocation, key: &RecordKey) -> 
 
 /// Refuses a stack with `NoEcho` parameters for which the input has no value, because their defaults may not be what
 /// was deployed. Each gets a placeholder, so that a dry run can continue.
-fn check_hidden_parameters(stack: &mut StackDescription, key: &RecordKey, input: &DeployInput) -> Result<()> {
+fn require_no_echo_parameters(
+    stack: &mut StackDescription,
+    key: &RecordKey,
+    input: &DeployInput,
+) -> Result<()> {
     // The input may call a stack by its name, display name or artifact id. An adopted stack has only its name, which
     // stands for all three.
     let given_parameters = input.parameters.for_stack([key.stack.as_str(); 3]);

@@ -125,7 +125,8 @@ async fn check_before_deploying(
 ) -> Result<()> {
     let template = Template::parse(&stack.template, stack.name.as_str())?;
 
-    // A stack with dependencies may look up parameters that those stacks have not created yet.
+    // A stack with dependencies may look up SSM parameters that those stacks have not created yet. With
+    // `before_others`, a missing parameter is an unknown value instead of an error.
     let lookups = if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
     let check_with_lookups = || check_template(stack, &template, parameter_sources, &lookups);
     // `evaluate` repeats the check until all values that it needs have been looked up in AWS.
@@ -164,7 +165,7 @@ fn check_template(
     let nested_templates = stack.nested_templates()?;
     let mut parameters = match template::bind(template, parameter_sources) {
         Ok(parameters) => parameters,
-        // The record may have the missing value.
+        // A parameter without a value is no error yet, because the record may have its value from the last deploy.
         Err(error) => {
             ignore_only(Code::MissingParameter, error)?;
 
@@ -189,7 +190,8 @@ fn check_template(
         lookups,
     };
 
-    // Build the tree of nested stacks, with imports left unknown. Each gets the stack id of the root, with another name in it.
+    // `unread` builds the tree of nested stacks without reading any record, so imports stay unknown. Each nested stack
+    // gets the stack id of the root, with another name in it.
     let tree = StackTree::unread(root, |path| {
         let nested_name_segment = format!("/{}-{}/", stack.name, flatten(path));
         pseudo_parameters.stack_id.replace(&format!("/{}/", stack.name), &nested_name_segment)
@@ -197,7 +199,8 @@ fn check_template(
 
     let uses_default_value = parameters.sources.values().any(|origin| *origin == ParameterOrigin::Default);
     match tree.check(ValueSources::nothing()) {
-        // The record may have another value than the default. The plan checks the rules again with that one.
+        // A parameter that has its default here may get another value from the record. So a violated rule of the
+        // template's `Rules` section is left to the plan, which checks it again.
         Err(error) if uses_default_value => ignore_only(Code::RuleViolation, error)?,
         checked => checked?,
     }
