@@ -61,12 +61,14 @@ impl PropertyPath {
     }
 
     /// Whether the values at this path differ between two models. A change beside them, in the same object or
-    /// list item, does not count (requirement T7). `null` counts as absent. Scalars are compared by their texts, as names are.
+    /// list item, does not count (requirement T7). `null` counts as absent. Scalars are compared by their texts, so
+    /// `7` and `"7"` do not differ.
     pub fn differs(&self, old: &Value, new: &Value) -> bool {
         self.differs_as(ValueType::TEXT, old, new)
     }
 
-    /// Does the same as [`Self::differs`] for models of a certain type.
+    /// Does the same as [`Self::differs`], but `value_type`, the type of the whole model, decides how scalars are
+    /// compared. Where it names no type, `7` and `"7"` differ.
     pub(super) fn differs_as(&self, value_type: ValueType<'_>, old: &Value, new: &Value) -> bool {
         differs(&self.0, value_type, Some(old), Some(new))
     }

@@ -14,7 +14,8 @@ use super::table::inflate;
 use crate::error::nearest;
 use crate::input::spelling::typos;
 
-/// Only plans and comparisons with AWS need the table, so the other functions do not contain it.
+/// The text of `properties.txt`. It is separate from the table of types because only plans and comparisons with AWS
+/// need it, so the other Lambda functions do not contain it.
 static TABLE: LazyLock<String> =
     LazyLock::new(|| inflate(include_bytes!(concat!(env!("OUT_DIR"), "/properties.deflate")), 0));
 
@@ -51,6 +52,8 @@ pub(crate) fn mistakes(type_name: &str, properties: &Value) -> Vec<Mistake> {
 
 /// Returns the beginning of a path that leads to a document, if the path goes on inside it. A document is a value whose members
 /// the schema does not name. `*` stands for the items of a list.
+///
+/// For example, `PolicyDocument/Statement` gives `PolicyDocument`, while `PolicyDocument` alone gives `None`.
 pub(crate) fn document_on_path<'p>(type_name: &str, path: &'p [String]) -> Option<&'p [String]> {
     let objects = objects_of_type(type_name);
 

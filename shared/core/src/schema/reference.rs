@@ -4,6 +4,9 @@
 //! Three terms are kept apart here. The *identifier* is what Cloud Control calls a resource. The *physical id* (`reference`) is what
 //! CloudFormation returns for `Ref`, and may differ. The *model* is the JSON object with the properties and attributes of a resource.
 //! `facts` has the exceptions of single types, which are in no schema.
+//!
+//! For example, an `AWS::ApiGateway::Stage` has the identifier `a1b2c3|prod`, made of `RestApiId` and `StageName`. Such
+//! an identifier with several parts is *compound*. The physical id of the stage is only `prod`.
 
 use serde_json::Value;
 
@@ -67,7 +70,8 @@ pub fn identifier_of_reference(
 ) -> Option<String> {
     if let Some(identifier_of) = facts(&schema.type_name).identifier.identifier_of_reference {
         let identifier = identifier_of(account, region, reference);
-        // The physical id of a resource that CloudFormation has imported may be its identifier.
+        // The physical id of a resource that CloudFormation has imported may already be its identifier. That is assumed
+        // if the identifiers of the type are ARNs and the physical id is a single ARN too.
         let is_identifier =
             identifier.starts_with("arn:") && reference.starts_with("arn:") && !reference.contains('|');
         return Some(if is_identifier { reference.to_owned() } else { identifier });
@@ -75,8 +79,9 @@ pub fn identifier_of_reference(
     identifier_with(schema, reference, properties)
 }
 
-/// Returns the identifier of a resource whose physical id is what `Ref` returns. Returns `None` if that and the model together lack
-/// a part of the identifier. The first of these ways that works is taken:
+/// Returns the identifier of a resource from its physical id (`reference`) and its model, or `None` if both together
+/// lack a part of the identifier. Unlike `identifier_of_reference`, it needs no account and region, and so it does
+/// not apply the type's fact of that name. The first of these ways that works is taken:
 ///
 /// 1. The physical id is the compound identifier itself.
 /// 2. The facts of the type compute the identifier from the model.
@@ -96,8 +101,8 @@ pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Valu
     }
 
     let mut model = model_with_computed_part(type_name, reference, model);
-    // The identifier has to lead back to the physical id, which may have another form than the properties, such as a domain name
-    // without its last dot.
+    // The identifier from the model counts only if `Ref` would give this physical id for it. The physical id may have
+    // another form than the properties, such as a domain name without its last dot.
     if let Some(from_model) = identifier(schema, &model)
         && self::reference(type_name, &from_model, &model) == reference
     {
@@ -113,7 +118,7 @@ pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Valu
         return Some(with_physical_id);
     }
 
-    // The model of a plan does not have all values yet.
+    // The model of a plan does not have all values yet. Then the physical id is taken if it has enough parts.
     let has_all_parts = schema.primary_identifier.len() == schema.split_identifier(reference).count();
     has_all_parts.then(|| reference.to_owned())
 }
@@ -183,12 +188,13 @@ pub(crate) fn identifier_after_update(type_name: &str, identifier: String, prope
     }
     let schema = lookup(type_name).unwrap_or_default();
     let TypeSchema { primary_identifier: names, required, .. } = &*schema;
-    // A resource state that another tool has written may lack its properties.
+    // A resource state that another tool has written may lack its properties. They would give empty parts, so the old
+    // identifier is kept.
     if required.iter().any(|name| properties.get(name).is_none()) {
         return identifier;
     }
 
-    // Only the last part can have the separator.
+    // Only the last part can contain a `|` itself, so it gets the whole rest of the identifier.
     let mut parts = Vec::new();
     for (name, part) in names.iter().zip(identifier.splitn(names.len(), '|')) {
         if changeable_parts.contains(&name.top()) {
@@ -252,7 +258,7 @@ pub(crate) fn minted_secrets(type_name: &str) -> &'static [&'static str] {
     facts(type_name).attributes.minted_secrets
 }
 
-/// Whether a text, such as a record, names a type of which AWS generates secrets.
+/// Whether a text, such as a record, contains the name of a type that has `minted_secrets`.
 pub(crate) fn names_minted_secrets(text: &[u8]) -> bool {
     let mut minting = resource_types::all().filter(|facts| !facts.attributes.minted_secrets.is_empty());
     minting.any(|facts| memchr::memmem::find(text, facts.name.as_bytes()).is_some())

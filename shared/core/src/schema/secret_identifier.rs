@@ -17,21 +17,21 @@ const DIGEST_PREFIX: &str = "sha256-";
 pub struct SecretIdentifier<'a> {
     /// The property that names the parent, and its value.
     pub parent: (&'static str, &'a str),
-    /// The credential, or its digest.
-    last: &'a str,
+    credential_or_digest: &'a str,
 }
 
 impl<'a> SecretIdentifier<'a> {
     /// Returns `None` unless the identifiers of this type have a credential.
     pub fn parse(type_name: &str, id: &'a str) -> Option<Self> {
         let property = facts(type_name).identifier.parent_of_credential?;
-        let (parent, last) = id.split_once('|').or_else(|| split_arn(id))?;
-        Some(Self { parent: (property, parent), last })
+        let (parent, credential_or_digest) = id.split_once('|').or_else(|| split_arn(id))?;
+        Some(Self { parent: (property, parent), credential_or_digest })
     }
 
-    /// Returns the credential, unless it is concealed.
+    /// Returns the credential, or `None` if it is concealed or empty.
     pub fn credential(self) -> Option<&'a str> {
-        if self.last.is_empty() || self.last.starts_with(DIGEST_PREFIX) { None } else { Some(self.last) }
+        let text = self.credential_or_digest;
+        if text.is_empty() || text.starts_with(DIGEST_PREFIX) { None } else { Some(text) }
     }
 
     /// Returns the identifier for Cloud Control, unless the credential is concealed.
@@ -40,7 +40,8 @@ impl<'a> SecretIdentifier<'a> {
         Some(format!("{parent}|{}", self.credential()?))
     }
 
-    /// Returns a text with the digest in the place of the credential.
+    /// Returns `text` with the digest in the place of the credential. If this identifier is already concealed, the
+    /// credential is not known, and the text stays as it is.
     pub fn conceal(self, text: &str) -> String {
         match self.credential() {
             Some(plain) => text.replace(plain, &self.digest()),
@@ -56,7 +57,7 @@ impl<'a> SecretIdentifier<'a> {
     fn digest(self) -> String {
         match self.credential() {
             Some(plain) => format!("{DIGEST_PREFIX}{:.32}", Digest::compute(plain.as_bytes()).to_string()),
-            None => self.last.to_owned(),
+            None => self.credential_or_digest.to_owned(),
         }
     }
 }
@@ -77,14 +78,14 @@ pub fn concealed(type_name: &str, id: &str) -> String {
     }
 }
 
-/// The fields with the type and the id of a resource: in a resource state, and in a note about a secret that
-/// AWS has generated.
-const FIELDS: [(&str, &str); 2] = [("resourceType", "physicalId"), ("type", "identifier")];
+/// The names of the fields that have the type and the id of a resource. The first pair is that of a resource state.
+/// The second is that of a note about a secret that AWS has generated.
+const TYPE_AND_ID_FIELDS: [(&str, &str); 2] = [("resourceType", "physicalId"), ("type", "identifier")];
 
 /// Conceals the identifiers in a part of a record, which an earlier version of cdkd or another tool has
 /// written. `found` gets the type and the plain identifier of each.
 pub(crate) fn conceal_all(value: &mut Value, found: &mut dyn FnMut(&str, &str)) {
-    for (type_field, id_field) in FIELDS {
+    for (type_field, id_field) in TYPE_AND_ID_FIELDS {
         if let (Some(type_name), Some(id)) = (value[type_field].as_str(), value[id_field].as_str())
             && let Some(identifier) = SecretIdentifier::parse(type_name, id)
             && identifier.credential().is_some()

@@ -141,10 +141,11 @@ const MAX_SCHEMA_DEPTH: usize = 24;
 /// The values that a node of a schema allows.
 #[derive(Clone, Debug, PartialEq)]
 enum Form<'s> {
-    /// Any value, or alternatives between which the text of a scalar does not decide.
+    /// Any value, or alternatives such as "string or integer", where `"60"` does not tell which one is meant.
     Any,
     Text,
-    /// One of several words, none of which could be a number or boolean.
+    /// A string from an `enum` in which no value could be a number or boolean. Unlike `Text`, it needs no conversion,
+    /// because a template can only write a valid value as a string.
     Word,
     Integer,
     Number,
@@ -152,7 +153,7 @@ enum Form<'s> {
     List(Box<Form<'s>>),
     /// An object with its members. `*` stands for all other names.
     Object(Members<Form<'s>>),
-    /// The definition to which this pointer leads.
+    /// The definition to which this `$ref` pointer leads. It is read only when needed, because it may refer to itself.
     Defined(&'s str),
 }
 
@@ -405,8 +406,8 @@ impl<'s> Layout<'s> {
         texts.join(";")
     }
 
-    /// Drops the members below which nothing has to be converted. Beside a member `*` they stay as `Open`, so that `*` does not apply to
-    /// them.
+    /// Drops the members below which nothing has to be converted. The member `*` applies to every name that the text
+    /// lacks, so an object with `*` keeps such members as `Open`.
     fn remove_members_without_scalars(&mut self) {
         let has_scalars = self.find_objects_with_scalars();
         for object in &mut self.objects {
@@ -415,7 +416,8 @@ impl<'s> Layout<'s> {
                     *numbered = NumberedForm::Open;
                 }
             }
-            // If a member has to be left out, `*` would wrongly apply to it, so `*` is left out as well.
+            // A member whose name the text cannot hold is left out. `*` would wrongly apply to it, so `*` is left out
+            // too.
             if object.keys().any(|name| is_unwritable(name)) {
                 object.retain(|name, _| !is_unwritable(name) && name != "*");
             }
@@ -453,6 +455,7 @@ impl<'s> Layout<'s> {
             let mut class_by_text: HashMap<String, usize> = HashMap::new();
             let mut refined = Vec::with_capacity(classes.len());
             for object in &self.objects {
+                // References are written as their current classes, so objects that still look equal get the same text.
                 let text =
                     write_object(object, &mut |position| classes.get(position).copied().unwrap_or_default());
                 let unused_class = class_by_text.len();

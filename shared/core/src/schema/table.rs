@@ -17,7 +17,7 @@ static TEXT: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// Decompresses a table, for which `length` bytes are reserved.
+/// Decompresses a table. `length` is only the capacity to reserve, so it may be 0 if the size is not known.
 pub(super) fn inflate(deflated: &[u8], length: usize) -> String {
     let mut table = String::with_capacity(length);
     // This cannot fail, because `build.rs` has compressed the data. A test compares the result with the

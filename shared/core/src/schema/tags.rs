@@ -42,6 +42,9 @@ const MOST_TAGS: usize = 50;
 impl Tagging {
     /// Reads `tagging`, and the older `taggable`, from a schema. A type has its tags in `Tags` unless the
     /// schema says otherwise. Some schemas declare tags but lack the property; such a type has none.
+    ///
+    /// `accepts_marks` and `most` only get defaults here. The generator of the table of types
+    /// (`xtask/src/generators/schemas.rs`) corrects them afterwards.
     pub(super) fn from_schema(schema: &Value) -> Option<Self> {
         let tagging = &schema["tagging"];
         if is_switched_off(tagging, "taggable") || is_switched_off(schema, "taggable") {

@@ -33,7 +33,9 @@ impl ValueType<'static> {
         }
         match lookup(type_name) {
             Some(Cow::Borrowed(schema)) => Self::from_schema(schema),
-            _ => Self::OPEN,
+            // `lookup` borrows only from the table of types. For any other type, the types of the scalars are not
+            // known.
+            Some(Cow::Owned(_)) | None => Self::OPEN,
         }
     }
 }
@@ -44,7 +46,8 @@ impl<'s> ValueType<'s> {
         Self { shapes: schema.shapes.as_str(), shape: Shape::Object(0) }
     }
 
-    /// Returns the type of a member of an object.
+    /// Returns the type of a member of an object. The type of a scalar is passed down unchanged, so that `TEXT`
+    /// applies at every depth.
     pub fn member(self, name: &str) -> Self {
         let shape = match self.shape {
             Shape::Object(position) => {
@@ -59,7 +62,7 @@ impl<'s> ValueType<'s> {
         Self { shape, ..self }
     }
 
-    /// Returns the type of the items of a list.
+    /// Returns the type of the items of a list. As in `member`, the type of a scalar is passed down unchanged.
     pub fn item(self) -> Self {
         let shape = match self.shape {
             Shape::List(item) => Shape::parse(item),

@@ -7,8 +7,8 @@
 //! So their references become dependencies, and a changed attribute is planned like a changed property. For example, an Auto Scaling
 //! group with a rolling update gets the property `UpdatePolicy`.
 //!
-//! `Template::parse` calls `note_macros`, and then either `copy_attributes_into_properties` or `remove_attributes`. The other functions
-//! answer questions about the result.
+//! `Template::parse` first calls `note_macros`. Then it calls `copy_attributes_into_properties`, or `remove_attributes`
+//! if the template is marked with `BY_CLOUDFORMATION`. The other functions answer questions about the result.
 //!
 //! Source: AWS CloudFormation Template Reference, "`UpdatePolicy` attribute", "`CreationPolicy` attribute", "cfn-signal",
 //! "`AWS::Serverless` transform", "`AWS::SecretsManager` transform".
@@ -32,8 +32,9 @@ pub(crate) const ATTRIBUTES: [&str; 4] = ["CreationPolicy", "Metadata", TRANSFOR
 /// The section of a template that declares its macros. Among the properties of a resource, it names the macro that the resource needs.
 pub const TRANSFORM: &str = "Transform";
 
-/// The field in the `Metadata` of a template that marks it as deployed by CloudFormation. The policies of such a template are dropped
-/// ([`remove_attributes`]). So the record does not have them, and the next deploy adds them as a change.
+/// The field in the `Metadata` of a template with which an adoption marks it as deployed by CloudFormation.
+/// `CreationPolicy` and `UpdatePolicy` are dropped from such a template ([`remove_attributes`]). So the record does not
+/// have them, and the next deploy adds them as a change.
 pub(crate) const BY_CLOUDFORMATION: &str = "cdkd:by-cloudformation";
 
 /// The property that fixes the name of the single-resource stack. A resource gets it if scripts on instances use that name.
@@ -93,6 +94,7 @@ pub fn find_resource_with_macro(template: &Value) -> Option<&str> {
 pub(super) fn missing_macro(resource: &Resource) -> Option<(&'static str, &'static str)> {
     const NEWEST_MACRO_VERSIONS: [&str; 2] = ["AWS::SecretsManager-2024-09-16", "AWS::Serverless-2016-10-31"];
 
+    // `note_macros` has added this property if the template declares the macro, so then nothing is missing.
     if resource.properties.get(TRANSFORM).is_some() {
         return None;
     }
@@ -101,7 +103,8 @@ pub(super) fn missing_macro(resource: &Resource) -> Option<(&'static str, &'stat
     Some((property, newest_version.unwrap_or(prefix)))
 }
 
-/// Whether a resource with these properties needs a single-resource stack because of its attributes.
+/// Whether a resource needs a single-resource stack because of its attributes. `properties` must come from a parsed
+/// template or a record, where the attributes are already among the properties.
 pub fn is_needed(type_name: &ResourceType, properties: &Value) -> bool {
     may_have_attributes(type_name) && ATTRIBUTES.iter().any(|name| properties.get(name).is_some())
 }
@@ -114,7 +117,8 @@ pub(super) fn is_supported(resource: &Resource, attribute: &str, part: &str) -> 
         return true;
     }
 
-    // `copy_attributes_into_properties` has already copied the policies that a single-resource stack will carry out.
+    // `copy_attributes_into_properties` has already copied the policies that a single-resource stack will carry out. So
+    // nothing carries out a part that is not among the properties.
     resource.properties[attribute].get(part).is_some()
 }
 

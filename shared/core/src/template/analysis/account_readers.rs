@@ -11,7 +11,7 @@ use crate::template::Template;
 
 /// The beginning of the names of the outputs that CDK generates for `Fn::GetStackOutput`.
 pub const READ_BY_OTHERS: &str = "PublishOutput";
-/// A part of the name of the role. The installation allows `resolve` to assume roles with it.
+/// The name of each reader role contains this text. The installation allows `resolve` to assume roles with such names.
 const READER_ROLE: &str = "GetStackOutputRole";
 
 fn is_reader_role(properties: &Value) -> bool {
@@ -24,10 +24,12 @@ pub fn has_reader_role(template: &Template) -> bool {
     template.resources.values().any(|resource| is_reader_role(&resource.properties))
 }
 
-/// Returns a template whose reader roles also admit the cdkd of the reading accounts, or `None` if it has no such role.
+/// Returns a template whose reader roles also admit the cdkd of the reading accounts, or `None` if nothing has to
+/// change.
 ///
-/// The principals become conditions, because IAM refuses a principal that does not exist, and these accounts may have no
-/// `cdk bootstrap` (IAM User Guide, "AWS JSON policy elements: Principal").
+/// CDK's trust policy names a role that `cdk bootstrap` creates in the reading account, which may have no such role.
+/// IAM refuses a principal that does not exist (IAM User Guide, "AWS JSON policy elements: Principal"). So the new
+/// policy has the account as its principal, and names the roles in a condition.
 pub(crate) fn admitting_cdkd(template: &[u8]) -> Option<Vec<u8>> {
     // Most templates have no reader role, and need not be parsed.
     memchr::memmem::find(template, READER_ROLE.as_bytes())?;

@@ -132,8 +132,8 @@ impl<'t> Analyzer<'t> {
         }
     }
 
-    /// Checks the form of dynamic references in a string, and refuses them in contexts whose values are not
-    /// sent to AWS.
+    /// Checks the form of the dynamic references in a string. They are refused in conditions and in the arguments that
+    /// say what to read from another stack.
     pub(crate) fn visit_string(&mut self, text: &str, at: &Path<'_>) {
         let Some(service) = dynamic_reference::begins(text) else { return };
         if matches!(self.context, Context::Value | Context::ExportName) {
@@ -176,8 +176,8 @@ impl<'t> Analyzer<'t> {
         }
     }
 
-    /// Collects a call that reads from another stack. If the context does not allow it, this reports an error
-    /// and returns false.
+    /// Collects a call that reads from another stack, if it will be evaluated. Returns whether the context allows such
+    /// a call, and reports an error if it does not.
     pub(crate) fn visit_cross_stack_call(
         &mut self,
         function: &'static Function,
@@ -208,7 +208,8 @@ impl<'t> Analyzer<'t> {
         }
     }
 
-    /// Adds a resource to `references` if the expression will be evaluated.
+    /// Adds a resource to `references` if the expression will be evaluated. An unknown name or a wrong context is an
+    /// error in every branch, but a resource whose condition is false is one only in a branch that is taken.
     fn collect_reference(&mut self, logical_id: &str, at: &Path<'_>) -> Result<()> {
         let Some((declared_id, resource)) = self.template.resources.get_key_value(logical_id) else {
             return Err(unknown_name(self.template, logical_id, at));

@@ -1,7 +1,9 @@
 //! Finds the uses of an attribute that would not work if its value were replaced by a dynamic reference.
 //!
-//! There are two: `Fn::Split` would split the reference instead of the value, and one dynamic reference cannot be part of another.
-//! The search compares the JSON text of expressions, so it may report a use that is none.
+//! The planning of a stack asks for them when it decides whether and how an attribute can be treated as a secret.
+//!
+//! There are two such uses: `Fn::Split` would split the reference instead of the value, and one dynamic reference
+//! cannot be part of another. The search compares the JSON text of expressions, so it may report a use that is none.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +42,8 @@ impl AttributeUses {
             return uses;
         }
 
-        // The parameter that receives the attribute may be a list.
+        // The parameter that receives the attribute may be a list, whose value is split at commas without an
+        // `Fn::Split`.
         uses.delimiters.insert(",".to_owned());
         for (path, stack) in tree.stacks() {
             if *path != owning_path {

@@ -33,8 +33,8 @@ use crate::value::{Node, Reason};
 /// export names.
 ///
 /// Expressions are evaluated as far as that is possible without resources, which finds, for example, a
-/// missing key of a mapping. The functions of `Rules` may need facts about the account, which they get from
-/// `rule_lookups`. If these have open questions afterwards, the caller answers them and checks again.
+/// missing key of a mapping. The functions of `Rules` may need facts about the account. The core cannot call AWS, so
+/// `rule_lookups` collects each question to which it has no answer yet. The caller then asks AWS and checks again.
 ///
 /// # Errors
 /// Returns all errors of the template at once: [`Code::UnsupportedIntrinsic`], [`Code::InvalidIntrinsic`],
@@ -48,7 +48,7 @@ pub fn check(
     rule_lookups: &Lookups,
 ) -> Result<()> {
     let stack_location = TemplateLocation::stack(template.stack.as_str());
-    // Look-ups for properties and outputs are made when the plan evaluates them.
+    // Nobody answers the look-ups of properties and outputs here. They are made when the plan evaluates them.
     let lookups = Lookups::default();
     let scope = Scope {
         resources: &UndeployedResources { template },
@@ -121,7 +121,7 @@ fn check_mappings(scope: &Scope<'_>, stack_location: &TemplateLocation) -> Vec<E
     let location = stack_location.down("Mappings");
     let here = Path::Root(&location);
 
-    // A mapping is no argument of a read. That context is used because it forbids dynamic references.
+    // Mappings have no context of their own. `ReadArgument` is used only because it forbids dynamic references.
     let mut analyzer = Analyzer::new(scope.template, scope.conditions, Context::ReadArgument);
     for (name, mapping) in &scope.template.mappings {
         let here = here.key(name);
@@ -301,7 +301,8 @@ pub(crate) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Nod
     Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: attribute.map(str::to_owned) })
 }
 
-/// The resources of a template before its deploy. Their types say which attributes they will have.
+/// Gives the same unknown values as `UnknownResources`, but refuses an attribute that the resource's type does not
+/// have.
 struct UndeployedResources<'t> {
     template: &'t Template,
 }
@@ -325,7 +326,8 @@ impl Resources for UndeployedResources<'_> {
 }
 
 /// Returns the schema of a type if it lists all attributes of its resources. A custom resource gets them from its
-/// handler, and those of a nested stack are its outputs.
+/// handler, and those of a nested stack are its outputs. A type that cdkd deploys as parts of other types
+/// (`is_expanded`), such as `AWS::IAM::Policy`, is not checked either.
 fn schema_with_attributes(type_name: &ResourceType) -> Option<Cow<'static, schema::TypeSchema>> {
     let is_nested = [APPLICATION, NESTED].contains(&type_name.as_str());
     let has_other_attributes = is_nested || schema::is_custom(type_name) || schema::is_expanded(type_name);

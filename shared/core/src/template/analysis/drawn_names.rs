@@ -3,7 +3,8 @@
 //! A handler may *draw* a new random value whenever it is asked to create its resource. For example, a bucket has
 //! `"BucketName": {"Fn::GetAtt": ["Suffix", "Name"]}`. If the custom resource `Suffix` is created a second time, the name may change,
 //! and CloudFormation would replace the bucket. Such a second create happens when cdkd releases a stack to CloudFormation, so the checks
-//! of a release use this search. An adoption uses it too, to note these custom resources.
+//! of a release use this search. An adoption uses it too, to leave these custom resources in the CloudFormation stack
+//! until they change.
 //!
 //! The search starts at create-only properties, at credentials, and at outputs that other stacks read. From there it follows references
 //! back to custom resources, also through nested stacks and exports.
@@ -145,6 +146,9 @@ fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
 
 /// Returns the values of custom resources that other custom resources get as properties. A receiving resource is skipped if a second
 /// `Create` request for it is known to be harmless.
+///
+/// An adoption leaves these sources in CloudFormation too, because a custom resource that stays there can get a hidden
+/// value only from another one that stays there.
 pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
     let mut search = Search::new(templates);
 
@@ -295,7 +299,8 @@ impl<'t> Search<'t> {
                 }
                 self.visit(stack, &resource["Properties"]);
             }
-            // An attribute may repeat a property, as the `Value` of an `AWS::SSM::Parameter` does.
+            // An attribute may repeat a property, as the `Value` of an `AWS::SSM::Parameter` does. For a `Ref`,
+            // `attribute` is empty and names no property, so the search ends here.
             Some(_) => self.visit(stack, &resource["Properties"][attribute]),
         }
     }

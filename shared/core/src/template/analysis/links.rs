@@ -44,19 +44,19 @@ pub struct Links {
 ///
 /// Errors of the template are ignored here, because [`crate::template::check()`] reports them.
 pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoParameters) -> Links {
-    // `bound` has the values of the parameters. Its field `fetched` has the SSM parameters that those of SSM types name.
     let bound = bind(template, &with_unknown_parameters(template, sources)).unwrap_or_default();
     let mut links = Links::default();
 
-    // A version may follow the name, as in `/path/name:3`.
+    // The value given for a template parameter of an SSM type is the name of an SSM parameter, and `fetched` has these
+    // names. A version may follow the name, as in `/path/name:3`.
     let ssm_names = bound.fetched.values().filter_map(|name| name.split(':').next());
     links.read_parameters.extend(ssm_names.map(str::to_owned));
     for resource in template.resources.values() {
         links.add_ssm_references(&resource.properties);
     }
 
-    // If a loop depends on a parameter that only the record has, the template cannot be expanded. Then the
-    // links outside of loops are returned.
+    // `expand` unrolls the loops of `Fn::ForEach`. It fails if a loop depends on a parameter that only the record has.
+    // Then only the links outside of loops are returned.
     let template = &*template.expand(&bound, pseudo).unwrap_or(Cow::Borrowed(template));
     if let Ok(decided_conditions) = conditions(template, &bound, pseudo) {
         links.add_under_conditions(template, &bound, &decided_conditions, pseudo);
@@ -71,7 +71,8 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
     links
 }
 
-/// Returns the sources with an unknown value for each parameter that has no other value.
+/// Returns the sources with an unknown value for each parameter that has no other value, so that `bind` does not
+/// refuse it as missing. The unknown values go into `passed`, because only that source can hold them.
 fn with_unknown_parameters(template: &Template, sources: &ParameterSources) -> ParameterSources {
     let mut sources = sources.clone();
     for (name, parameter) in &template.parameters {

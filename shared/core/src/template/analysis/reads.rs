@@ -55,7 +55,7 @@ pub enum ChangeLikelihood {
     OnUpdate,
     /// The value changes only if an update turns out to be a replacement.
     OnReplacement,
-    /// The value is expected to stay, as the address of a database is.
+    /// A change would be unexpected: the value should stay, as the address of a database does.
     Unexpected,
 }
 
