@@ -41,7 +41,11 @@ impl EndedExecution {
         !asks_for_dry_run(&input) && !self.has_stopped_to_ask(&input)
     }
 
-    /// Whether the run has stopped before any change, so that `cdkdctl` can show the plan and ask for approval.
+    /// Whether the run has failed only so that `cdkdctl` can show the plan and ask for approval. It has changed
+    /// nothing.
+    ///
+    /// With `stopToAsk` in its input, that is so if the run lacks an approval, or if a rule of the installation allows
+    /// the change only by a saved plan.
     fn has_stopped_to_ask(&self, input: &Value) -> bool {
         let details = &parse_json(self.cause.as_deref())["details"];
         let needs_saved_plan = self.has_failed_with(Code::RefusedByRule) && details["rule"] == "savedPlan";
@@ -71,7 +75,7 @@ impl EndedExecution {
     }
 }
 
-/// A message about a run.
+/// A notification about a run, a stack that expires, or a lost state record.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Notice {
     /// At most 100 printable ASCII characters, as SNS requires of a subject.
@@ -115,10 +119,10 @@ impl Notice {
         Self { title, text: format!("{facts}\n{next_step}"), chat }
     }
 
-    /// Describes how a run has ended. Returns `None` for a run that could change nothing: a dry run, one that has
-    /// stopped for a question, or a search for secrets or changes, which has alarms of its own.
+    /// Describes how a run has ended. Returns `None` for a dry run, for a run that has stopped to ask the user, and for
+    /// a search for secrets or drift, which has alarms of its own.
     ///
-    /// `stacks` are those that the run has selected, if it has come so far.
+    /// `stacks` are those that the run has selected. The list is empty if the run has ended before it selected any.
     pub fn for_run(run: &Run, ended: &EndedExecution, stacks: &[RecordKey]) -> Option<Self> {
         let input = parse_json(ended.input.as_deref());
         let output = parse_json(ended.output.as_deref());
@@ -203,6 +207,7 @@ fn lines_of_stacks(summaries: &[Value], selected: &[RecordKey], input: &Value) -
         return selected.iter().map(ToString::to_string).collect();
     }
 
+    // A destroy with `retainAll` leaves all resources in AWS, so its stacks must not be called "destroyed".
     let retains_all = input["retainAll"] == true;
     let mut lines = Vec::new();
     for summary in summaries {

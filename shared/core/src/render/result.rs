@@ -17,6 +17,7 @@ use crate::stack_plan::view::StackView;
 use crate::state::field::or_default;
 use crate::text::listed;
 
+/// The parts of `result.json` that a client reads.
 #[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct ResultView {
@@ -25,12 +26,13 @@ pub struct ResultView {
     pub stacks: Vec<StackResult>,
     pub notices: Vec<String>,
     pub warnings: Vec<String>,
-    /// Only in a dry run: the views of the plans. If one cannot be read, the list is empty, so that a part is never mistaken for
-    /// all.
+    /// The views of the plans, which only a dry run has. If one cannot be read, the list is empty, so that a part is
+    /// never mistaken for all.
     pub shown: Vec<StackView>,
+    /// A copy of the output of the execution.
     #[serde(rename = "answer")]
     pub output: OutputView,
-    /// Only if the run was asked to publish assets and nothing else.
+    /// The numbers of assets. They are set only if the run was asked to publish assets and nothing else.
     pub counts: AssetCounts,
     pub destroy: DestroyView,
 }
@@ -76,7 +78,8 @@ fn retained_by_rollback(stack: &StackResult) -> Vec<String> {
     retained
 }
 
-/// The output of an execution of any state machine. The texts are keys in the runs bucket, except for the id of the plan.
+/// The output of an execution of any state machine. `result`, `plan`, `report` and `text` are not the documents
+/// themselves, but their keys in the runs bucket.
 #[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -107,6 +110,7 @@ pub struct DestroyView {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PlanView {
+    /// The construct paths of the resources that the plan deletes.
     pub deleted_paths: BTreeMap<ResourceAddress, String>,
 }
 

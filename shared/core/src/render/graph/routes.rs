@@ -1,7 +1,9 @@
 //! Computes the points of each line in the HTML drawing of the references between stacks.
 //!
-//! [`super::layout`] has already placed the *slots* that a line passes: the boxes at its two ends, and a *lane* (a gap between
-//! boxes) in each column between them. This module chooses the height at which each line meets its boxes.
+//! Each box is a stack, and a line joins it to a stack that it reads from. [`super::layout`] has already placed the
+//! *slots* that a line passes: the boxes at its two ends, and a *lane* (a gap between boxes) in each column between
+//! them. It lists them from right to left in the *chain* of the line. This module chooses the height at which each line
+//! meets its boxes.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +30,9 @@ impl End {
     }
 }
 
-/// Returns the points of each line from right to left, in the order of the drawing.
+/// Returns the points of each line from right to left. The lines have the order of `layout.chains`.
 pub(super) fn routes(layout: &Layout) -> Vec<Vec<Point>> {
+    // Each chain has at least its two boxes, so `filter_map` drops nothing, and the ends stay aligned with the chains.
     let right_ends: Vec<End> = layout.chains.iter().filter_map(|chain| End::first_of(chain.iter())).collect();
     let left_ends: Vec<End> =
         layout.chains.iter().filter_map(|chain| End::first_of(chain.iter().rev())).collect();
@@ -69,8 +72,8 @@ fn spot(layout: &Layout, slot: Slot) -> Spot {
     layout.spots.get(&slot).copied().unwrap_or_default()
 }
 
-/// Returns the height of each end. The ends at one box are spread along its side in the order of their neighbors, so that they do
-/// not cross. Lines that share a lane also share their end.
+/// Returns the `y` coordinate of each of the `ends`, in their order. The ends at one box are spread along its side in
+/// the order of their neighbors, so that they do not cross. Lines that share a lane also share their end.
 fn heights_of_ends(layout: &Layout, ends: &[End]) -> Vec<f64> {
     let mut by_box: BTreeMap<Slot, Vec<(usize, Slot)>> = BTreeMap::new();
     for (line, end) in ends.iter().enumerate() {

@@ -1,7 +1,8 @@
 //! Writes the graph of the references between stacks as DOT for Graphviz, or as a Mermaid flowchart.
 //!
-//! Each node is a stack, and each arrow points to a stack that it reads from. The arrow of an `Fn::ImportValue` between stacks of
-//! cdkd is solid, and the others are dashed or dotted.
+//! Each node is a stack, and each arrow points to a stack that it reads from. The arrow of an `Fn::ImportValue` between
+//! stacks of cdkd is solid, and the others are dashed or dotted. A node is dashed if it has no state record (its
+//! `stack` is `None`), and red if a run has begun to remove some of its exports (`withdrawing`).
 
 use std::fmt::Write as _;
 
@@ -83,7 +84,8 @@ fn quoted_for_mermaid(text: &str) -> String {
     out
 }
 
-/// Returns the text on a line: the first names for which it stands, and what is wrong with them.
+/// Returns the text on an arrow: the names of the first exports or outputs that are read, and the problem that they
+/// share, if any, such as "missing" or "old value".
 fn label(line: &Line<'_>) -> String {
     const MAX_NAMES: usize = 3;
     let mut names = line.names.iter().take(MAX_NAMES).copied().collect::<Vec<_>>().join(", ");

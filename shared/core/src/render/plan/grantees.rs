@@ -1,8 +1,11 @@
 //! Groups the permissions that a plan widens by the *grantee*, the role, principal or security group that gets them.
 //!
-//! One sentence per statement would be too long to review. So statements that differ only in their actions or resources are
-//! merged, as in `+ Api/Role may sqs:{SendMessage, GetQueueUrl} on Jobs.Arn, Retries.Arn`. In such a sentence, the *predicate* is
-//! all that follows the grantee, and the *objects* are the list at its end.
+//! One sentence per statement would be too long to review. So statements that differ only in their actions or resources
+//! are merged, as in `+ Api/Role may sqs:{SendMessage, GetQueueUrl} on Jobs.Arn, Retries.Arn`. In such a sentence, the
+//! *subject* is `+ Api/Role`, the *predicate* is all that follows it, and the *objects* are the list at its end.
+//!
+//! The merging works on the sentences that `permission.rs` writes, so it depends on their wording. It takes two passes:
+//! `Grant` joins the actions of predicates that are otherwise equal, and then `Predicate` joins their objects.
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -124,6 +127,7 @@ struct Grant {
     actions: IndexSet<String>,
     /// The rest of the predicate after the actions. Without actions, this is the whole predicate.
     rest: String,
+    /// The resources, sources or policies that the permission is about. `rest` still has them as text.
     objects: Vec<String>,
 }
 

@@ -17,6 +17,7 @@ const SMALLEST_GROUP: usize = 4;
 
 /// The resources of a plan as they are listed.
 pub(super) struct Grouped<'p> {
+    /// Each group has updates whose properties change in the same way.
     pub groups: Vec<Vec<&'p ResourceView>>,
     /// The resources that are in no group, in their order.
     pub single: Vec<&'p ResourceView>,
@@ -31,7 +32,8 @@ impl<'p> Grouped<'p> {
 
         let mut single = Vec::new();
         for resource in resources {
-            // The id alone does not tell, because a pending delete may have the same id as an update.
+            // The id alone does not tell. A physical resource that was replaced earlier may still wait for its delete,
+            // under the same id as the update of its successor.
             let is_in_group = resource.is(Operation::Update) && grouped_ids.contains(resource.id.as_str());
             if !is_in_group {
                 single.push(resource);

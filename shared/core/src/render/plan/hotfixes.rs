@@ -3,7 +3,7 @@
 //! An example is "Timeout is 60 in AWS; this deploy overwrites that". The text of a plan shows each warning below its property if
 //! it can. The summary and the page list them by resource.
 
-use super::words::other_properties;
+use super::words::properties_outside_statements;
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
 use crate::stack_plan::view::hotfixes::Overwrite;
@@ -22,7 +22,7 @@ pub(super) fn below_property(resource: &ResourceView, path: &str) -> Vec<String>
 
 /// Returns the warnings that belong to no line of a property.
 pub(super) fn below_resource(resource: &ResourceView) -> Vec<String> {
-    let properties = other_properties(resource);
+    let properties = properties_outside_statements(resource);
     let mut warnings = Vec::new();
     if resource.is_deleted_in_aws {
         warnings.push(DELETED.to_owned());
@@ -42,8 +42,11 @@ pub(super) fn below_resource(resource: &ResourceView) -> Vec<String> {
     warnings
 }
 
-/// Returns all warnings about a resource, each with the path of its property.
-pub(super) fn sentences(resource: &ResourceView) -> Vec<String> {
+/// Returns the warnings about a resource for the summary and the page, each with the path of its property.
+///
+/// These are only the manual changes that were seen in AWS. Unlike `below_resource`, this function does not warn of
+/// properties that could not be compared because they have secrets.
+pub(super) fn confirmed_warnings(resource: &ResourceView) -> Vec<String> {
     let mut warnings = Vec::new();
     if resource.is_deleted_in_aws {
         warnings.push(DELETED.to_owned());

@@ -12,8 +12,10 @@ const SHORTEST_NAME: usize = 30;
 
 pub(super) struct Lines {
     pub text: String,
+    /// The number of columns at which lines are wrapped. With `None`, no line is wrapped.
     width: Option<usize>,
-    /// Whether a line may be longer than the width, because its reader can scroll.
+    /// Whether the text is shown in a box that scrolls sideways. `add_named` then keeps a long name whole, on one line.
+    /// The other methods still keep to the width.
     can_scroll: bool,
 }
 

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 
 use super::readable::readable;
-use super::summary::{GRANTEES, permissions_in_words, summary, totals};
+use super::summary::{MAX_LISTED_GRANTEES, permissions_in_words, summary, totals};
 use super::text::{Remarks, details, headline, permissions};
 use super::words::title;
 use crate::html::escaped;
@@ -25,7 +25,7 @@ const LONGEST_LINE: usize = 2000;
 pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let plans = &readable(plans, remarks.verbose);
     let mut parts = vec![format!("### {}\n\n", headline(plans).trim_end_matches('.'))];
-    for reason in remarks.reasons(plans) {
+    for reason in remarks.refusal_reasons(plans) {
         parts.push(format!("- **A deploy would be refused:** {}\n", code_span(reason)));
     }
     add_summary(&mut parts, plans, remarks);
@@ -49,7 +49,7 @@ fn add_summary(parts: &mut Vec<String>, plans: &[StackView], remarks: Remarks<'_
     let rows = summary(plans);
     let can_be_deployed = remarks.refusals == 0 && !rows.is_empty();
 
-    // The short rows come first, so that they stay if the comment has to be cut.
+    // A comment that is too long loses the parts for which no room is left. So the short rows come first.
     let (long_or_warning_rows, short_rows): (Vec<_>, Vec<_>) =
         rows.iter().partition(|row| row.is_warning || row.lines.len() > 1);
     for row in short_rows {
@@ -67,7 +67,7 @@ fn add_summary(parts: &mut Vec<String>, plans: &[StackView], remarks: Remarks<'_
 /// Whether the summary has room for every grantee, and for the whole sentence about each.
 fn summary_shows_all_permissions(plans: &[StackView]) -> bool {
     let sentences = permissions_in_words(plans);
-    sentences.len() <= GRANTEES
+    sentences.len() <= MAX_LISTED_GRANTEES
         && sentences.iter().all(|sentence| one_line(sentence).chars().count() <= LONGEST_LINE)
 }
 
@@ -88,7 +88,7 @@ pub fn failure_as_markdown(error: &str) -> String {
     format!("### The plan has failed\n\n{}", code_block(&lines.join("\n")))
 }
 
-/// Joins the parts that fit, and says how many do not.
+/// Joins the parts that fit, and says how many do not. After a part that is too long, shorter ones are still added.
 fn within_limit(parts: &[String]) -> String {
     let mut out = String::new();
     let mut omitted = 0;

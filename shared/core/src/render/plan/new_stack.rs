@@ -58,7 +58,8 @@ fn with_value(name: &str, value: Option<&Value>) -> String {
     }
 }
 
-/// How the description of a generated output begins if no stack is known to use it. A list has these words only once.
+/// How `words.rs` begins the description of a generated output if no stack is known to use it. The two texts must stay
+/// equal. A list has these words only once.
 const FOR_OTHERS: &str = "other stacks can use ";
 
 fn add_list(out: &mut Lines, kind: &str, entries: &[String]) {

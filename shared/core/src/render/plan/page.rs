@@ -14,7 +14,8 @@ use super::summary::{PERMISSIONS, summary, totals};
 use super::text::{Remarks, headline, warnings};
 use super::words::{
     automatic_export_in_words, automatic_output_in_words, moves_in_words, operation_in_words,
-    other_properties, repeats_export, reuse_or_empty_in_words, risk_in_words, title, uncertainty_in_words,
+    properties_outside_statements, repeats_export, reuse_or_empty_in_words, risk_in_words, title,
+    uncertainty_in_words,
 };
 use crate::html::{escaped, fill};
 use crate::stack_plan::Operation;
@@ -41,7 +42,7 @@ pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
 }
 
 fn summary_rows(plans: &[StackView], remarks: Remarks<'_>) -> String {
-    let refusals: Vec<String> = remarks.reasons(plans).map(str::to_owned).collect();
+    let refusals: Vec<String> = remarks.refusal_reasons(plans).map(str::to_owned).collect();
     let mut out = summary_row("refused", &refusals, "warning");
 
     let rows = summary(plans);
@@ -137,7 +138,7 @@ fn add_resource_rows(out: &mut String, plan: &StackView, verbose: bool) {
         let changes: String = first
             .properties
             .iter()
-            .map(|difference| property(without_position(difference), difference, verbose))
+            .map(|difference| property_line(without_position(difference), difference, verbose))
             .collect();
         let names: Vec<&str> = group.iter().map(|resource| resource.name()).collect();
         let details = format!("{changes}<small>in {}</small>", escaped(&names.join(", ")));
@@ -164,7 +165,9 @@ fn add_value_rows(out: &mut String, plan: &StackView) {
     }
 }
 
-/// Adds the row of an output or an export. If CDK has generated it, its name tells nothing, so the row has its `purpose` instead.
+/// Adds the row of an output or an export. If CDK has generated it for a reference between stacks, its name tells
+/// nothing. The row then describes its value instead, and has `purpose`, a sentence that says who uses it. For any
+/// other output, `purpose` is `None`.
 fn add_output_row(out: &mut String, kind: &str, output: &OutputView, purpose: Option<&str>) {
     if let Some(description_of_value) = &output.holds
         && let Some(purpose) = purpose
@@ -190,19 +193,20 @@ fn resource_details(resource: &ResourceView, verbose: bool) -> String {
     if let Some(risk) = risk_in_words(resource) {
         let _ = write!(out, "<strong class=\"bad\">{risk}</strong>");
     }
-    for warning in hotfixes::sentences(resource) {
+    for warning in hotfixes::confirmed_warnings(resource) {
         let _ = write!(out, "<div class=\"bad\">{}</div>", escaped(&warning));
     }
     let remarks = reuse_or_empty_in_words(resource).into_iter().chain(operation_in_words(resource));
     for line in remarks.chain(permission::statements_in_words(&resource.statements)) {
         let _ = write!(out, "<div>{}</div>", escaped(&line));
     }
-    let changed: Vec<&Difference> = resource.policies.iter().chain(other_properties(resource)).collect();
+    let changed: Vec<&Difference> =
+        resource.policies.iter().chain(properties_outside_statements(resource)).collect();
     let max_unfolded = if resource.is(Operation::Create) { UNFOLDED_PROPERTIES } else { usize::MAX };
     out + &properties(&changed, max_unfolded, verbose)
 }
 
-fn property(name: &str, difference: &Difference, verbose: bool) -> String {
+fn property_line(name: &str, difference: &Difference, verbose: bool) -> String {
     if !verbose && is_new_code(difference) {
         return "<div>new code</div>".to_owned();
     }
@@ -213,11 +217,11 @@ fn property(name: &str, difference: &Difference, verbose: bool) -> String {
 
 /// Writes the changes of properties. All but the first `max_unfolded` are folded.
 fn properties(differences: &[&Difference], max_unfolded: usize, verbose: bool) -> String {
-    let property_line = |difference: &&Difference| property(&difference.path, difference, verbose);
+    let line_of = |difference: &&Difference| property_line(&difference.path, difference, verbose);
     let (unfolded, folded) = differences.split_at(differences.len().min(max_unfolded));
-    let mut out: String = unfolded.iter().map(property_line).collect();
+    let mut out: String = unfolded.iter().map(line_of).collect();
     if !folded.is_empty() {
-        let folded: String = folded.iter().map(property_line).collect::<String>();
+        let folded: String = folded.iter().map(line_of).collect::<String>();
         let _ = write!(
             out,
             "<details><summary>and {} more</summary>{folded}</details>",

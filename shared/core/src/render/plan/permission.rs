@@ -3,8 +3,8 @@
 //! Examples are `+ Api/Role may s3:GetObject on Files.Arn` and `+ Db/Group lets in tcp 5432 from Api/Group`. [`rank`] orders the
 //! permissions by risk, so that a summary can show the broadest first.
 //!
-//! The `content` of a permission is its [`WidenedPermission::new_part`]: the JSON of a policy statement, a security group rule,
-//! or the ARN of a policy or role, depending on the kind of change.
+//! The `content` of a permission is its [`WidenedPermission::new_part`]. Depending on the kind of change, that is a
+//! policy statement without what was allowed before, a security group rule, or the ARN of a policy or role.
 //!
 //! The *holders* of a policy are what it is attached to: identities such as roles (`who`), or resources such as buckets (`on`).
 //! `who_paths` and `on_paths` have the same lists with construct paths in the place of names.
@@ -75,11 +75,13 @@ fn predicate(permission: &WidenedPermission) -> String {
         PermissionChange::Allow => format!("may {}", actions_and_location(permission)),
         PermissionChange::NoLongerDeny => format!("is no longer denied {}", actions_and_location(permission)),
         PermissionChange::Attach => format!("gets the policy {}", as_text(content)),
+        // A plan reports a detached policy only if that policy denies something.
         PermissionChange::Detach => format!("loses the restrictions of {}", as_text(content)),
         PermissionChange::Unbind => format!("loses the permissions boundary {}", as_text(content)),
         PermissionChange::UseRole => format!("uses the role {}", as_text(content)),
         PermissionChange::LetIn => format!("lets in {} from {}", traffic(content), peer_of_rule(content)),
         PermissionChange::LetOut => format!("lets out {} to {}", traffic(content), peer_of_rule(content)),
+        // The resource grants access without a readable policy document, so the sentence just lists the fields.
         PermissionChange::Grant => {
             let fields = content.as_object().into_iter().flatten();
             let fields: Vec<String> =
@@ -93,8 +95,8 @@ fn actions_and_location(permission: &WidenedPermission) -> String {
     format!("{}{}", actions_in_words(permission.new_part()), policy_location_in_words(permission))
 }
 
-/// Returns the list at the end of a permission's sentence, such as its resources. Two permissions that differ only in this list
-/// can be merged.
+/// Returns the list that a permission's sentence usually ends with, such as its resources. `grantees.rs` merges two
+/// permissions that differ only in this list. An empty list means that the sentence has nothing to merge.
 pub(super) fn objects(permission: &WidenedPermission) -> Vec<String> {
     let content = permission.new_part();
     match permission.change {
@@ -227,6 +229,7 @@ fn take_matching_edit(change: &StatementChange, later_changes: &mut Vec<&Stateme
 
 /// Whether an update only adds `Allow` statements, or actions and resources to them. Its wider permissions then say all about it.
 pub(super) fn only_allows_more(changes: &[StatementChange]) -> bool {
+    // An edited statement appears as two changes: one removes the old statement, and one adds the new one.
     changes.iter().all(|change| match (&change.before, &change.after) {
         (None, Some(after)) => after["Effect"] == "Allow",
         (Some(before), None) => {
@@ -266,7 +269,8 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
         return None;
     }
 
-    // A resource and its replacement are written with the same construct path, so different statements can read the same.
+    // The statements differ, but read the same. That happens if one names a resource and the other its replacement,
+    // because both are written with the same construct path.
     if before != after && as_text(before) == as_text(after) {
         return Some(format!("~ {}: gets the new id or ARN", whole_statement(after)));
     }
@@ -274,7 +278,7 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
     let field = ["Action", "Resource"].into_iter().find(|field| differ_only_in(field, before, after))?;
     let old = as_texts(&before[field]);
     let new = as_texts(&after[field]);
-    // Statements that have nothing in common there are easier to read in full.
+    // If the two lists share no item, the statements are easier to read in full than as one edit.
     if !old.iter().any(|item| new.contains(item)) {
         return None;
     }
@@ -390,7 +394,7 @@ fn peer_of_rule(rule: &Value) -> String {
     for field in PEERS {
         let peer = as_text(&rule[field]);
         if !peer.is_empty() {
-            return as_group(peer);
+            return without_group_id_suffix(peer);
         }
     }
     String::new()
@@ -399,13 +403,14 @@ fn peer_of_rule(rule: &Value) -> String {
 /// Names the group that a rule opens. CDK puts a rule below the construct that asks for the connection, which may be the other side.
 fn security_group(permission: &WidenedPermission) -> String {
     match permission.new_part().get("GroupId") {
-        Some(id) => as_group(as_text(id)),
+        Some(id) => without_group_id_suffix(as_text(id)),
         None => permission.name().to_owned(),
     }
 }
 
-/// Calls a group that does not exist yet by its construct, and not by the attribute with its id.
-fn as_group(name: String) -> String {
+/// Turns `Db/Group.GroupId` into `Db/Group`, so that a sentence names the security group, and not the attribute with
+/// its id.
+fn without_group_id_suffix(name: String) -> String {
     name.strip_suffix(".GroupId").map(str::to_owned).unwrap_or(name)
 }
 

@@ -20,6 +20,7 @@ pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
     let mut plans = plans.to_vec();
     for plan in &mut plans {
         show_dates(plan);
+        // The setting `Pruned` is a flag for programs, which says that a prune or a rollback destroys the stack.
         if plan.is_pruned() {
             plan.settings.retain(|setting| setting.path != "Pruned");
             plan.warnings.insert(0, "the stack is destroyed".to_owned());
@@ -31,6 +32,8 @@ pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
         show_constructs(plan);
         show_causes(plan);
         for permission in &mut plan.permissions {
+            // The sentence is written from `gained`, the new part of the statement, or else from the whole one in
+            // `what`.
             let statement = permission.gained.as_mut().unwrap_or(&mut permission.what);
             shorten_source_condition(statement);
         }
@@ -47,7 +50,8 @@ fn split_differences(plan: &mut StackView) {
     }
 }
 
-/// Shows the expiry of the stack as dates.
+/// Shows the expiry of the stack as dates. The setting `Expires` has only the flags `yes` and `later`, for programs, so
+/// it is replaced with `plan.expiry`, which has the dates.
 fn show_dates(plan: &mut StackView) {
     let Some(expiry) = &plan.expiry else { return };
     if let Some(setting) = plan.settings.iter_mut().find(|setting| setting.path == expiry.path) {
@@ -145,7 +149,8 @@ fn parse_at_path(path: &str, text: Option<&Value>) -> Option<Value> {
     if parsed.is_object() { Some(json!({ path: parsed })) } else { None }
 }
 
-/// Names an added or removed tag or variable by its key. So a new tag reads the same whether or not its resource had tags before.
+/// Names an added or removed tag or variable by its key, as in `Tags[team]`. A resource that had no tags gains the
+/// whole list `Tags`, and any other gains an item such as `Tags.2`. By its key, a new tag reads the same in both cases.
 fn split_by_key(difference: &Difference) -> Vec<Difference> {
     let ((Some(value), None) | (None, Some(value))) = (&difference.before, &difference.after) else {
         return vec![difference.clone()];

@@ -23,7 +23,7 @@ pub(super) const STACKS: &str = "stacks";
 pub(super) const TOTAL: &str = "total";
 
 /// How many grantees (roles or other receivers of permissions) the summary lists, the broadest first.
-pub(super) const GRANTEES: usize = 5;
+pub(super) const MAX_LISTED_GRANTEES: usize = 5;
 /// How many overwritten manual changes the summary lists.
 const MAX_LISTED_HOTFIXES: usize = 10;
 /// How many moves the summary lists.
@@ -66,8 +66,8 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
         return Vec::new();
     }
 
-    // These stacks have no change of their own, but have resources that may change during the deploy.
-    let only_checked = plans.iter().filter(|plan| !plan.changes && !plan.resources.is_empty());
+    // These stacks have no known change, but list resources that may change during the deploy if their inputs do.
+    let possibly_changing = plans.iter().filter(|plan| !plan.changes && !plan.resources.is_empty());
     let accounts: IndexSet<&str> = plans.iter().filter_map(|plan| plan.account.as_deref()).collect();
     let created_empty =
         plans.iter().flat_map(|plan| reuse_or_empty_lines(plan, |resource| !is_reused(resource)));
@@ -76,16 +76,18 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
     let mut rows = vec![
         Row::fact(ACCOUNT, in_one_line(accounts)),
         Row::fact(STACKS, in_one_line(stacks)),
-        Row::fact("may change", in_one_line(only_checked.map(|plan| plan.stack.as_str()).collect())),
+        Row::fact("may change", in_one_line(possibly_changing.map(|plan| plan.stack.as_str()).collect())),
         Row::warning("data loss", plans.iter().flat_map(losses).collect()),
         Row::warning("empty", created_empty.collect()),
         Row::fact("returns", reused.collect()),
         Row::warning("hotfixes", at_most(overwritten_hotfixes(plans).into_iter(), MAX_LISTED_HOTFIXES)),
         Row::warning("owner", plans.iter().filter_map(change_of_owner).collect()),
+        // These two rows are about stacks outside of the run. A reader uses an output with `Fn::GetStackOutput`, and a
+        // dependent has only an `addDependency` on a stack that is destroyed.
         Row::warning("readers", plans.iter().flat_map(readers_in_words).collect()),
         Row::warning("dependents", plans.iter().flat_map(dependents_in_words).collect()),
         Row::warning("protection", plans.iter().flat_map(lost_protections).collect()),
-        Row::warning(PERMISSIONS, at_most(permissions_in_words(plans).into_iter(), GRANTEES)),
+        Row::warning(PERMISSIONS, at_most(permissions_in_words(plans).into_iter(), MAX_LISTED_GRANTEES)),
         Row::fact("moves", at_most(moves(plans).into_iter(), MAX_LISTED_MOVES)),
         Row::fact(TOTAL, vec![totals(plans)]),
     ];
@@ -161,7 +163,8 @@ fn moves(plans: &[StackView]) -> IndexSet<String> {
 fn losses(plan: &StackView) -> impl Iterator<Item = String> {
     let lost = plan.resources.iter().filter(|resource| resource.loses_data);
     lost.map(|resource| {
-        // An earlier resource of the same construct may wait for its delete. Only the identifier tells the two apart.
+        // A physical resource that was replaced earlier may still wait for its delete, under the same logical id as its
+        // successor. Only the physical id, `identifier`, tells the two apart.
         let shares_id = plan.resources.iter().filter(|other| other.id == resource.id).count() > 1;
         let identifier_suffix = match &resource.identifier {
             Some(identifier) if shares_id => format!(" `{identifier}`"),
@@ -198,7 +201,7 @@ fn overwritten_hotfixes(plans: &[StackView]) -> Vec<String> {
     let mut lines = Vec::new();
     for plan in plans {
         for resource in &plan.resources {
-            for sentence in hotfixes::sentences(resource) {
+            for sentence in hotfixes::confirmed_warnings(resource) {
                 lines.push(format!("{}: {sentence}", full_name(plan, resource)));
             }
         }
@@ -207,6 +210,7 @@ fn overwritten_hotfixes(plans: &[StackView]) -> Vec<String> {
     lines
 }
 
+/// Returns a warning if the plan takes the stack away from the app that owns it.
 fn change_of_owner(plan: &StackView) -> Option<String> {
     let (old, new) = plan.change_of_owner()?;
     let new = match new {

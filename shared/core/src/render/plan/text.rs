@@ -17,7 +17,8 @@ use super::readable::readable;
 use super::summary::{ACCOUNT, PERMISSIONS, Row, STACKS, TOTAL, summary, totals};
 use super::words::{
     automatic_export_in_words, automatic_output_in_words, moves_in_words, operation_in_words,
-    other_properties, repeats_export, reuse_or_empty_in_words, risk_in_words, title, uncertainty_in_words,
+    properties_outside_statements, repeats_export, reuse_or_empty_in_words, risk_in_words, title,
+    uncertainty_in_words,
 };
 use crate::address::ResourceAddress;
 use crate::next_command::NextCommand;
@@ -41,8 +42,10 @@ pub struct Remarks<'a> {
     pub warnings: &'a [String],
     /// The number of reasons for which a deploy would be refused. The warnings name them.
     pub refusals: usize,
+    /// The id by which this plan can be deployed. It is not shown if a deploy would be refused.
     pub plan_id: Option<&'a str>,
-    /// Whether to show the properties of new resources, and the names that CDK gives to its exports.
+    /// Whether to show the plan without abridging it. It then has the properties of new resources, exact ids and ARNs,
+    /// the names that CDK gives to its exports, and each resource by itself instead of in a group.
     pub verbose: bool,
 }
 
@@ -52,8 +55,9 @@ impl Remarks<'_> {
         self.warnings.iter().filter(move |warning| !plans.iter().any(|plan| plan.warnings.contains(warning)))
     }
 
-    /// Returns the warnings that say why a deploy would be refused.
-    pub(super) fn reasons<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p str> {
+    /// Returns the reasons for which a deploy would be refused. They are among the warnings of the stacks and of the
+    /// run, marked by the prefix `REFUSED`, which is removed here.
+    pub(super) fn refusal_reasons<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p str> {
         let stack_warnings = plans.iter().flat_map(|plan| &plan.warnings).map(String::as_str);
         stack_warnings
             .chain(self.run_warnings(plans).map(String::as_str))
@@ -291,7 +295,8 @@ fn add_group(out: &mut Lines, group: &[&ResourceView]) {
     out.add(6, &format!("in {}", names.join(", ")));
 }
 
-/// Returns the warnings about a stack.
+/// Returns the warnings about a stack: `plan.warnings`, and before them the sentences about why the stack is in the run
+/// and about the stacks outside of the run that it affects.
 pub(super) fn warnings(plan: &StackView) -> Vec<String> {
     let mut warnings = Vec::new();
     if plan.follows {
@@ -416,7 +421,7 @@ fn add_statements(out: &mut Lines, resource: &ResourceView, plan: &StackView, in
 
 /// Writes the deletion policies and the properties that change, and warns of the manual changes in AWS that they overwrite.
 fn add_properties(out: &mut Lines, resource: &ResourceView, indent: usize, verbose: bool) {
-    for property in resource.policies.iter().chain(other_properties(resource)) {
+    for property in resource.policies.iter().chain(properties_outside_statements(resource)) {
         if !verbose && is_new_code(property) {
             out.add(indent, "~ new code");
         } else {
@@ -478,7 +483,7 @@ fn add_value_line(out: &mut Lines, indent: usize, line: ValueLine<'_>) {
 /// Returns the texts of the values that exist. If one of two is too long for a line at `indent`, both lose what they have in common.
 fn values_as_text(before: Option<&Value>, after: Option<&Value>, indent: usize) -> Vec<String> {
     match (before.map(written), after.map(written)) {
-        // Two different secrets can be written alike.
+        // Secrets are masked, so a change from one secret to another reads the same before and after.
         (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
         (Some(before), Some(after)) if indent + columns(&before).max(columns(&after)) > WIDTH => {
             shortened(&before, &after).into()

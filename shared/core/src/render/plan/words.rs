@@ -16,18 +16,21 @@ use crate::template::DeletionPolicy;
 use crate::template::analysis::account_readers::READ_BY_OTHERS;
 use crate::text::listed;
 
-/// How many resources that leave for one other stack are named.
-const LISTED_DEPARTURES: usize = 3;
+/// If more resources than this move to one other stack, they are counted instead of named.
+const MAX_LISTED_MOVES_PER_STACK: usize = 3;
 
-/// Returns the warning for a resource that may be replaced, or whose data the app loses.
+/// Returns the warning for a resource that may be replaced, whose replacement would be refused, or whose data the app
+/// loses. Below the line of `uncertainty_in_words`, use `risk_in_words`, which adapts this warning to that line.
 pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
-    // The special cases come first.
+    // This resource has no data itself. It is a function, for example, that has used a table of another stack.
     if resource.gives_up_store {
         return Some(
             "the app switches from a resource in another stack to a new, empty one; to keep the data, \
              move the old resource with `--moves auto`",
         );
     }
+    // A create deletes nothing, and neither does a `Note`, which changes only the state record. If such a step loses
+    // data, that data is in a retained resource which the app does not get.
     let leaves_old_resource_untouched = resource.is(Operation::Create) || resource.is(Operation::Note);
     if resource.loses_data && leaves_old_resource_untouched {
         return Some(
@@ -51,6 +54,7 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
 fn possible_replacement_warning(resource: &ResourceView) -> &'static str {
     use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
 
+    // `policy` says what happens to the old resource of a replacement.
     match resource.policy {
         Some(Retain | RetainExceptOnCreate) if resource.loses_data => {
             "may be replaced by an empty one, the old one would stay in AWS"
@@ -77,13 +81,15 @@ fn data_loss_warning(resource: &ResourceView) -> &'static str {
     }
 }
 
-/// Says that a rollback reuses an earlier resource (`returns` has its physical id), or that the app gets an empty resource although no
-/// data is deleted.
+/// Says that the deploy reuses an earlier resource, or that the app gets an empty resource although no data is deleted.
+/// `returns` has the physical id of the reused resource, which a rollback returns to or which the stack has retained.
 pub(super) fn reuse_or_empty_in_words(resource: &ResourceView) -> Option<String> {
     match &resource.returns {
         Some(id) if holds_data(&resource.type_name) => Some(format!("`{id}` returns with its data")),
         Some(id) => Some(format!("`{id}` returns")),
+        // A rollback creates the resource anew, because the one of the earlier deploy is gone.
         None if resource.is_created_empty => Some("is created empty".to_owned()),
+        // With `loses_data`, the warning of `risk` already tells of the data.
         None if leaves_data_behind(resource) && !resource.loses_data => {
             Some("is created empty; the old one stays in AWS with its data".to_owned())
         }
@@ -98,7 +104,7 @@ fn leaves_data_behind(resource: &ResourceView) -> bool {
 }
 
 /// Returns the changed properties of a resource, without the policy documents whose changed statements are listed separately.
-pub(super) fn other_properties(resource: &ResourceView) -> Vec<&Difference> {
+pub(super) fn properties_outside_statements(resource: &ResourceView) -> Vec<&Difference> {
     resource.properties.iter().filter(|difference| !is_shown_as_statements(resource, difference)).collect()
 }
 
@@ -197,7 +203,7 @@ fn planned_moves_in_words(plan: &StackView) -> Vec<String> {
     for moved in plan.moves.iter().filter(|moved| moved.to.stack != plan.stack) {
         *counts_by_destination.entry(moved.to.stack.as_str()).or_default() += 1;
     }
-    counts_by_destination.retain(|_, count| *count > LISTED_DEPARTURES);
+    counts_by_destination.retain(|_, count| *count > MAX_LISTED_MOVES_PER_STACK);
 
     let mut lines = Vec::new();
     for moved in &plan.moves {
@@ -268,8 +274,9 @@ fn is_pending(value: &serde_json::Value) -> bool {
     unknowns(value).any(|reason| reason.pending_value().is_some())
 }
 
-/// Whether an output only repeats an export that CDK has made. That is so for every automatic output, except those for
-/// `Fn::GetStackOutput`, whose names have `READ_BY_OTHERS`.
+/// Whether an output only repeats an export that CDK has made, which the plan already lists. That is so for every
+/// automatic output, which is one with `holds`, except those for `Fn::GetStackOutput`, whose names have
+/// `READ_BY_OTHERS`.
 pub(super) fn repeats_export(output: &OutputView) -> bool {
     output.holds.is_some() && !output.name.contains(READ_BY_OTHERS)
 }

@@ -1,7 +1,8 @@
 //! Builds `timeline.html`, a Gantt chart that shows where the time of a run went. Each step is a bar.
 //!
-//! This file finds the *critical path*, the chain of steps that decided how long the run took, and `page.rs` draws the chart. The
-//! page has only the names, types, times and operations of resources, and none of their values.
+//! `save-state` calls `page` at the end of a run. This file finds the *critical path*, the chain of steps that decided
+//! how long the run took, and `page.rs` draws the chart. The page has only the names, types, times and operations of
+//! resources, and none of their values.
 
 mod page;
 
@@ -71,7 +72,8 @@ impl<'r> Timeline<'r> {
 /// Pairs of positions of stacks in the result.
 type Pairs = BTreeSet<(usize, usize)>;
 
-/// Returns each pair of stacks in which one depends on the other, directly or indirectly. Both orders of a pair are included.
+/// Returns each pair of stacks in which one depends on the other, directly or indirectly. Both orders of a pair are
+/// included, because a destroy waits in the opposite direction of a deploy. Each stack is also paired with itself.
 fn related_stacks(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
     let ids: Vec<String> = result.stacks.iter().map(|stack| id_in_run(&stack.summary.key())).collect();
     let direct_needs: Vec<Vec<usize>> =
@@ -121,8 +123,12 @@ fn blocking_step(bars: &[Bar<'_>], related_stacks: &Pairs, position: usize) -> O
     let earlier_bars = bars.get(..position)?;
     let dependency = earlier_bars.iter().rposition(|earlier| has_waited_for(bar, earlier));
 
-    // A step without a dependency has waited for its turn, or for the deletes or the rollback to begin. Any step may also have
-    // waited for a related stack, even if its dependency was created early. Each of these waits ends when another step ends.
+    // A step records only the dependency in its own stack that it waited for. Other waits are guessed from the steps
+    // that ended before it started:
+    // - In the same stack, these count only if the step has no such dependency. It has then waited for its turn, or for
+    //   the deletes or the rollback to begin.
+    // - In a related stack, they always count, because the dependency may have been created early, before that stack
+    //   ended.
     let mut candidates = Vec::new();
     for (earlier_position, earlier) in earlier_bars.iter().enumerate() {
         let may_have_blocked = if earlier.stack == bar.stack {
