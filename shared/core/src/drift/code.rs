@@ -4,7 +4,7 @@
 //! the expected code from the source in the state record: an asset, an image or inline code. It never reports a hash,
 //! because code may contain a secret.
 //!
-//! `functions/drift/src/code.rs` reads the function and the archives, and picks the comparison for the [`CodeSource`].
+//! `functions/drift/src/code.rs` reads the function and the archives, and picks the comparison for the `CodeSource`.
 
 use base64::Engine as _;
 use cdkd_archive::Archive;
