@@ -13,7 +13,8 @@ pub(crate) struct Cycle(pub Vec<usize>);
 /// sorts of `petgraph` do not promise.
 pub(crate) fn topological_order(dependencies: &[Vec<usize>]) -> Result<Vec<usize>, Cycle> {
     // This is Kahn's algorithm. A node is ready once all its dependencies are sorted, and the lowest ready node comes next.
-    let mut unsorted_dependencies: Vec<usize> = dependencies.iter().map(Vec::len).collect();
+    // `unsorted_counts` says for each node how many of its dependencies are not sorted yet.
+    let mut unsorted_counts: Vec<usize> = dependencies.iter().map(Vec::len).collect();
     let mut dependents: Vec<Vec<usize>> = vec![Vec::new(); dependencies.len()];
     let mut ready = BTreeSet::new();
     for (node, direct) in dependencies.iter().enumerate() {
@@ -29,8 +30,8 @@ pub(crate) fn topological_order(dependencies: &[Vec<usize>]) -> Result<Vec<usize
     while let Some(node) = ready.pop_first() {
         order.push(node);
         for &dependent in &dependents[node] {
-            unsorted_dependencies[dependent] -= 1;
-            if unsorted_dependencies[dependent] == 0 {
+            unsorted_counts[dependent] -= 1;
+            if unsorted_counts[dependent] == 0 {
                 ready.insert(dependent);
             }
         }
@@ -39,13 +40,14 @@ pub(crate) fn topological_order(dependencies: &[Vec<usize>]) -> Result<Vec<usize
     if order.len() == dependencies.len() {
         Ok(order)
     } else {
-        Err(find_cycle(dependencies, &unsorted_dependencies))
+        Err(find_cycle(dependencies, &unsorted_counts))
     }
 }
 
-/// Each node that could not be sorted depends on another such node, so following those dependencies leads into a cycle.
-fn find_cycle(dependencies: &[Vec<usize>], unsorted_dependencies: &[usize]) -> Cycle {
-    let is_unsorted = |node: &usize| unsorted_dependencies[*node] > 0;
+/// Returns a cycle after a sort has failed. Each node that could not be sorted depends on another such node, so
+/// following those dependencies leads into a cycle.
+fn find_cycle(dependencies: &[Vec<usize>], unsorted_counts: &[usize]) -> Cycle {
+    let is_unsorted = |node: &usize| unsorted_counts[*node] > 0;
 
     let mut path = IndexSet::new();
     let mut next = (0..dependencies.len()).find(is_unsorted);

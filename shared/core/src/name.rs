@@ -418,17 +418,17 @@ impl RecordKey {
         Ok(Self { stack: stack.parse()?, region: region.parse()? })
     }
 
-    /// Returns the key of the record: `{prefix}/{stack}/{region}/state.json`.
+    /// Returns the S3 key of the record: `{prefix}/{stack}/{region}/state.json`.
     pub fn state(&self, prefix: &str) -> String {
         format!("{prefix}/{}/{}/state.json", self.stack, self.region)
     }
 
-    /// Returns the key of the lock: `{prefix}/{stack}/{region}/lock.json`.
+    /// Returns the S3 key of the lock: `{prefix}/{stack}/{region}/lock.json`.
     pub fn lock(&self, prefix: &str) -> String {
         format!("{prefix}/{}/{}/lock.json", self.stack, self.region)
     }
 
-    /// Returns the key of a record in version 1 of the schema: `{prefix}/{stack}/state.json`.
+    /// Returns the S3 key of a record in version 1 of the schema: `{prefix}/{stack}/state.json`.
     pub fn legacy_state(&self, prefix: &str) -> String {
         format!("{prefix}/{}/state.json", self.stack)
     }
@@ -453,17 +453,17 @@ impl RecordKey {
         format!("cdkd-templates/{prefix}/{}~", self.stack)
     }
 
-    /// Returns the key of a revision.
+    /// Returns the S3 key of a revision.
     pub fn revision(&self, prefix: &str, digest: &impl fmt::Display) -> String {
         format!("{}revisions/{digest}.json", self.templates(prefix))
     }
 
-    /// Returns the key under which versions of cdkd without revisions have kept the deployed template.
+    /// Returns the S3 key under which versions of cdkd without revisions have kept the deployed template.
     pub fn kept_template(&self, prefix: &str) -> String {
         format!("{}template.json", self.templates(prefix))
     }
 
-    /// Returns the key of the template of a deploy that failed.
+    /// Returns the S3 key of the template of a deploy that failed.
     pub fn attempted_template(&self, prefix: &str) -> String {
         format!("{}attempted.json", self.templates(prefix))
     }

@@ -38,6 +38,8 @@ pub fn hash_of(name: &str) -> Option<ShortHash> {
 }
 
 /// Returns all hashes that a document contains, also inside of Base64 text. The document may be JSON, with its escapes.
+///
+/// The results are cached, so a change of this search needs a new `CACHE_VERSION` in `documents.rs`.
 pub fn hashes_in(document: &[u8]) -> BTreeSet<ShortHash> {
     let mut hashes = BTreeSet::new();
     add_plain_hashes(document, &mut hashes);

@@ -61,7 +61,8 @@ pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
 
     let mut assets = Vec::new();
     for image in images {
-        // An image stays as long as any image of its group does: its indexes, its subject, and theirs.
+        // The group of an image has the image itself, the indexes that list it, the image that it signs or describes,
+        // and in turn those of each of them. The image stays as long as any member of its group does.
         let group_digests = with_ancestors(&image.digest, &parents);
         let group: Vec<&Image> =
             group_digests.iter().filter_map(|digest| by_digest.get(digest).copied()).collect();

@@ -8,7 +8,8 @@
 //! - Before the asset is deleted, its mark gets a deadline for the delete. A deploy that finds such a mark publishes the asset again
 //!   after that deadline.
 //!
-//! The collection calls [`Marks::update`] and then [`Marks::delete`]. A deploy calls [`Marks::keep`].
+//! The collection calls [`Marks::update`] and then [`Marks::delete`], stores the list, and only then deletes the
+//! assets. A deploy calls [`Marks::keep`]. These methods change only the list in memory.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,8 +22,8 @@ use crate::format::{self, Format};
 use crate::name::Region;
 use crate::timestamp::Timestamp;
 
-/// How long an unused asset is marked before it is deleted. By then the record or the lock of a run that
-/// relies on it can be found.
+/// How long an unused asset is marked before it is deleted. A run publishes its assets before it takes a lock, so a
+/// collection may miss a run that has just started. After this time, the run's lock or record shows what it uses.
 const GRACE_PERIOD: Duration = Duration::from_hours(24);
 /// How long a deletion is remembered. A run may see the asset just before it is deleted, and read the marks afterwards. Both
 /// happen in one Lambda invocation, so an hour is enough.
@@ -54,7 +55,7 @@ pub struct Marks {
 pub struct PublishAgain {
     /// These assets have to be published, even if they seem to be there.
     pub assets: Vec<String>,
-    /// The time before which they must not be published.
+    /// The time before which they must not be published, because a delete request may still remove them.
     pub after: Timestamp,
 }
 
@@ -82,8 +83,9 @@ impl Marks {
         format::write(self)
     }
 
-    /// Marks the unused assets, and removes the marks of all others. Returns for each unused asset whether it is
-    /// marked, due or deleted. `now` is the time before anything was read.
+    /// Marks the unused assets, and removes the marks of all others, except those of recent deletions. Returns
+    /// `Marked`, `Due` or `Deleted` for each unused asset, in the same order. `now` is the time before anything was
+    /// read.
     pub fn update(&mut self, unused: &[&str], now: Timestamp) -> Vec<Reason> {
         let earlier = self.marks.clone();
         // Only the marks of recent deletions stay. The loop marks the assets that are still unused again.
@@ -121,7 +123,8 @@ impl Marks {
                     again.assets.push(name.to_owned());
                     again.after = again.after.max(*until);
                 }
-                _ => {}
+                // The asset has no mark, or its deletion ended so long ago that the run cannot have seen the old copy.
+                Some(Mark::Deleting(_)) | None => {}
             }
         }
         again

@@ -50,7 +50,7 @@ impl StoredAsset {
 pub enum Reason {
     /// A document names it.
     InUse,
-    /// The caller wants to keep it.
+    /// One of its names or tags begins with a prefix that the input lists under `keep`.
     Kept,
     /// Its name has no hash, so it is impossible to tell whether a document refers to it.
     NoHash,
@@ -60,6 +60,7 @@ pub enum Reason {
     Marked,
     /// Nobody has used it for a day, and the next step is to delete it.
     Due,
+    /// It has been deleted, or is being deleted.
     Deleted,
 }
 
@@ -77,7 +78,7 @@ pub struct Protection<'a> {
 }
 
 impl Protection<'_> {
-    /// Returns why an asset stays, or `None` if nobody uses it.
+    /// Returns why an asset stays, or `None` if nothing protects it. Its mark then decides whether it is deleted.
     pub fn reason(&self, asset: &StoredAsset) -> Option<Reason> {
         if asset.all_names().any(|name| self.has_prefix_to_keep(name)) {
             Some(Reason::Kept)

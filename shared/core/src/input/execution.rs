@@ -1,6 +1,9 @@
 //! The inputs of the state machines, which a client writes and the functions read. `docs/reference/executions.md` says what the
 //! fields mean, and [`crate::assembly::input`] checks their values.
 //!
+//! `DeployRequest` is the whole input of a deploy, and `StartDeploy` is the part of it whose fields are fixed. In
+//! the JSON, the fields of both are at the same level.
+//!
 //! Fields with their default values are not serialized, so that an older installation does not get fields that it does not know.
 
 use std::collections::BTreeMap;

@@ -51,9 +51,11 @@ impl Expiry {
         }
     }
 
-    /// Returns when a stack expires after a deploy at the time `now`. `before` is the expiry that it has had so far.
+    /// Returns when a stack expires after a deploy at the time `now`. `before` is the expiry that it has had so far. In
+    /// both, `None` means that the stack never expires.
     ///
-    /// An existing stack without an expiry does not get one, and an expiry never moves to an earlier time.
+    /// `Never` removes an expiry. An existing stack without an expiry does not get one, and an expiry never moves to an
+    /// earlier time.
     pub fn applied(self, before: Option<Timestamp>, is_new: bool, now: Timestamp) -> Option<Timestamp> {
         let Self::After(lifetime) = self else { return None };
         match before {

@@ -13,7 +13,7 @@ use super::STARTED_BY;
 pub(super) struct Field {
     /// A path such as `options.dryRun`. A field without paths below it may hold any names.
     pub path: String,
-    /// The type in words, for error messages.
+    /// The type in words, for error messages. It is empty for the fields of `untyped_fields`.
     pub expected: String,
 }
 

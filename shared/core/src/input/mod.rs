@@ -128,7 +128,7 @@ struct Check<'a> {
     form: &'a Form,
     /// The paths of the known fields, such as `options.dryRun`.
     paths: &'a [String],
-    /// The paths of the unknown fields.
+    /// The paths of the unknown fields. They become warnings, unless `refused` has an error.
     ignored: Vec<String>,
     refused: Vec<Error>,
 }
@@ -147,7 +147,8 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Applies the three rules to an unknown field. `similar_field` is the known field that it resembles, if any.
+    /// Applies the three rules at the top of this file to an unknown field. `similar_field` is the known field that it
+    /// resembles, if any.
     fn check_unknown_field(&mut self, path: &str, name: &str, value: &Value, similar_field: Option<&str>) {
         if let Some(similar_field) = similar_field {
             self.refused.push(self.form.misspelled_field(path, similar_field));
@@ -210,7 +211,8 @@ impl<'a> Check<'a> {
 
     /// Whether the action may change something, and has no dry run.
     fn always_acts_for_real(&self) -> bool {
-        !self.form.only_reads && self.most_similar_field("dryRun").is_none()
+        let has_dry_run_field = self.most_similar_field("dryRun").is_some();
+        !self.form.only_reads && !has_dry_run_field
     }
 }
 

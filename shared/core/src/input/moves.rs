@@ -16,6 +16,7 @@ pub struct MoveResources {
     /// Whether every move that the plan offers is made.
     #[serde(skip_serializing_if = "is_default")]
     pub auto: bool,
+    /// The moves that the input names. Its `resources` become one more entry, for all accounts and regions.
     #[serde(skip_serializing_if = "is_default")]
     pub environments: Vec<Environment>,
 }

@@ -73,7 +73,8 @@ impl Default for Options {
     }
 }
 
-/// The options, divided for a deploy of a saved plan. In each part, the options of the other part have their defaults.
+/// The options, divided for a deploy of a saved plan. In each part, all other options have their defaults. `dry_run`,
+/// `fail`, `publish_only` and `require_approval` belong to neither part.
 pub struct OptionParts {
     /// The options that decide which changes are made. A saved plan keeps them.
     pub planning: Options,

@@ -8,7 +8,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
 use crate::next_command::NextCommand;
 
-/// Which stacks a run examines. An empty list stands for all.
+/// Which stacks a run examines. No region stands for all regions, and an empty list for all stacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selection {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -24,7 +24,8 @@ impl Selection {
         matches_region && matches_name
     }
 
-    /// Refuses a name that none of the stacks has. A misspelt name would otherwise count as examined.
+    /// Refuses a selected name that none of the deployed `stacks` has. A misspelt name would otherwise count as
+    /// examined.
     ///
     /// # Errors
     /// Returns `StackNotFound` for each such name.

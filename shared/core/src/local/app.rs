@@ -2,7 +2,12 @@
 //! evaluated together, so that a value can be followed through nested stack parameters, outputs and exports.
 //!
 //! A template is identified by its *position* in the app's list of templates. [`References`] chooses what `Ref` and
-//! `Fn::GetAtt` evaluate to, since the resources may not exist.
+//! `Fn::GetAtt` evaluate to, since the resources may not exist. `values.rs` builds one `App` for each choice.
+//!
+//! For example, a function has the layer `Fn::ImportValue: Shared`, and the template at position 0 exports
+//! `Ref: Layer` under that name. With `Symbolic`, the import evaluates to a *marker*, a text that stands for the
+//! resource `Layer` of template 0, so that its asset can be found. With `Recorded` it is unknown, and with `Described`
+//! it is the text `(export Shared)`.
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
@@ -138,8 +143,8 @@ impl<'a> App<'a> {
         Some((account, region))
     }
 
-    /// Returns the parsed template at a position, and parses it on first use. Returns `None` if it cannot be parsed, or if it is needed for
-    /// its own parameters.
+    /// Returns the parsed template at a position, and parses it on first use. Returns `None` if it cannot be parsed, or
+    /// if its parsing is still in progress. That happens if the parameters of a nested stack depend on its own outputs.
     fn parsed(&self, position: usize) -> Option<&ParsedTemplate> {
         let cell = &self.parsed[position];
         if let Some(parsed) = cell.get() {
@@ -173,6 +178,8 @@ impl<'a> App<'a> {
         let template = Template::parse(declared.document.to_string().as_bytes(), key.stack.as_str()).ok()?;
         let declared_parameters = known_parameters(&template, &self.parameter_sources(position));
 
+        // The evaluator needs all pseudo parameters, so `pseudo` has made-up values for those that are not known. They
+        // must not decide a condition or reach a variable.
         let mut parameters = declared_parameters.clone();
         self.hide_made_up_pseudo_parameters(position, &mut parameters);
         if self.references == References::Described {
@@ -183,7 +190,8 @@ impl<'a> App<'a> {
         let template = expanded.unwrap_or(template);
         let conditions = known_conditions(&template, &parameters, &pseudo);
 
-        // Addresses of assets have to be complete texts here. So the pseudo parameters keep their values, even made-up ones.
+        // A symbolic evaluation finds assets by their addresses, which may contain the account and the region. An
+        // address has to be a complete text for that, so the made-up pseudo parameters are no longer hidden.
         if self.references == References::Symbolic {
             parameters = declared_parameters;
         }

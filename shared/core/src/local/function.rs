@@ -33,7 +33,7 @@ pub enum Package {
         handler: String,
         code: SourceOfCode,
         layers: Vec<SourceOfCode>,
-        /// The layers whose code was not found in the assembly.
+        /// The layers whose code was not found in the assembly. Each is an ARN, or words such as "number 2".
         missing_layers: Vec<String>,
     },
     Image {
@@ -49,6 +49,7 @@ pub enum Runtime {
     Node,
     /// The name of the program for its version, such as `python3.13`.
     Python(String),
+    /// An OS-only runtime, such as `provided.al2023`.
     Provided,
 }
 
@@ -214,6 +215,7 @@ fn layer_code(app: &App<'_>, layer: &Node) -> Option<SourceOfCode> {
 /// Returns the code that the app publishes under the `S3Key` of a function or a layer.
 fn code_of_asset(app: &App<'_>, location: &Node) -> Option<SourceOfCode> {
     let s3_key = field(location, "S3Key").as_plain()?;
+    // `Packaging` says what publishing does: `Zip` packs a folder, and `File` uploads a file that is already a zip.
     match &find_file_asset(app, s3_key)?.source {
         FileSource::Path { path, packaging: Packaging::Zip } => Some(SourceOfCode::Folder(path.clone())),
         FileSource::Path { path, packaging: Packaging::File } => Some(SourceOfCode::Zip(path.clone())),

@@ -14,7 +14,7 @@ pub enum Image {
         tag: String,
         source: Box<ImageSource>,
     },
-    /// The address in a registry.
+    /// An image that is no asset of the app, with the address from which it is pulled.
     Published(String),
 }
 

@@ -2,8 +2,11 @@
 //! client starts the processes and containers.
 //!
 //! The current template says what runs. Values that only a deploy can tell, such as a table's generated name, come from
-//! the stack's state record, or are reported as unresolved. This file has the helpers for reading evaluated properties,
-//! in which `Node::NoValue` marks a value that is not known.
+//! the stack's state record, or are reported as unresolved. `Values` evaluates the properties, and
+//! `Function` or `Task` then reads them with the functions of this file.
+//!
+//! In these properties, `Node::Null` is a property that is not set, and `Node::NoValue` is one whose value is not
+//! known. In the rest of cdkd, `Node::NoValue` means `AWS::NoValue`.
 
 mod app;
 mod function;
@@ -76,7 +79,7 @@ fn unsupported(what: &str) -> Error {
     ))
 }
 
-/// Refuses the first of these properties that is set.
+/// Refuses the first of these properties that is set. An unknown value counts as set, and `false` or `[]` does not.
 fn refuse_if_set(node: &Node, names: &[&str]) -> Result<(), Error> {
     for name in names {
         let is_set = match field(node, name) {

@@ -1,6 +1,10 @@
 //! Evaluates the properties of a function or a task for `cdkdctl local`. They come from the current template, so that
 //! edits take effect without a deploy. A value that only a deploy can tell, such as a generated table name, comes from
 //! the stack's state record.
+//!
+//! For example, a variable has the value `Fn::ImportValue: Orders`. The template and the record of its stack do not
+//! tell that value, so it is unknown in `evaluated`. In `properties`, it has the value with which the function was last
+//! deployed. If the template imported another export at that time, `edited_variables` names the variable.
 
 use std::collections::BTreeMap;
 
@@ -19,13 +23,15 @@ use crate::value::Node;
 /// The evaluated properties of the resource that is run locally.
 pub struct Values<'v> {
     pub resource: &'v DeclaredResource,
-    /// The properties. A value that is not known is [`Node::NoValue`].
+    /// The properties with which the resource runs: `evaluated`, with the deployed value in the place of each unknown
+    /// one. A value that is still not known is [`Node::NoValue`].
     pub properties: Node,
     /// The properties as far as the template and the recorded resources tell them.
     evaluated: Node,
     /// The properties with a marker in place of each reference to a resource. They serve to find the assets of code,
     /// layers and images.
     pub(super) symbolic: Node,
+    /// The evaluator that has made `symbolic`.
     pub(super) app: App<'v>,
     known: &'v Known,
 }
@@ -37,7 +43,7 @@ impl<'v> Values<'v> {
         // First the template is evaluated with the ids and attributes that the record has.
         let app_with_records = App::new(&resource.templates, known, References::Recorded);
         let mut evaluated = app_with_records.evaluate(position, resource.properties());
-        make_old_storage_unknown(&mut evaluated, &app_with_records.assets(position));
+        hide_bootstrap_storage(&mut evaluated, &app_with_records.assets(position));
 
         // What is still unknown is taken from the properties with which the resource itself was last deployed.
         let (path, logical_id) = resource.id.parts();
@@ -111,10 +117,11 @@ fn is_failed_evaluation(value: &Node) -> bool {
 
 /// Marks every string that names the storage of `cdk bootstrap` as unknown. A deploy redirects such references, so only
 /// the deployed value says where the asset is.
-fn make_old_storage_unknown(value: &mut Node, assets: &AssetRedirections) {
+fn hide_bootstrap_storage(value: &mut Node, assets: &AssetRedirections) {
     match value {
-        Node::Map(fields) => fields.values_mut().for_each(|field| make_old_storage_unknown(field, assets)),
-        Node::List(items) => items.iter_mut().for_each(|item| make_old_storage_unknown(item, assets)),
+        Node::Map(fields) => fields.values_mut().for_each(|field| hide_bootstrap_storage(field, assets)),
+        Node::List(items) => items.iter_mut().for_each(|item| hide_bootstrap_storage(item, assets)),
+        // `repointed` returns a value only if it has found an old location to replace.
         _ if assets.repointed(&value.preview()).is_some() => *value = unknown(),
         _ => {}
     }
