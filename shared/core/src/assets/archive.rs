@@ -1,5 +1,5 @@
-//! This module writes the zip of a folder record by record. The caller writes the bytes of the files between
-//! the records.
+//! This module writes the zip of a folder asset for `publish-assets`. It creates only the *records* of the zip format,
+//! such as the header of a file. The caller writes the bytes of the files between them.
 //!
 //! The same files always give the same archive. Entries are sorted by name and have the earliest time that a
 //! zip can express. Modes are those of the source. As in `cdk-assets`, only files have entries: a link
@@ -20,7 +20,8 @@ const IN_ZIP64_32: u64 = 0xffff_ffff;
 const IN_ZIP64_16: usize = 0xffff;
 /// 1980-01-01, the earliest date that the format can express.
 const EARLIEST_DATE: u16 = 0x21;
-/// The mode of a file if its source has none. Everyone may read it.
+/// The mode of a file whose `mode` has no permission bits, as in a zip that stores none. Everyone may read it. Files
+/// from a prefix in S3 get `UNKNOWN_MODE` instead.
 const DEFAULT_MODE: u32 = 0o644;
 /// The mode of files from a prefix in S3, where nothing says whether a file is a program. A program that is
 /// not executable fails, whereas an executable text does no harm.
@@ -261,8 +262,8 @@ pub fn max_size<S>(items: &[Item<S>]) -> Result<u64> {
     Ok(offset.saturating_add(writer.finish().len() as u64))
 }
 
-/// Returns a hash over the names, modes and sizes of all files, with 64 hexadecimal digits. `tag` identifies
-/// the content of a file.
+/// Returns a hash over the names, modes, sizes and tags of all files, with 64 hexadecimal digits. `tag` identifies the
+/// content of a file, as its `ETag` does. The hash identifies an archive whose `size` is not known beforehand.
 pub fn fingerprint<'a, S>(items: &'a [Item<S>], tag: impl Fn(&'a S) -> &'a str) -> String {
     let mut hash = Sha256::new();
     for item in items {

@@ -25,19 +25,26 @@ use crate::next_command::NextCommand;
 #[derive(Clone, Debug)]
 pub struct Accounts {
     pub accounts: BTreeSet<Account>,
-    /// Their runs, producers first. An error is kept here, because it does not matter if the caller deploys only its own account.
+    /// Their runs, producers first. An error is stored instead of returned, because it does not matter if the client
+    /// leaves the other accounts out.
     pub runs: Result<Vec<AccountRun>>,
-    /// Whether the other accounts must not be left out. That is so if a name matches only their stacks, or if a stack of the
-    /// caller's account needs one of theirs that the request names.
+    /// Whether the command has to fail if the other accounts cannot be reached. Otherwise the client may leave them
+    /// out, and deploy only the caller's account.
+    ///
+    /// This is true if a name matches only stacks of other accounts, or if a stack of the caller's account needs a
+    /// stack of another account that the request names.
     pub are_required: bool,
 }
 
 /// The run that deploys the stacks of one account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountRun {
-    /// Whether the run may add stacks to `stacks`, because they import exports of unselected stacks that may not be deployed yet.
-    /// Otherwise it runs with `exclusively`. A run takes a stack without an account for one of its own, and could add it by mistake. So
-    /// this is true only for the caller's account, or if all stacks name their accounts.
+    /// Whether the run may deploy more than `stacks`. If not, it is started with `exclusively`.
+    ///
+    /// A stack may import an export of an unselected stack. Only the run can see whether that export exists, and it
+    /// adds the exporter if not. But a run takes every stack without an account for one of its own, so a run in another
+    /// account could add one of the caller's stacks by mistake. This is therefore true only if there is such an import,
+    /// and either the run is in the caller's account or all stacks name their accounts.
     pub adds_exporters: bool,
     pub account: Account,
     pub stacks: Vec<AccountStack>,
@@ -150,7 +157,8 @@ impl Splitter<'_> {
         let NamedStacks { indices: named, has_name_of_other_account } = self.named_stacks()?;
         let mut are_required = has_name_of_other_account;
 
-        // `wanted` grows by the producers that stacks of other accounts need.
+        // `named` stays what the request names. `wanted` also gets the stacks that a selected stack of another account
+        // needs.
         let mut wanted = named.clone();
 
         // An account is selected again whenever another one turns out to need more of its stacks.

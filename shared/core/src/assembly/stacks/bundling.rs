@@ -1,10 +1,12 @@
-//! Says which stacks of an app a command concerns, so that CDK has to bundle only those.
+//! Says which stacks of an app a command concerns, so that CDK has to bundle only those. The client uses this module.
 //!
-//! If CDK skips the bundling of a stack, its assets name their source folders, which are outside of the assembly, and they may have
+//! *Bundling* builds the code of assets during synthesis, and is slow. So CDK can be told to skip it for some stacks.
+//!
+//! The assets of a skipped stack name their source folders, which are outside of the assembly, and they may have
 //! placeholders as hashes.
 //!
-//! *Bundling* builds the code of assets during synthesis, and is slow. [`chosen`] says which stacks to bundle, and [`wrongly_skipped`]
-//! checks afterwards whether that was enough. [`partial_bundling`] recognizes an assembly in which a requested stack was skipped.
+//! [`chosen`] says which stacks to bundle, and [`wrongly_skipped`] checks afterwards whether that was enough.
+//! [`partial_bundling`] recognizes an assembly in which a requested stack was skipped.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +19,7 @@ use crate::assembly::reader::AssemblyReader;
 use crate::json::to_utf8;
 use crate::name::Account;
 
-/// A part of the logical id of the version of a function. CDK ends that id with a hash of the code.
+/// CDK puts this into the logical id of the version of a Lambda function, and ends that id with a hash of the code.
 const CURRENT_VERSION: &str = "CurrentVersion";
 
 /// Returns the file of the assembly at a canonical path, if there is one.
@@ -192,7 +194,8 @@ fn has_skipped_asset_used_in(
         .any(|hash| chosen_templates.contains(hash) && chosen_assets.iter().all(|asset| asset.id != hash))
 }
 
-/// Whether `template` has the version of a function whose logical id occurs in `other_templates`.
+/// Whether `template` declares a version of a Lambda function, and the logical id of that version occurs in
+/// `other_templates`.
 fn has_version_used_in(template: &str, other_templates: &str) -> bool {
     let template: Value = serde_json::from_str(template).unwrap_or_default();
     let mut resources = template["Resources"].as_object().into_iter().flatten();
@@ -207,15 +210,19 @@ pub struct PartialBundling {
     pub skipped: Vec<String>,
 }
 
-/// Finds out whether CDK has skipped the bundling of stacks that a request certainly deploys. Missing assets alone do not prove that,
-/// because they are also missing if asset staging is turned off. So another stack has to have its assets in the assembly.
+/// Finds out whether CDK has skipped the bundling of stacks that a request certainly deploys. Returns `None` if nothing
+/// proves that.
+///
+/// Missing assets alone are no proof, because they are also missing if asset staging is turned off. So another stack
+/// has to have its assets in the assembly.
 pub fn partial_bundling(
     assembly: &Assembly,
     request: &Request,
     read_document: Documents<'_>,
 ) -> Option<PartialBundling> {
-    // Only the dependencies in the manifests are certain, so those that follow from imports are left out.
-    let mut requested = chosen(assembly, &Request { exclusively: true, ..request.clone() }, read_document);
+    // A run always deploys the dependencies in the manifests. It adds the producer of an import only if the export does
+    // not exist yet, which is not known here. So such producers are left out.
+    let mut requested = named_stacks(assembly, request);
     if !request.exclusively {
         requested = with_dependencies(assembly, requested);
     }
@@ -244,6 +251,7 @@ struct ListedFileAsset {
 }
 
 impl ListedFileAsset {
+    /// Whether the asset lies outside of the assembly, as it does if CDK has skipped its bundling.
     fn is_skipped(&self) -> bool {
         self.path.is_none()
     }

@@ -1,5 +1,5 @@
-//! This module sorts stacks by their dependencies. Each stack is a node of a graph, and its index in the
-//! assembly is its number.
+//! This module sorts stacks, or the runs of several accounts, by their dependencies. Each is a node of a graph, and its
+//! index in the caller's list is its number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,8 @@ pub(crate) struct DeployOrder {
     pub dependencies: Dependencies,
 }
 
-/// Adds dependencies, each as a node and the one on which it depends. Leaves out those that would close a cycle.
+/// Adds dependencies, each as a node and the one on which it depends. Leaves out those that would close a cycle, so an
+/// earlier addition takes priority over a later one.
 pub(super) fn add_without_cycles(dependencies: &mut Dependencies, additions: Vec<(usize, usize)>) {
     for (node, dependency) in additions {
         let dependencies_of = |node: &usize| dependencies.get(node).into_iter().flatten().copied().collect();

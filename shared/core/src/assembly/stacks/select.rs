@@ -43,6 +43,11 @@ pub struct Request {
 }
 
 /// Which stacks are selected only because a selected stack imports one of their exports by its name (requirement E13).
+///
+/// For example, `Api` imports `TableName`, which `Data` exports, and no manifest declares that dependency. A deploy of
+/// `Api` adds `Data` only if the export does not exist yet. The core cannot look that up. So `read-assembly` first
+/// selects with an empty `OfMissing`, looks up the `expected_exports` of the result, and selects again with those that
+/// are missing.
 #[derive(Clone, Debug)]
 pub enum Exporters {
     /// All stacks that have an imported export.
@@ -79,10 +84,11 @@ pub(crate) struct StackToDeploy {
     pub key: RecordKey,
     /// Whether the stack was not requested, but is needed by a requested one.
     pub included_as_dependency: bool,
-    /// The stacks of the run that have to be deployed before this one, without those that follow from the
-    /// dependencies of others.
+    /// The stacks of the run that have to be deployed before this one, according to the manifests and the templates.
+    /// Those that follow from the dependencies of others are left out.
     pub dependencies: Vec<RecordKey>,
-    /// The stacks of the account that its manifest names as dependencies.
+    /// The stacks of the account that the manifests name as dependencies. Unlike `dependencies`, this also has stacks
+    /// that are not selected, and has none that only a template shows.
     pub depends_on: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
     pub producers_in_other_accounts: Vec<usize>,
@@ -104,15 +110,15 @@ struct ExporterChoice {
     notices: Vec<String>,
 }
 
-/// Selects the stacks of a run in two steps. First it follows the dependencies that the manifests declare.
-/// Then it adds the stacks whose exports the selected templates import.
+/// Selects the stacks of a run. First it follows the dependencies that the manifests declare. Then it adds the stacks
+/// whose exports the selected templates import.
 #[derive(Clone, Debug)]
 pub(crate) struct StackSelector {
     pub assembly: Assembly,
     request: Request,
     /// The stacks that the input names, as indices in [`Assembly::stacks`].
     requested: BTreeSet<usize>,
-    /// The requested stacks and those on which they depend.
+    /// The requested stacks, the exporters that have been added, and the stacks on which these depend.
     selected: BTreeSet<usize>,
     /// The imports, exports and output reads of every stack whose template has been read.
     links: BTreeMap<usize, Links>,
@@ -163,7 +169,9 @@ impl StackSelector {
         self.links.insert(index, links);
     }
 
-    /// The key of the stack's record. Returns `None` if the name or the region of the stack is not valid.
+    /// The key of the stack's record, whichever account the stack belongs to. Returns `None` if the name or the region
+    /// of the stack is not valid. A key has no account, so use `key_in_own_account` for a stack that may not be
+    /// selected.
     pub fn key(&self, index: usize) -> Option<RecordKey> {
         record_key(self.assembly.stacks.get(index)?, &self.request).ok()
     }
@@ -255,7 +263,8 @@ impl StackSelector {
         exporters
     }
 
-    /// Returns the exporters in the stage of the consumer, or all if it has none. Several stages may export the same name.
+    /// Returns those of the `exporters` that are in the stage of the consumer, or all of them if none is. Several
+    /// stages may export the same name.
     fn prefer_stage_of(&self, consumer: usize, exporters: &[usize]) -> Vec<usize> {
         let stage = self.folder(consumer);
         let in_same_stage: Vec<usize> =
@@ -352,6 +361,7 @@ impl StackSelector {
             for name in &links.imports {
                 producers.extend(exporters.get(&(&key.region, name.as_str())).into_iter().flatten());
             }
+            // `links.outputs` has the stacks whose outputs this one reads with `Fn::GetStackOutput`.
             for read_stack in &links.outputs {
                 producers.extend(index_by_key.get(read_stack));
             }
@@ -421,7 +431,7 @@ impl StackSelector {
         unresolved
     }
 
-    /// The key of the stack's record. Returns `None` if the stack belongs to another account.
+    /// Does the same as `key`, but also returns `None` if the stack belongs to another account.
     pub(crate) fn key_in_own_account(&self, index: usize) -> Option<RecordKey> {
         let is_own = foreign_account(&self.assembly, &self.request, index).is_none();
         if is_own { self.key(index) } else { None }
@@ -480,7 +490,9 @@ impl StackSelector {
     }
 }
 
-/// Returns the stage of a stack, if the patterns name nothing in that stage. The CDK command line tool would not deploy it then.
+/// Returns the construct path of a stack's stage, if the patterns name no stack in that stage. The CDK CLI would not
+/// deploy the stack then. The pattern `*` does not count as naming a stack. Returns `None` for a stack outside of
+/// stages.
 pub(crate) fn unnamed_stage(
     assembly: &Assembly,
     patterns: &[String],
@@ -554,7 +566,7 @@ pub fn unambiguous_name(assembly: &Assembly, stack: &AssemblyStack) -> String {
 pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
     let labels: Vec<String> = assembly.stacks.iter().map(AssemblyStack::label).collect();
     let all_names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
-    let suggestable_names = all_names.filter(|name| !only_shares_stage(pattern, name));
+    let suggestable_names = all_names.filter(|name| !last_parts_are_unlike(pattern, name));
     let label_list = join_labels(&labels);
     let hint = match nearest(pattern, suggestable_names) {
         Some(similar) => format!("did you mean `{similar}`? The assembly has {label_list}"),
@@ -570,7 +582,7 @@ pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
 
 /// Whether the last parts of two names, such as `Api` of `Prod/Api`, are unlike each other. A common stage alone would otherwise make one
 /// name look like a misspelling of the other.
-fn only_shares_stage(given: &str, name: &str) -> bool {
+fn last_parts_are_unlike(given: &str, name: &str) -> bool {
     match (given.rsplit_once(['/', '-']), name.rsplit_once(['/', '-'])) {
         (Some((_, given)), Some((_, name))) => nearest(given, [name]).is_none(),
         _ => false,
@@ -619,7 +631,8 @@ fn requested_stacks(
     Ok(selected)
 }
 
-/// Creates the error for the name of a nested stack, which cannot be deployed by itself (requirement E8).
+/// Creates the error for the name of a nested stack, such as `Network~Vpc`, which cannot be deployed by itself
+/// (requirement E8). Returns `None` for any other name.
 fn nested_stack_requested(pattern: &str) -> Option<Error> {
     let (parent, _) = StackPath::split_stack_name(pattern);
     if parent == pattern {

@@ -35,7 +35,7 @@ pub struct Selection {
     pub app: BTreeSet<RecordKey>,
     /// The construct paths of the stacks in `app`.
     pub stack_paths: BTreeMap<RecordKey, String>,
-    /// The stacks in `app` that are not selected, each with its stage.
+    /// The stacks in `app` that are not selected, each with the folder of its stage. That is empty outside of stages.
     pub unselected: BTreeMap<RecordKey, String>,
     /// The exports of unselected stacks that the selected ones import, and that therefore have to exist already.
     pub expected_exports: BTreeSet<AppExport>,
@@ -66,7 +66,8 @@ pub struct SelectedStack {
     pub tags: IndexMap<String, String>,
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
-    /// Whether the app sets `notificationArns`. An empty list counts as set.
+    /// Whether the app sets `notificationArns`, even to an empty list. An empty list removes the topics of a deployed
+    /// stack, whereas the stack keeps them if neither the app nor the input sets any.
     pub declares_topics: bool,
     /// The role that CloudFormation would use. It contains placeholders.
     pub execution_role: Option<String>,
@@ -75,7 +76,9 @@ pub struct SelectedStack {
     /// The stacks of this selection that have to be deployed before this one, without those that follow from
     /// the dependencies of others.
     pub dependencies: Vec<RecordKey>,
-    /// The stacks of the account that the manifest names as dependencies, selected or not. The order of the run follows `dependencies`.
+    /// The stacks of the account that the manifests name as dependencies, selected or not. They are kept for the record
+    /// of the stack. The order of the run follows `dependencies` instead, which also covers imports and reads of
+    /// outputs.
     pub depends_on: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends, as indices in the assembly.
     pub producers_in_other_accounts: Vec<usize>,
@@ -112,8 +115,9 @@ impl Selection {
         levels
     }
 
-    /// Adds stacks that come from other assemblies, and sorts all stacks again. `producers` maps each stack to those from which it imports.
-    /// Such a dependency is added if one of its two stacks is new, unless it would close a cycle.
+    /// Adds stacks that the assembly has not selected, such as followers or stacks to prune, and sorts all stacks
+    /// again. `producers` maps each stack to those that have to come before it. Such a dependency is added if at least
+    /// one of its two stacks is among the `added`, unless it would close a cycle.
     ///
     /// Never fails in practice, because no cycle is created.
     pub fn add(
@@ -141,8 +145,9 @@ impl Selection {
         let mut dependencies = self.dependencies(&positions);
 
         let mut additions = Vec::new();
-        // Of the dependencies in a cycle, the one that is added last is dropped. An added stack is in the run to get new values from its
-        // producers, so its dependencies are added first.
+        // Of the dependencies in a cycle, the one that is added last is dropped. An added stack is in the run to get
+        // new values from its producers, so its dependencies have to be added first. The added stacks are at the end of
+        // the list, which is why the loop runs backwards.
         for (consumer, stack) in self.stacks.iter().enumerate().rev() {
             for key in producers.get(&stack.key()).into_iter().flatten() {
                 if let Some(&producer) = positions.get(key)
@@ -277,7 +282,7 @@ impl SelectedStack {
         pseudo(&self.key(), &self.account, &self.notification_arns)
     }
 
-    /// Whether the templates have a resource. The id of one in a nested stack begins with the path of that stack.
+    /// Whether the stack, or a stack nested in it, declares the resource with this address.
     pub fn has_resource(&self, address: &ResourceAddress) -> bool {
         let (path, logical_id) = address.parts();
         let bytes = if path.is_root() {
@@ -295,13 +300,15 @@ impl SelectedStack {
         RecordKey::new(self.name.clone(), self.region.clone())
     }
 
-    /// Returns a notice if the stack is skipped because it has no resources (requirement T16). The caller has to
-    /// refuse such a stack instead if it is on record.
+    /// Returns the notice that the stack is skipped if it has no resources (requirement T16), and `None` if it has
+    /// some. This does not look at the record, so the caller has to handle a stack that is deployed and has been
+    /// emptied.
     pub fn skipped(&self) -> Option<String> {
         (!self.facts.has_resources).then(|| format!("stack `{}` has no resources and is skipped", self.name))
     }
 
-    /// Parses the templates of the nested stacks.
+    /// Parses the templates of the nested stacks, and arranges them as a tree. The result has the direct children by
+    /// their logical ids.
     ///
     /// Fails as [`Template::parse`]. The error combines those of all templates.
     pub fn nested_templates(&self) -> Result<IndexMap<LogicalId, NestedStack>> {

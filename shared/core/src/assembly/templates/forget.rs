@@ -1,5 +1,5 @@
-//! Takes resources out of a template that was deployed, so that the next deploy leaves them in AWS and removes them from the
-//! record.
+//! Takes resources out of a template that was deployed, so that the next deploy leaves them in AWS and removes them
+//! from the record. A redeploy does that with the stored templates if its input has `forget`.
 //!
 //! To forget `Queue`, its entry is removed from `Resources`, and each `{"Ref": "Queue"}` becomes the literal value that the record has.
 //! The `Metadata` of the template then lists `Queue` under `cdkd:forgotten`, which tells the plan not to delete it.
@@ -141,7 +141,8 @@ impl Forgotten<'_> {
         })
     }
 
-    /// Gives an `Fn::Sub` a variable for each reference to a forgotten resource in its text.
+    /// Gives an `Fn::Sub` a variable for each reference to a forgotten resource in its text. The text stays as it is.
+    /// For example, `${Queue.Arn}` then refers to a new variable `Queue.Arn`, which has the ARN on record.
     fn replace_references_in_sub(&self, argument: &Value) -> Result<Value> {
         let (text, variables) = match argument {
             Value::Array(items) => {
@@ -212,6 +213,8 @@ impl Forgotten<'_> {
                 hint,
             ));
         }
+
+        // The stored form has dynamic references instead of secrets. There is none if a part of the value is unknown.
         let value = node.stored();
         value.map(Some).map_err(|_| {
             cannot_forget_error(

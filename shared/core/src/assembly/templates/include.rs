@@ -30,13 +30,14 @@ const INCLUDE_MACRO: &str = "AWS::Include";
 const CONTENT_FIELD: &str = "cdkd:content";
 
 type Object = Map<String, Value>;
-/// Returns the file at a location, or `None` if it has not been read yet.
+/// Returns the file at a location, or `None` if it is not available. The call then stays in the template.
 type ReadFile<'a> = dyn FnMut(&Value) -> Result<Option<Object>> + 'a;
 
 /// What became of a template that includes files.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Included<Files> {
-    /// The template with the content of the files instead of the calls.
+    /// The template with the content of the files instead of the calls. After `include_assets`, it still has the calls
+    /// whose files are not assets. `include_downloads` replaces those later.
     Template(Vec<u8>),
     /// The files that have to be read first.
     Missing(Files),
@@ -56,6 +57,7 @@ pub(crate) fn include_assets(
 
     let mut unread_paths = BTreeSet::new();
     let template = expand_template(document, &mut |location| {
+        // A file that is not an asset is left to `include_downloads`.
         let Some(path) = file_published_at(location, manifests) else { return Ok(None) };
         let Some(file) = documents.get(&path) else {
             unread_paths.insert(path);
@@ -91,7 +93,8 @@ pub(super) fn include_downloads(
             return Ok(None);
         };
 
-        // The message of the parser could quote an object that was never meant for a template.
+        // The location may name any object in S3, and the message of the parser could quote its content. So unlike
+        // `include_assets`, this function leaves that message out.
         let content = parse(file).map_err(|_| {
             unusable_file_error(&uri, "is not a JSON or YAML object, or has short forms such as `!Sub`")
         })?;
@@ -113,7 +116,7 @@ pub(crate) fn without_includes(template: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// Parses a template if it includes a file.
+/// Parses a template if it includes a file. Returns `None` if it includes none, or is not a JSON object.
 pub(super) fn parse_if_including(template: &[u8]) -> Option<Object> {
     // Most templates do not mention the macro, and need not be parsed.
     memchr::memmem::find(template, INCLUDE_MACRO.as_bytes())?;

@@ -1,9 +1,13 @@
 //! Completes the templates that the assembly does not have in their final form: those whose [macros] CloudFormation has to run, those
 //! that include files from S3, and those of nested stacks that lie in S3.
 //!
-//! The caller works in rounds. It asks [`SelectedStack::missing_templates`] what can be done now, does that, and hands the results back
-//! with [`SelectedStack::set_expanded`] and [`SelectedStack::set_downloaded`]. A completed template may reveal further nested stacks,
-//! so it repeats that until nothing is missing.
+//! The caller, `read-assembly`, works in rounds. It asks [`SelectedStack::missing_templates`] what can be done now,
+//! does that, and hands the results back with [`SelectedStack::set_expanded`] and [`SelectedStack::set_downloaded`]. A
+//! completed template may reveal further nested stacks, so it repeats that until nothing is missing.
+//!
+//! For example, a template has `Transform: AWS::Serverless-2016-10-31` and a nested stack in S3. The first round
+//! expands the template, and the second downloads the nested one. If that needs nothing itself, the third round finds
+//! nothing missing.
 //!
 //! To *expand* a template is to let CloudFormation run its macros. Parameters are *bound* once they have their values. A `Parent` is a
 //! finished template with its bound parameters, from which the `TemplateURL` and the `Parameters` of its nested stacks are evaluated.
@@ -42,7 +46,8 @@ pub struct MissingTemplates {
     pub downloads: Vec<(StackPath, TemplateUrl)>,
     /// The files in S3 that templates include, by their URIs. The next round gets them in `KnownValues::included_files`.
     pub files_to_include: BTreeMap<String, TemplateUrl>,
-    /// The templates into which all included files have been inserted. Each goes to `set_expanded` as it is.
+    /// The templates into which all included files have been inserted. Each goes to `set_expanded` as it is. If it has
+    /// macros, they run in a later round.
     pub completed: Vec<(StackPath, Vec<u8>)>,
     /// The exports and outputs of other stacks that a `TemplateURL` uses. The next round gets them in `KnownValues::imports`.
     pub reads: Reads,
@@ -55,8 +60,9 @@ pub struct KnownValues<'a> {
     pub parameters: &'a BoundParameters,
     /// The values that have been looked up in AWS, such as SSM parameters.
     pub lookups: &'a Lookups,
-    /// What has been read from other stacks so far. `imports` has the values.
+    /// The exports and outputs of other stacks that have been looked up so far.
     pub reads: &'a Reads,
+    /// The values of those exports and outputs.
     pub imports: &'a dyn Imports,
     /// The files for `AWS::Include` that have been read from S3 so far, by their URIs.
     pub included_files: &'a BTreeMap<String, Vec<u8>>,
@@ -142,7 +148,11 @@ impl SelectedStack {
         Ok(bound)
     }
 
-    /// Fails if a renamed stack inherits a parameter value from its old name, but its macros have run with a different default.
+    /// Fails if a renamed stack inherits a parameter value from its old name, but its macros have run with a different
+    /// default. The macros run before the inherited values are known.
+    ///
+    /// `bound` is the result of `bind_for_macros`, which has copied the defaults that the macros used into
+    /// `parameters`.
     pub fn check_inherited(&self, inherited: &Map<String, Value>, bound: &BoundParameters) -> Result<()> {
         for (name, inherited_value) in inherited {
             if bound.sources.get(name) == Some(&ParameterOrigin::Default)
@@ -232,7 +242,8 @@ impl SelectedStack {
         Ok(())
     }
 
-    /// Adds the missing templates of the stacks that are nested directly in the one at `path`.
+    /// Adds the missing templates of the stacks that are nested directly in the one at `path`. Nothing is added for a
+    /// `TemplateURL` that depends on a resource, has a secret, or cannot be evaluated.
     fn find_downloads(
         &self,
         path: &StackPath,
@@ -268,6 +279,7 @@ impl SelectedStack {
     /// Returns the pseudo parameters of the stack at a path.
     fn pseudo_at(&self, path: &StackPath) -> PseudoParameters {
         let mut pseudo = pseudo(&path.record_key(&self.key()), &self.account, &self.notification_arns);
+        // The record of a nested stack is called `Parent~Child`, but its `AWS::StackName` is `Parent-Child`.
         pseudo.stack_name = flatten(&pseudo.stack_name);
         pseudo
     }
@@ -287,7 +299,8 @@ impl SelectedStack {
         Ok(())
     }
 
-    /// Takes the expanded template of the stack at a path. Fails as [`TemplateFacts::read`].
+    /// Replaces the template of the stack at a path, after its macros have run or its included files have been
+    /// inserted. The root path stands for the stack itself. Fails as [`TemplateFacts::read`].
     pub fn set_expanded(&mut self, path: &StackPath, template: Vec<u8>) -> Result<()> {
         if let Some(nested) = self.nested.get_mut(path) {
             nested.template = template;

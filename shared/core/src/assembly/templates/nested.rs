@@ -9,10 +9,10 @@ use crate::error::Result;
 use crate::json::strings;
 use crate::state::tree::NESTED;
 
-/// The template of a nested stack, with the bytes that the assembly has.
+/// The template of a nested stack.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NestedTemplate {
-    /// The canonical path of the template.
+    /// The canonical path of the template, or its URL if it was downloaded from S3.
     pub file: String,
     pub template: Vec<u8>,
 }

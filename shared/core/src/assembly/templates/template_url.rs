@@ -10,6 +10,7 @@ use crate::name::Region;
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 #[display("{url}")]
 pub struct TemplateUrl {
+    /// The address for messages. That of a `TemplateURL` lacks its query, which may be a credential.
     url: String,
     pub bucket: String,
     pub key: String,
