@@ -34,8 +34,9 @@ impl From<Error> for String {
     }
 }
 
-/// The Unix modes of a symbolic link, whose content is its target, and of a folder, whose name ends with a slash.
+/// The Unix mode of a symbolic link. The content of such an entry is the target of the link.
 pub const LINK: u32 = 0o120_777;
+/// The Unix mode of a folder. The name of such an entry ends with a slash.
 pub const FOLDER: u32 = 0o040_755;
 
 /// The Unix modes of a file that everyone may read, and of one that everyone may also run.
@@ -138,8 +139,13 @@ impl Archive {
     }
 }
 
-/// Writes an archive that begins at `offset` within a longer file. Each entry is a name, a Unix mode and a source. `write` streams the
-/// content of a source, so that the contents need not be in memory.
+/// Writes a zip archive to `out`, with the entries in the given order.
+///
+/// `offset` is the number of bytes that will come before the archive in its file, and the positions in the archive
+/// count from the beginning of that file. It is 0 unless the caller appends to an earlier archive.
+///
+/// Each entry is a name, a Unix mode and a source. `write` streams the content of a source, so that the contents need
+/// not be in memory.
 pub fn zip_at<'n, T>(
     out: &mut dyn io::Write,
     offset: u64,
@@ -177,7 +183,7 @@ fn zip_error(error: impl fmt::Display) -> Error {
     Error(format!("zip: {error}"))
 }
 
-/// Reads all files below a folder. The keys are their paths relative to the folder.
+/// Reads all files below a folder, except the lock files of CDK. The keys are their paths relative to the folder.
 pub fn files_under(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>> {
     let mut files = BTreeMap::new();
     for (name, path) in paths_under(folder)? {
@@ -237,7 +243,7 @@ fn set_mode(path: &Path, mode: u32) -> Result<()> {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(with_path(path))
 }
 
-/// Windows does not know which files are programs.
+/// Windows has no permission bits that mark a program, so every file counts as executable.
 #[cfg(not(unix))]
 fn is_executable(_: &fs::Metadata) -> bool {
     true

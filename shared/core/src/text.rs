@@ -50,6 +50,7 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     Cow::Owned(line)
 }
 
+/// Unlike `is_unprintable`, this is also true for a line break and a tab.
 fn needs_escape(letter: char) -> bool {
     is_unprintable(letter) || letter.is_control()
 }
@@ -87,7 +88,8 @@ fn ends_within_command(text: &str) -> bool {
     is_command && !after_backtick.contains('`')
 }
 
-/// Adds a text in lines of 80 characters. A word that is longer has a line of its own.
+/// Appends a text to `out` in indented lines of 80 characters. A word that is longer has a line of its own. Line
+/// breaks and other control characters in the text are written as escapes.
 pub(crate) fn wrap(out: &mut String, indent: usize, text: &str) {
     let indent = " ".repeat(indent);
     let options = between_words(WIDTH).initial_indent(&indent).subsequent_indent(&indent);
@@ -111,7 +113,7 @@ pub(crate) fn parse_time(text: &str) -> Option<Timestamp> {
 /// Reads a duration such as `3 days`, `1w`, `1h30m` or `86400s`. Parts of a millisecond are dropped, because documents cannot
 /// store them.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    /// A date that is 200 years away can still be written.
+    /// A longer duration is refused, so that the date at the end of a duration can always be written.
     const LONGEST: Duration = Duration::from_hours(200 * 366 * 24);
 
     let millis = humantime::parse_duration(text).ok()?.as_millis();
@@ -127,7 +129,8 @@ pub(crate) fn clipped(text: &str, max_letters: usize) -> String {
     text.chars().take(max_letters.saturating_sub(1)).chain(['…']).collect()
 }
 
-/// The markers that the runners of GitHub and Azure Pipelines take for a command, wherever they stand in a line of a log.
+/// The markers of logging commands in GitHub Actions and Azure Pipelines. The runner of a job carries out such a
+/// command wherever its marker stands in a line that the job prints.
 pub const COMMANDS_OF_RUNNERS: [&str; 2] = ["##[", "##vso["];
 
 /// Quotes a text for any POSIX shell. The result has only printable characters.

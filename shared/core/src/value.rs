@@ -10,6 +10,9 @@
 //! - The *live form* contains the plaintexts of secrets. Only `provision` creates it, in memory and just
 //!   before a call to AWS.
 //!
+//! A value with unknown parts has no stored form. Its *preview* (`Node::preview`) is the same JSON, with a text such
+//! as ``(known after `Queue.Arn`)`` in the place of each unknown part.
+//!
 //! Only a [`Piece::Secret`] is replaced by a plaintext. Plain text that merely looks like a dynamic reference
 //! is never resolved (requirement S15).
 
@@ -32,7 +35,8 @@ pub struct Secret {
     pub account: Option<String>,
     /// The region in which the secret is read, if it is not the region of the stack.
     pub region: Option<String>,
-    /// For a secret that AWS has generated: the attribute from which it is read (requirement S16).
+    /// The attribute from which a secret that AWS has generated is read (requirement S16). It is `None` for a secret
+    /// that is read through its dynamic reference.
     pub minted: Option<GeneratedSecret>,
 }
 
@@ -44,8 +48,8 @@ pub const MASK: &str = "***";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GeneratedSecret {
     pub type_name: String,
-    /// The identifier of the resource for Cloud Control. For a custom resource it is the call whose response
-    /// contained the secret (`metadata.cdkd.answered` of its resource state).
+    /// The identifier of the resource for Cloud Control. For a custom resource, it instead identifies the call of the
+    /// handler whose response contained the secret. The record of that resource has it in `metadata.cdkd.answered`.
     pub identifier: String,
     /// The name of the attribute for `Fn::GetAtt`.
     pub attribute: String,
@@ -74,7 +78,8 @@ impl Secret {
         name
     }
 
-    /// Sets the account and region, unless they are set already.
+    /// Says where the secret is read when its reference is passed to a stack in another account or region. An account
+    /// or a region that the secret has already is kept.
     #[must_use]
     pub fn located_in(mut self, account: Option<&str>, region: &str) -> Self {
         if self.account.is_none() {
@@ -415,8 +420,9 @@ impl Node {
         }
     }
 
-    /// Returns the stored form with `_` instead of each unknown part. `_` may be part of a name, so a search for a whole name does not
-    /// match text that is next to an unknown part.
+    /// Returns the stored form with `_` in the place of each unknown part, for a caller that searches the value for
+    /// whole names. `_` may be part of a name. So `my-bucket` followed by an unknown suffix becomes `my-bucket_`, and
+    /// does not count as the name `my-bucket`.
     pub fn with_underscores_for_unknowns(&self) -> Value {
         self.stored_with(&|_| "_".to_owned())
     }

@@ -13,9 +13,10 @@ use crate::value::{Piece, Text};
 /// Builds a string and remembers which parts of it are written in the template.
 #[derive(Default)]
 pub(super) struct TextBuilder {
-    /// The pieces that come before `plain`.
+    /// The beginning of the string, which has already been searched for dynamic references.
     finished: Text,
-    /// The plain text since the last piece that is not plain.
+    /// The rest of the string, which has not been searched yet. It is the plain text since the last secret or unknown
+    /// piece.
     plain: String,
     /// The ranges of `plain` that are written in the template, in order.
     from_template: Vec<Range<usize>>,
@@ -64,7 +65,7 @@ impl TextBuilder {
             let is_begun_by_template = is_within_any(&(start..start + HEAD.len()), &from_template);
             let is_ended_by_template = is_within_any(&(end - TAIL.len()..end), &from_template);
 
-            // Without a piece, the text that looks like a dynamic reference stays plain.
+            // `None` leaves the match as plain text, so it is never resolved.
             (is_begun_by_template && is_ended_by_template).then(|| token.piece())
         });
         self.finished.append(pieces);

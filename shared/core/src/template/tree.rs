@@ -70,7 +70,8 @@ pub struct ValueSources<'k> {
 }
 
 impl<'k> ValueSources<'k> {
-    /// The values before the deploy: those of other stacks are known, and no resource is.
+    /// Returns the sources before the deploy: values of other stacks come from `imports`, and every resource is
+    /// unknown.
     pub fn before(imports: &'k dyn Imports) -> Self {
         Self { resources: &UnknownResources, imports }
     }
@@ -110,14 +111,17 @@ pub struct RootStack<'t> {
     pub lookups: &'t Lookups,
 }
 
-/// A stack and its nested stacks. A nested stack is part of the tree after [`StackTree::open`] was called for
-/// its parent.
+/// A stack and its nested stacks.
+///
+/// To *open* a nested stack is to expand its loops, decide its conditions, and add it to the tree.
+/// `StackTree::whole` opens all of them, by calling [`StackTree::open`] for each parent.
 pub struct StackTree<'t> {
     root: RootStack<'t>,
     /// The opened stacks by path. The path of the root is empty.
     stacks: IndexMap<StackPath, OpenedStack<'t>>,
-    /// The stack and the output behind each name that the tree exports. It is empty until all stacks are
-    /// open.
+    /// The stack and the output behind each name that the tree exports, for imports within the tree. Only
+    /// `StackTree::whole` fills it, and only if there are nested stacks. A name that depends on a resource is
+    /// listed as a pattern such as `${Api.ApiId}:Table` (see `late_names`).
     exports: IndexMap<ExportName, Export>,
     /// How deeply imports within the tree are nested at the moment: the value of an export may itself import another export.
     import_depth: Cell<usize>,
@@ -127,6 +131,7 @@ pub struct StackTree<'t> {
 pub struct OpenedStack<'t> {
     pub key: RecordKey,
     pub template: Cow<'t, Template>,
+    /// The templates of the stacks that are nested directly in this one, even if their condition is false.
     pub nested: &'t IndexMap<LogicalId, NestedStack>,
     pub pseudo: PseudoParameters,
     pub conditions: IndexMap<String, bool>,
@@ -169,8 +174,9 @@ impl<'t> StackTree<'t> {
         Ok(tree)
     }
 
-    /// Creates a tree with all nested stacks without reading any record. This is possible because the
-    /// conditions that decide which nested stacks exist depend neither on resources nor on other stacks.
+    /// Does the same as `StackTree::whole` for a caller that has not read the records of other stacks: every import
+    /// counts as unknown. This is possible because the conditions that decide which nested stacks exist depend
+    /// neither on resources nor on other stacks.
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::open`].
@@ -234,7 +240,8 @@ impl<'t> StackTree<'t> {
         };
         let key = path.record_key(self.root.key);
         let pseudo = PseudoParameters {
-            // Names of resources may contain this name, but no `~` (requirement T11).
+            // The key of a nested stack has a name such as `Parent~Child`. Templates build the names of resources
+            // from `AWS::StackName`, and those may not contain `~` (requirement T11).
             stack_name: key.stack.flattened(),
             stack_id: stack_id(path),
             ..self.root.pseudo.clone()
@@ -322,6 +329,7 @@ impl<'t> StackTree<'t> {
             return Err(Error::new(Code::InvalidTemplate, message).location(&location));
         };
         let mut bound = bind(template, &ParameterSources { passed, ..ParameterSources::default() })?;
+        // A parameter of the type `AWS::SSM::Parameter::Value<…>` has only a name so far. `fill` looks up its value.
         bound.fill(template, self.root.lookups)?;
         Ok(bound)
     }
@@ -446,7 +454,7 @@ impl<'t> StackTree<'t> {
                 );
             }
         }
-        for (importer, exporter) in self.imports_within()? {
+        for (importer, exporter) in self.dependencies_from_imports()? {
             if let Some(prerequisites) = prerequisites_by_address.get_mut(&importer)
                 && !prerequisites.contains(&exporter)
             {
@@ -492,7 +500,8 @@ impl<'t> StackTree<'t> {
     /// Evaluates the attribute `Outputs.X` of the nested stack at a path.
     fn nested_output(&self, path: &StackPath, attribute: &str, sources: ValueSources<'_>) -> Result<Node> {
         let Some(stack) = self.stacks.get(path) else {
-            // The stack has not been opened, so its output is unknown.
+            // The tree lacks a nested stack whose condition is false, or whose parent has yet to be passed to `open`.
+            // Its outputs count as unknown.
             return Ok(pending(&path.address(), Some(attribute)));
         };
         let name = attribute.strip_prefix(OUTPUTS_PREFIX).unwrap_or_default();
@@ -563,7 +572,8 @@ fn missing_template(key: &RecordKey, logical_id: &LogicalId) -> Error {
     .location(&TemplateLocation::stack(key.stack.as_str()).at(logical_id))
 }
 
-/// The resources of one stack of the tree, by their logical ids.
+/// Answers `Ref` and `Fn::GetAtt` for the stack at `path`. The `address` that its methods get is a logical id in that
+/// stack. The values of a nested stack come from the tree, and those of all other resources from `sources`.
 struct StackResources<'r, 't> {
     tree: &'r StackTree<'t>,
     path: &'r StackPath,
@@ -585,6 +595,7 @@ impl Resources for StackResources<'_, '_> {
         }
         match self.tree.stacks.get(&address_in_tree.nested_stack()) {
             Some(stack) => Node::text(stack.pseudo.stack_id.as_str()),
+            // The nested stack has not been opened, so its id is unknown.
             None => pending(&address_in_tree, None),
         }
     }

@@ -29,7 +29,11 @@ pub(crate) const LANGUAGE_EXTENSIONS: &str = "AWS::LanguageExtensions";
 /// template, and this many still fit into memory.
 const MAX_ENTRIES: usize = 20_000;
 
-/// Whether a document contains anything that may be a loop, a computed name or a computed policy.
+/// Whether a document needs `Template::expand`, because it may contain one of these:
+///
+/// - A loop.
+/// - A *computed name*, which is a function call in the place of a logical id, as in `{"Ref": {"Fn::Sub": …}}`.
+/// - A *computed policy*, which is a function call as `DeletionPolicy` or `UpdateReplacePolicy`.
 pub(super) fn needs_expansion(document: &Map<String, Value>) -> bool {
     any_map(document, &|map| has_loop(map) || computed_name(map).is_some()) || has_computed_policies(document)
 }
@@ -65,6 +69,7 @@ impl Template {
     /// [`Code::InvalidIntrinsic`] for a malformed loop, and for a collection, a name or a policy that is not
     /// known before the deploy. The expanded template may also have errors that [`Template::parse`] reports.
     pub fn expand(&self, bound: &BoundParameters, pseudo: &PseudoParameters) -> Result<Cow<'_, Self>> {
+        // `parse` keeps the raw document in `unexpanded` only if `needs_expansion` is true for it.
         let Some(document) = &self.unexpanded else { return Ok(Cow::Borrowed(self)) };
         let stack_location = TemplateLocation::stack(self.stack.as_str());
         let has_extensions = self.transform.iter().any(|name| name == LANGUAGE_EXTENSIONS);
@@ -159,7 +164,7 @@ impl Expansion<'_> {
         variables: &mut LoopVariables,
         at: &TemplateLocation,
     ) {
-        // No key can change here, so the map need not be rebuilt.
+        // Outside of all loops, the keys of a map without a loop stay the same, so the map need not be rebuilt.
         if variables.is_empty() && !has_loop(map) {
             for (key, item) in map.iter_mut() {
                 self.expand_value(item, variables, &at.down(key.as_str()));
@@ -219,7 +224,7 @@ impl Expansion<'_> {
             return self.add_error(message, at, "choose another identifier");
         }
 
-        // These are the positions in the argument of the loop.
+        // Errors point to an index in the loop's argument, which is `[identifier, collection, fragment]`.
         let collection_location = at.down("1");
         let fragment_location = at.down("2");
 
@@ -281,6 +286,7 @@ impl Expansion<'_> {
         collection: &Value,
         at: &TemplateLocation,
     ) -> Option<Vec<String>> {
+        // A collection cannot use conditions. Loops may produce conditions, so these are decided only afterwards.
         let conditions = IndexMap::new();
         let lookups = Lookups::default();
         let scope = Scope::before_deploy(self.template, self.bound, &conditions, self.pseudo, &lookups);

@@ -3,8 +3,8 @@
 //! This step checks the form of the document and reports all errors at once. Whether names exist is checked
 //! later, by [`crate::template::check()`].
 //!
-//! [`Template::parse`] hands each section to a `Reader`. Its methods do not fail: they note an error, return `None` or an empty value, and
-//! go on.
+//! [`Template::parse`] hands each section to a `Reader`. Its methods do not fail: they add an error to its list, and
+//! return `None` or an empty value, so that the rest of the document is still checked.
 //!
 //! Source: AWS CloudFormation User Guide, "CloudFormation template sections" and "Resource attribute
 //! reference".
@@ -92,7 +92,7 @@ impl Template {
                     template.conditions = reader.read_entries(value, &at, |_, value, _| Some(value));
                 }
                 "Resources" => {
-                    // The reader has refused each name that is no logical id.
+                    // `read_entries` has left out each name that is not a valid logical id.
                     let resources = reader.read_entries(value, &at, Reader::read_resource).into_iter();
                     template.resources =
                         resources.map(|(name, resource)| (LogicalId::unchecked(&name), resource)).collect();
@@ -113,14 +113,18 @@ impl Template {
     }
 }
 
-/// Some resource attributes and macros work only in CloudFormation, which then deploys that one resource. This copies them into the
-/// properties of the resource, unless CloudFormation deploys the whole template (see `cloudformation_only`).
+/// Handles the features that work only in CloudFormation, such as a rolling update in `UpdatePolicy`. cdkd deploys a
+/// resource with such a feature through a CloudFormation stack of its own. What that stack needs is copied into the
+/// properties of the resource here (see `cloudformation_only`).
 fn prepare_cloudformation_only_features(template: &mut Template) {
+    // Each resource that needs a macro of AWS gets the name of that macro as its property `Transform`.
     note_macros(&mut template.resources, &template.transform);
-    if template.metadata[BY_CLOUDFORMATION] == true {
+    let was_deployed_by_cloudformation = template.metadata[BY_CLOUDFORMATION] == true;
+    if was_deployed_by_cloudformation {
+        // `CreationPolicy` and `UpdatePolicy` stay out of the record, and the next deploy adds them as a change.
         remove_attributes(&mut template.resources);
     } else {
-        // The flattened name is what `AWS::StackName` returns in a nested stack.
+        // `flatten` turns a nested stack's name `Parent~Child` into its `AWS::StackName`, `Parent-Child`.
         copy_attributes_into_properties(&mut template.resources, &flatten(template.stack.as_str()));
     }
 }
@@ -164,7 +168,8 @@ pub(crate) fn kind(value: &Value) -> &'static str {
     }
 }
 
-/// Reads the parts of a document and collects their errors. A part with an error is left out of the template.
+/// Reads the parts of a document and collects their errors. After an error, a part may be missing or incomplete. That
+/// does no harm, because `Template::parse` then returns the errors instead of the template.
 pub(crate) struct Reader {
     pub errors: Vec<Error>,
 }
@@ -299,6 +304,7 @@ impl Reader {
 
     fn read_resource(&mut self, value: Value, at: &TemplateLocation) -> Option<Resource> {
         let logical_id = at.path.last().cloned().unwrap_or_default();
+        // `TemplateLocation::at` leaves the path as it is, and makes all errors below name this resource.
         let at = &at.clone().at(logical_id.as_str());
         let mut resource = Resource { properties: Map::new().into(), ..Resource::default() };
         for (key, value) in self.object(value, at)? {

@@ -35,8 +35,8 @@ pub(crate) fn parts(text: &str) -> Vec<SubPart<'_>> {
     parts
 }
 
-/// Splits a text at the next `${`. It searches byte by byte, because user data of several megabytes may
-/// contain only a few.
+/// Returns the text before the next `${` and the text after it. `memchr` makes the search fast for user data, which
+/// can have several megabytes and only a few placeholders.
 fn split_at_placeholder(text: &str) -> Option<(&str, &str)> {
     let bytes = text.as_bytes();
     let at = memchr::memchr_iter(b'$', bytes).find(|at| bytes.get(at + 1) == Some(&b'{'))?;

@@ -21,8 +21,11 @@ pub(super) struct Export {
 }
 
 impl StackTree<'_> {
-    /// Finds the names that the stacks of the tree export. A tree without nested stacks needs none. Names that depend on resources are
-    /// left out. So is a stack whose outputs fail to evaluate; [`StackTree::check`] reports that error.
+    /// Finds the exports that the stacks of the tree can import from each other. The result is empty for a tree
+    /// without nested stacks, because a stack cannot import its own export.
+    ///
+    /// Names that depend on resources are left out; `link_late_names` adds them. A stack whose outputs fail to
+    /// evaluate is left out too, and [`StackTree::check`] reports that error.
     pub(super) fn find_exports(&self) -> IndexMap<ExportName, Export> {
         let mut exports = IndexMap::new();
         if self.stacks.len() < 2 {
@@ -46,7 +49,7 @@ impl StackTree<'_> {
 
     /// Returns the dependencies that arise because one stack of the tree imports what another one exports, as pairs of importer and
     /// exporter. Both are resources of the innermost stack that contains the two stacks, as if its template had a `DependsOn`.
-    pub(super) fn imports_within(&self) -> Result<Vec<(ResourceAddress, ResourceAddress)>> {
+    pub(super) fn dependencies_from_imports(&self) -> Result<Vec<(ResourceAddress, ResourceAddress)>> {
         let mut dependencies = Vec::new();
         if self.exports.is_empty() {
             return Ok(dependencies);
@@ -64,8 +67,13 @@ impl StackTree<'_> {
 
     /// Returns the pairs of importer and exporter for one export, which `importing_stack` imports at `locations`.
     ///
-    /// A stack that is nested in the common stack is represented by the nested stack resource that contains it. The common stack itself
-    /// is represented by its resources that import the value, or to which the export refers.
+    /// Both sides of a pair are resources of the *common stack*, the innermost one that is or contains the two
+    /// stacks.
+    ///
+    /// - If a side lies in a nested stack below the common stack, its resource is the `AWS::CloudFormation::Stack`
+    ///   that leads there. So an import between the siblings `Api` and `Data` gives the pair (`Api`, `Data`).
+    /// - If a side is the common stack itself, its resources are those that import the value, or those to which the
+    ///   exported output refers.
     fn dependencies_of_import(
         &self,
         importing_stack: &StackPath,
@@ -83,7 +91,8 @@ impl StackTree<'_> {
             let importer = match (child_towards(&common_stack, importing_stack), &location.logical_id) {
                 (Some(nested_stack_resource), _) => nested_stack_resource,
                 (None, Some(logical_id)) => importing_stack.join(logical_id),
-                // The import is in an output, and outputs are evaluated after all resources.
+                // The import is in an output of the common stack. It needs no dependency, because outputs are
+                // evaluated after all resources.
                 (None, None) => continue,
             };
             for exporter in &exporters {
@@ -142,7 +151,8 @@ fn child_towards(outer: &StackPath, inner: &StackPath) -> Option<ResourceAddress
     Some(outer.join(&child_id))
 }
 
-/// The exports that one stack of the tree can import.
+/// Answers the imports of the stack at `path`. An export of another stack of the tree is evaluated from the template
+/// of that stack. All other imports, and each `Fn::GetStackOutput`, are passed on to `sources`.
 pub(super) struct StackImports<'r, 't> {
     pub tree: &'r StackTree<'t>,
     pub path: &'r StackPath,

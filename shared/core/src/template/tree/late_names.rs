@@ -25,7 +25,7 @@ impl StackTree<'_> {
             return;
         }
 
-        // The exports are registered under their patterns, and then the imports are rewritten to these patterns.
+        // The exports are registered first, because an import is rewritten only to a pattern that is in `self.exports`.
         for (pattern, mut exports) in exports_by_pattern {
             self.exports.insert(pattern, exports.remove(0));
         }
@@ -33,7 +33,7 @@ impl StackTree<'_> {
         let nested_paths: Vec<StackPath> =
             self.stacks.keys().filter(|path| !path.is_root()).cloned().collect();
         for path in nested_paths {
-            // The check of the tree reports what cannot be evaluated.
+            // A template that cannot be evaluated stays as it is, and `StackTree::check` reports its error.
             if let Ok(template) = self.template_with_import_patterns(&path) {
                 self.stacks[&path].template = std::borrow::Cow::Owned(template);
             }
@@ -54,18 +54,23 @@ impl StackTree<'_> {
             }
         }
 
-        // Different parts of one unknown value get the same placeholder. So a pattern that occurs twice identifies neither export.
+        // Two names can differ and still have the same pattern, because a placeholder names only the resource and the
+        // attribute, and not what a function such as `Fn::Select` takes from it. Such a pattern identifies neither
+        // export.
         exports_by_pattern.retain(|_, exports| exports.len() == 1);
         exports_by_pattern
     }
 
-    /// Returns the export names of a stack that are computed by expressions, as far as `sources` has the values for them.
+    /// Returns the export names of a stack that are function calls and that evaluate to plain text with `sources`.
+    /// Literal names are left out, and so are names that still have an unknown part.
     pub(crate) fn known_export_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<ExportName> {
         let names = self.computed_export_names(path, sources);
         names.iter().filter_map(|(_, name)| name.as_plain()).map(ExportName::from).collect()
     }
 
-    /// Returns the outputs whose export names are expressions, each with that name.
+    /// Returns pairs of an output name and its evaluated export name, which may have unknown parts. It covers only
+    /// the outputs whose condition is true and whose export name is a function call. A failed evaluation gives no
+    /// pair.
     fn computed_export_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<(String, Text)> {
         let names_in_scope = |scope: &Scope<'_>| {
             let mut names = Vec::new();
