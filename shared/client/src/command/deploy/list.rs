@@ -40,6 +40,7 @@ pub struct List {
 impl List {
     pub fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let mut app = config.app()?;
+        // This synthesizes the app without bundling, and without a client for AWS. `all_stacks` reads the result.
         app.list(None, config, terminal)?;
         let assembly = app.all_stacks()?;
         let listed_indexes =
@@ -111,6 +112,7 @@ pub fn top_level(
     client: &Client,
     terminal: &Terminal,
 ) -> Result<Vec<String>> {
+    // The user has given the assembly of one stage, and no stack. `app.stacks` then lists all stacks of that stage.
     if app.is_whole_stage {
         return Ok(app.stacks.clone());
     }
@@ -120,6 +122,7 @@ pub fn top_level(
     }
 
     let mut paths = Vec::new();
+    // Each stage has its manifest in a subfolder of the assembly, so an empty `folder` means that a stack is in none.
     for stack in assembly.stacks.iter().filter(|stack| stack.folder.is_empty()) {
         let path = &stack.artifact.display_name;
         if is_in_account(stack, &client.account) {

@@ -12,8 +12,12 @@ use crate::deploy::accounts::Results;
 use crate::screen::follow::Ended;
 use crate::screen::show::items;
 
-/// Concatenates the stacks, plans, notices and warnings of the runs, and labels each entry with its account. The full result of each run is
-/// kept under `accounts`. The first error becomes the error of the whole, and later errors become warnings.
+/// Concatenates the stacks, plans, notices and warnings of the runs, and labels each entry with its account. The full
+/// result of each run is kept under `accounts`. The first error becomes the error of the whole, and later errors become
+/// warnings.
+///
+/// `order` has all accounts of the deploy. One that is missing from `results` was never started. `plan_id` is given
+/// only for a dry run, and joins the ids of the saved plans of the accounts.
 pub fn merge<'a>(
     order: impl Iterator<Item = &'a Account>,
     mut results: Results,

@@ -114,9 +114,9 @@ pub struct Deploy {
     /// Succeeds if the app has no stacks
     #[arg(long)]
     ignore_no_stacks: bool,
-    // Whether `watch` has already started a run.
+    // `watch` calls `once` for each deploy. This is true after the first of its runs has ended, even with a failure.
     #[arg(skip)]
-    has_run: Cell<bool>,
+    has_earlier_run: Cell<bool>,
 }
 
 impl Deploy {
@@ -175,10 +175,11 @@ impl Deploy {
             request.print(config, terminal);
             return Ok(None);
         }
+        // `watch` never connects to other accounts, so it starts runs only in the caller's account.
         if !self.watch {
             Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
         }
-        if !self.has_run.get() {
+        if !self.has_earlier_run.get() {
             self.guard_extra_stacks(&mut request, approver, terminal).await;
         }
 
@@ -188,7 +189,7 @@ impl Deploy {
             let ResultView { notices, warnings, .. } = &mut ended.view;
             notices.extend(warnings.extract_if(.., |warning| is_warning_of_expiry(warning)));
         }
-        self.has_run.set(true);
+        self.has_earlier_run.set(true);
 
         // The file is written even if the deploy has failed. A failure to write it is reported last.
         let outputs_file_result = match self.outputs_file() {
@@ -208,13 +209,15 @@ impl Deploy {
         Ok(Some((request.client, ended.view)))
     }
 
+    /// Drops `--recreate` from the later deploys of `watch`, and makes `watch` and `--hotswap` refuse data loss unless
+    /// the user can be asked.
     fn protect_data_in_watch_and_hotswap(
         &self,
         request: &mut Request,
         approver: Approver,
         terminal: &Terminal,
     ) {
-        if self.has_run.get() {
+        if self.has_earlier_run.get() {
             // `--recreate` applies only to the first deploy of `watch`. Even a failed run may have replaced the resources, and they may
             // hold data by now.
             request.input.recreate.clear();
@@ -252,8 +255,9 @@ impl Deploy {
         let previous_synthesis_time = app.synthesized_at();
         let request = self.planning.request_with(standby, config, terminal).await;
 
-        // The request fails both for an app without stacks and for a broken app. Only the former has just written a new assembly. Without
-        // a `source`, the user has given a synthesized assembly, which counts as current.
+        // `request` is an error both for an app without stacks and for an app that fails to synthesize. The latter may
+        // leave an old assembly behind, so an assembly without stacks counts only if it was just written. Without a
+        // `source`, the user has given a synthesized assembly, which counts as current.
         let is_assembly_current = app.source.is_none() || app.synthesized_at() != previous_synthesis_time;
         if self.ignore_no_stacks
             && is_assembly_current
@@ -315,6 +319,7 @@ async fn with_outcome_of_alarm_rollback(
     let Some(execution) = error.details.get("rollback").and_then(|rollback| rollback.as_str()) else {
         return error;
     };
+    // The installed version has rolled back within the deploy, and has put the outcome into the error.
     if error.details.contains_key(RollbackReport::OUTCOME) {
         return error;
     }

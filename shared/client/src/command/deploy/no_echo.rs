@@ -45,8 +45,8 @@ impl GivenParameters<'_> {
         checked.unwrap_or(Ok(()))
     }
 
-    /// Checks the values against the templates that cdkd has deployed. All stacks are checked if `selected_names` is empty or has a
-    /// pattern.
+    /// Checks the values against the deployed templates of the stacks in `selected_names`. All deployed stacks are
+    /// checked if the list is empty, or has an entry that is not the name of a deployed stack.
     pub async fn check_deployed(&self, client: &Client, selected_names: &[String]) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
@@ -144,6 +144,7 @@ impl GivenParameters<'_> {
     }
 }
 
+/// Whether `name` is the stack's name in AWS, its artifact id or its construct path.
 fn is_called(stack: &AssemblyStack, name: &str) -> bool {
     let artifact = &stack.artifact;
     artifact.name == name || artifact.id == name || artifact.display_name == name

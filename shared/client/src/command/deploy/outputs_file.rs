@@ -33,21 +33,27 @@ pub async fn write(
 }
 
 /// Replaces hidden values in the outputs of a stack by the real ones. Warns about each value that cannot be read.
+///
+/// A hidden value contains either `MASK`, or a dynamic reference to a secret in which cdkd keeps attributes of
+/// resources. The names of those secrets begin with `PREFIX`.
 async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Client, terminal: &Terminal) {
     let is_hidden =
         |value: &Value| value.as_str().is_some_and(|text| text.contains(MASK) || text.contains(PREFIX));
     if !outputs.values().any(is_hidden) {
         return;
     }
-    // The state record has a note for each output that says which secret is behind a mask.
+    // For an output whose secrets cannot be recognized from its text alone, the state record has a *note*, which says
+    // which parts of the text are which secrets.
     let notes = client.record(key).await.map(|record| record.output_texts());
 
     for (name, value) in outputs.iter_mut().filter(|(_, value)| is_hidden(value)) {
-        // `lift` puts the secrets back into a stored value. It takes the notes by JSON pointer, and the empty pointer is the whole value.
+        // `lift` splits the value into plain parts and references to secrets, and reads no secret. It takes the notes
+        // by JSON pointer, and the empty pointer is the whole value.
         let note = notes.as_ref().ok().and_then(|notes| notes.get(name)).map(|note| json!({ "": note }));
         let Some(text) = lift(value, note.as_ref()).scalar_text() else { continue };
 
         let why = match Box::pin(plaintext(&text, key, client)).await {
+            // A mask remains if no note says which secret it hides, or if the record with the notes could not be read.
             Ok(plain) if plain.contains(MASK) => match &notes {
                 Err(error) => error.message.clone(),
                 Ok(_) => format!(

@@ -58,8 +58,10 @@ impl Plan {
             return Ok(());
         };
 
+        // `shown` returns the plan of each stack.
+        let has_plans = !ended.shown().is_empty();
         match &ended.error {
-            Some(error) if ended.shown().is_empty() => self.print_failure_comment(error, terminal),
+            Some(error) if !has_plans => self.print_failure_comment(error, terminal),
             // A run that fails because of `--fail` still has a plan to print.
             _ => self.render(&ended, config, terminal)?,
         }
@@ -67,7 +69,7 @@ impl Plan {
             terminal.print(&format!("{:#}", ended.result));
         }
         if let Some(file) = &self.id_file
-            && !ended.shown().is_empty()
+            && has_plans
         {
             write_plan_id(file, &ended)?;
         }
@@ -128,8 +130,10 @@ impl Plan {
         let fail_on = match self.fail_on {
             Some(fail_on) => fail_on,
             None if self.fail && self.security_only => Approval::Broadening,
-            None => Approval::default(),
+            None => Approval::Never,
         };
+        // The levels are those of `--require-approval`, so the plan fails exactly if it would need an approval at that
+        // level.
         let Some(reason_to_fail) = approval::reason(planned.shown(), fail_on) else { return Ok(()) };
         Err(Error::with_code(Code::PlanHasChanges, format!("the plan fails, because {reason_to_fail}"))
             .hint("you asked for this with `--fail` or `--fail-on`; review the changes above, and deploy if they are intended"))

@@ -14,7 +14,7 @@ pub type Dependencies = BTreeMap<RecordKey, BTreeSet<RecordKey>>;
 #[derive(Debug, PartialEq, Eq)]
 pub struct NamedStacks {
     pub stacks: Vec<String>,
-    /// Their region, if they have one in common.
+    /// Their region, or `None` if no single region is known for them.
     pub region: Option<String>,
 }
 
@@ -30,6 +30,9 @@ impl NamedStacks {
 }
 
 /// Returns the runs in the order for a destroy: a stack is never in an earlier run than a stack that depends on it.
+///
+/// A region can get several runs. If `Web` in eu-west-1 depends on `Cert` in us-east-1, and that on `Dns` in eu-west-1,
+/// the runs are `Web`, `Cert` and `Dns`.
 pub fn split(mut remaining: Dependencies) -> Vec<NamedStacks> {
     let mut runs = Vec::new();
     while let Some(first) = remaining.keys().next() {
@@ -47,7 +50,8 @@ pub fn split(mut remaining: Dependencies) -> Vec<NamedStacks> {
     runs
 }
 
-/// Removes the stacks that have to wait for a later run. Each removal can make the dependencies of that stack wait, too.
+/// Removes the stacks that have to wait for a later run, because a stack outside of `run` still depends on them. A
+/// removed stack is then outside of `run` itself, so its dependencies have to wait, too.
 fn without_stacks_that_wait(mut run: BTreeSet<RecordKey>, all: &Dependencies) -> BTreeSet<RecordKey> {
     while let Some(key) = run.iter().find(|key| is_needed_outside_of(&run, key, all)).cloned() {
         run.remove(&key);

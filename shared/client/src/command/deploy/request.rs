@@ -188,17 +188,19 @@ pub struct Request {
     /// See [`DeployRequest::no_early_creates`].
     pub no_early_creates: bool,
     /// See [`DeployRequest::import_existing_resources`].
-    imports_existing: bool,
-    /// The app, or `None` if the input names a saved plan.
+    import_existing_resources: bool,
+    /// The app, or `None` if the run needs none, as for a saved plan or a rollback.
     pub app: Option<App>,
-    /// What still has to be uploaded.
+    /// The assembly that still has to be uploaded. It is `None` without an app, and after the method `upload` has put
+    /// its address into `input`. A request for several accounts keeps it, because `accounts` uploads it.
     upload: Option<Upload>,
     /// Keeps other commands from synthesizing into the assembly until it is uploaded.
     lock: Option<AssemblyLock>,
-    /// A client for each account, or `None` if all stacks are in the account of `client`.
+    /// A client for each account. Only `reach_accounts` sets it. `None` means that there is one run, in the account of
+    /// `client`.
     installations: Option<Installations>,
-    /// The stacks of each account, if there are several accounts.
-    runs: Vec<AccountRun>,
+    /// The run of each account, producers first. It is empty without `installations`, and for a saved plan.
+    account_runs: Vec<AccountRun>,
 }
 
 /// A cloud assembly on this machine.
@@ -241,8 +243,8 @@ impl StackSelection {
         let app = config.app()?;
         assembly_lock::remove_stale(&app.assembly);
 
-        // The sign-in runs in parallel with the app, further below. It is done here instead if there is no app to run (no `source`), or if
-        // both might prompt the user at the same time.
+        // The sign-in comes first if there is no app to run (no `source`), or if it may prompt the user, because the
+        // app might do so at the same time. Otherwise it runs in parallel with the app, further below.
         let signed_in = OnceLock::new();
         if app.source.is_none() || sign_in_may_prompt() {
             let client = sign_in(config.region.as_deref(), config).await;
@@ -281,6 +283,7 @@ impl StackSelection {
         let began = Instant::now();
         let selected = selection(&input, &client)?;
         if app.source.is_none() && zip.is_none() {
+            // The user has given a synthesized folder, so there is no app that could bundle the assets that it lacks.
             unbundled::refuse(&app, &selected)?;
         }
         // Only now are the selected stacks known. If the first synthesis has not bundled all their assets, the app runs again.
@@ -360,7 +363,7 @@ impl PlanArguments {
     ) -> Result<Request> {
         let input = self.input()?;
         let mut request = Box::pin(self.selection.request(input, standby, config, terminal)).await?;
-        request.imports_existing = self.import_existing_resources;
+        request.import_existing_resources = self.import_existing_resources;
         if let Some(app) = &request.app {
             GivenParameters(&self.parameters).check_app(app, request.zip())?;
             request.input.app_name = match &self.app_name {
@@ -413,7 +416,8 @@ impl PlanArguments {
     /// Connects to the other accounts that the request's stacks or saved plan include, and fails if one cannot be reached.
     pub async fn reach_accounts(&self, request: &mut Request, terminal: &Terminal) -> Result<()> {
         let needed_accounts = match &request.input.plan_id {
-            // The id of a plan for several accounts lists the saved plan of each. These have their stacks, so no `runs` are needed.
+            // The id of a plan for several accounts lists the saved plan of each. These already have their stacks, so
+            // no `runs` are needed. For the id of a single plan, `parse` returns `None`.
             Some(id) => AccountPlan::parse(id)?.map(|plans| Accounts {
                 accounts: plans.into_iter().map(|plan| plan.account).collect(),
                 runs: Ok(Vec::new()),
@@ -421,6 +425,7 @@ impl PlanArguments {
             }),
             None => request.accounts()?,
         };
+        // `None` means that the request concerns only the caller's account.
         let Some(Accounts { accounts, runs, are_required }) = needed_accounts else { return Ok(()) };
         let role_path = self.role_path.as_deref().unwrap_or("/");
         let only_plans = request.input.options.dry_run;
@@ -441,10 +446,11 @@ impl PlanArguments {
             return Ok(());
         }
 
+        // An error in splitting the stacks into runs matters only now that the other accounts take part.
         let runs = runs?;
         check_input(&runs, &request.input)?;
         request.installations = Some(reached);
-        request.runs = runs;
+        request.account_runs = runs;
         Ok(())
     }
 
@@ -467,9 +473,9 @@ impl PlanArguments {
             role_path: self.role_path.clone(),
             ..Self::default()
         };
-        let names_app =
+        let has_flag_for_app =
             ["app", "context", "output", "region"].iter().any(|flag| config.is_on_command_line(flag));
-        if *self != only_allowed_arguments || names_app {
+        if *self != only_allowed_arguments || has_flag_for_app {
             let message = "a saved plan already defines its app, stacks and parameters, so you cannot specify them with `--plan`";
             return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
                 "pass these arguments to {}, and deploy the id that it prints",
@@ -505,12 +511,12 @@ impl Request {
             client,
             input,
             no_early_creates: false,
-            imports_existing: false,
+            import_existing_resources: false,
             app: None,
             upload: None,
             lock: None,
             installations: None,
-            runs: Vec::new(),
+            account_runs: Vec::new(),
         }
     }
 
@@ -594,7 +600,7 @@ impl Request {
     /// Returns the input of a dry run: the whole input without `no_early_creates`, which only a real deploy reads.
     fn planned_input(&self) -> DeployRequest {
         // A saved plan already includes this option.
-        let import_existing_resources = self.imports_existing && self.input.plan_id.is_none();
+        let import_existing_resources = self.import_existing_resources && self.input.plan_id.is_none();
         DeployRequest { import_existing_resources, ..self.input.clone().into() }
     }
 
@@ -609,14 +615,16 @@ impl Request {
     /// Uploads the app, starts a dry run, and follows it to its end.
     pub async fn plan(&mut self, terminal: &Terminal) -> Result<Ended> {
         if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
-            return Box::pin(installations.plan(&self.runs, &self.planned_input(), upload, terminal)).await;
+            return Box::pin(installations.plan(&self.account_runs, &self.planned_input(), upload, terminal))
+                .await;
         }
         Box::pin(self.upload(terminal)).await?;
         let execution = self.client.start_whole_plan(self.planned_input()).await?;
         follow(&self.client, &execution, terminal).await
     }
 
-    /// Uploads the app, starts the deploy, and follows it to its end. A deploy in several accounts needs the id of a saved plan.
+    /// Uploads the app, starts the deploy, and follows it to its end. Unlike `deploy_guarded`, it sends the request's
+    /// own input, which may name a saved plan. A deploy in several accounts needs the id of such a plan.
     pub async fn deploy(&mut self, terminal: &Terminal) -> Result<Ended> {
         if let Some(installations) = &self.installations {
             let Some(plans) = AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())? else {
@@ -635,9 +643,10 @@ impl Request {
     /// under which the run refuses its own plan.
     pub async fn deploy_guarded(&mut self, mut input: DeployRequest, terminal: &Terminal) -> Result<Ended> {
         let mut ended = if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
-            Box::pin(installations.deploy_guarded(&self.runs, &input, upload, terminal)).await?
+            Box::pin(installations.deploy_guarded(&self.account_runs, &input, upload, terminal)).await?
         } else {
             Box::pin(self.upload(terminal)).await?;
+            // The caller may have copied `input` before the upload, which has only now given the assembly an address.
             input.start.assembly.clone_from(&self.input.assembly);
             let execution = self.client.start(Machine::Deploy, &json!(input)).await?;
             follow(&self.client, &execution, terminal).await?

@@ -153,7 +153,11 @@ impl Rollback {
         Ok(input)
     }
 
-    /// Completes the input if the user has named no stacks. The deploy is found by the app's name, or else through the stacks of the app.
+    /// Completes the input if the user has named no stacks. There are two ways to find the deploy:
+    ///
+    /// - Usually the run finds it, by the app name in the input. Without a name, it takes the caller's own last deploy.
+    /// - If there is an app whose name is missing or does not identify the deploy, this command looks the deploy up by
+    ///   the app's stacks, and puts its run id into `rollbackTo`.
     async fn select_deploy_without_stack_names(
         &self,
         input: &mut StartDeploy,
@@ -161,14 +165,15 @@ impl Rollback {
     ) -> Result<()> {
         let config = deployed.config;
         let is_app_in_this_folder = self.app_name.is_none() && is_app(Path::new("."));
-        // This is so if the user has chosen an app or its context, as with `--app`.
-        let is_app_chosen = config.names_app();
-        let has_app = is_app_in_this_folder || is_app_chosen;
+        let is_app_or_context_chosen = config.names_app();
+        let has_app = is_app_in_this_folder || is_app_or_context_chosen;
 
-        // One app name may cover deploys to several regions, or with several contexts. So it is not enough if the user has chosen the app
-        // or its context, or if a variable or a setting has chosen the region, rather than `--region`.
+        // One app name may cover deploys to several regions, or with several contexts. So it is not enough if the user
+        // has chosen the app or its context, or if a variable or a setting has chosen the region. Only `--region` on
+        // the command line (`only_region`) is meant to exclude the stacks in other regions.
         let has_region_from_settings = config.region.is_some() && config.only_region().is_none();
-        let is_app_name_insufficient = input.app_name.is_none() || has_region_from_settings || is_app_chosen;
+        let is_app_name_insufficient =
+            input.app_name.is_none() || has_region_from_settings || is_app_or_context_chosen;
         if has_app && is_app_name_insufficient {
             input.rollback_to = Some(self.rollback_target_of_app(deployed).await?);
             return Ok(());
@@ -229,6 +234,7 @@ impl Rollback {
         ))
     }
 
+    /// Gets the rollback approved, runs it, and prints its result. `--print` and `--dry-run` only show it.
     async fn execute(&self, mut request: Request, config: &Config, terminal: &Terminal) -> Result<()> {
         let default_approval = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
         let approver = Approver {
@@ -275,7 +281,8 @@ async fn show_dry_run(request: &mut Request, config: &Config, terminal: &Termina
 /// given the stacks the names of a preview.
 async fn check_last_deploy_is_of_app(app_name: &str, deployed: Deployed<'_>) -> Result<()> {
     let Deployed { client, config, .. } = deployed;
-    // A rollback has to work without the source code.
+    // The inner error means that the app is missing or cannot be synthesized. The check is then skipped, because a
+    // rollback has to work without the source code.
     let Ok((_, assembly)) = deployed.app()? else { return Ok(()) };
     let app_stacks = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
 
@@ -341,6 +348,7 @@ impl Rollback {
             );
             return Error::from(Cause { message, ..Cause::clone(&error) }).hint(hint_to_roll_back_together);
         }
+        // An error about stacks that still import a value keeps its own hint.
         if has_consumers {
             return error;
         }
@@ -385,7 +393,9 @@ impl Rollback {
     }
 }
 
-/// Returns a rollback to the same deploy that also has the stacks that the user has left out, and that have changed since (`added`).
+/// Returns a rollback to the same deploy that also has the stacks that the user has left out, and that have changed
+/// since (`added`). Returns `None` if the user has named no stacks, if there is no such rollback, or if the search
+/// fails.
 async fn wider_rollback(client: &Client, input: &StartDeploy) -> Option<WiderRollback> {
     if input.stacks.is_empty() {
         return None;

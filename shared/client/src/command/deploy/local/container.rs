@@ -15,8 +15,8 @@ use super::process::{Process, not_started};
 use super::target::{Environment, Target};
 use crate::app::settings::variable;
 
-/// Names and prefixes of variables that configure `docker` itself. A secret may not have such a name, because it is passed in the
-/// environment of `docker`.
+/// The variables that configure `docker` itself. `CONTAINER` and the entries that end with `_` are prefixes, and the
+/// others are whole names. A secret may not have such a name, because it is passed in the environment of `docker`.
 const DOCKER_VARIABLES: [&str; 7] = ["CONTAINER", "DOCKER_", "HOME", "LD_", "PATH", "TMPDIR", "XDG_"];
 
 /// Whether `docker` itself reads an environment variable of this name.

@@ -65,7 +65,8 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     })?;
     environment.plain.push(("AWS_LAMBDA_RUNTIME_API".to_owned(), address.to_string()));
 
-    // The image is built before signals are caught, so that Ctrl-C ends a build at once.
+    // The image is built before signals are caught, so that Ctrl-C ends a build at once. A function that is packaged as
+    // files has no image, and its empty name is never read.
     let image = match &package {
         Package::Image { image, .. } => prepare(target, image)?,
         Package::Files { .. } => String::new(),
@@ -140,7 +141,7 @@ fn wait_for_response(
         // The exit status is read before the channel, so that a response sent just before the exit is not missed.
         let exit_status = process.status();
         Ok(match (progress.try_recv(), exit_status) {
-            (Ok(Progress::Began), _) => {
+            (Ok(Progress::TookEvent), _) => {
                 deadline = Instant::now() + function_timeout;
                 timeout_message = format!("Task timed out after {}.00 seconds", function_timeout.as_secs());
                 None
@@ -164,8 +165,9 @@ fn unpack_code_and_layers(
     layers: &[SourceOfCode],
     root: &Path,
 ) -> Result<Folders> {
-    // An ES module finds packages only in the folders above it. So the code lies below the layers, and those lie below a link to the app's
-    // `node_modules`, which stands in for the AWS SDK that Lambda provides.
+    // An ES module finds packages only in a `node_modules` of the folders above it. So the code in `opt/nodejs/task`
+    // finds those of the layers in `opt/nodejs/node_modules`. After them it finds `node_modules` in `root`, which is a
+    // link to the app's packages, and stands in for the AWS SDK that Lambda provides.
     let layers_folder = root.join("opt");
     let folders = Folders { task: layers_folder.join("nodejs/task"), opt: layers_folder };
     #[cfg(unix)]

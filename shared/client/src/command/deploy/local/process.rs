@@ -44,7 +44,7 @@ impl Signals {
         if self.has_signal_arrived.load(Ordering::SeqCst) { Ok(None) } else { step_result.map(Some) }
     }
 
-    /// Polls until there is a result. Returns `None` if a signal arrives first.
+    /// Calls `poll` again and again until it returns `Some` or fails. Returns `None` if a signal arrives first.
     pub fn wait_for<T>(&self, mut poll: impl FnMut() -> Result<Option<T>>) -> Result<Option<T>> {
         while !self.has_signal_arrived.load(Ordering::SeqCst) {
             if let Some(result) = poll()? {

@@ -12,9 +12,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// What the function has done.
 pub enum Progress {
-    /// It has taken the event.
-    Began,
+    TookEvent,
+    /// It has posted this response.
     Responded(Vec<u8>),
+    /// It has posted this error, either for the invocation or for its own start.
     Failed(Vec<u8>),
 }
 
@@ -96,7 +97,7 @@ impl Invocation {
                     status: "200 OK",
                     headers: self.headers(),
                     body: event,
-                    progress: Some(Progress::Began),
+                    progress: Some(Progress::TookEvent),
                 }
             }
             (_, "response") => Reply::accepted(Progress::Responded(request_body)),

@@ -43,8 +43,10 @@ pub struct Target<'t> {
     resource: DeclaredResource,
     /// What is known for resolving references: the region, and with `--from-state` the deployed state.
     known: Known,
+    /// The connection to the deployed stack, or `None` without `--from-state`.
     pub deployed: Option<Deployed>,
     pub terminal: &'t Terminal,
+    /// The AWS profile that the user has chosen, as with `--profile`.
     profile: Option<String>,
 }
 
@@ -133,6 +135,8 @@ impl<'t> Target<'t> {
     async fn read_state(&mut self, client: Client) -> Result<()> {
         let root_key =
             client.find_stack(&self.resource.template().stack, self.known.region.as_deref()).await?;
+        // `resource.templates` has the templates of the whole app. The loop takes those of the resource's root stack
+        // and of its nested stacks.
         let mut records = BTreeMap::new();
         let mut deployed_templates = BTreeMap::new();
         for template in
@@ -185,7 +189,8 @@ impl<'t> Target<'t> {
         region: &Region,
     ) -> Result<BTreeMap<String, Map<String, Value>>> {
         let mut parameters_by_stack = BTreeMap::new();
-        for template in self.resource.templates.iter().filter(|template| template.path.is_empty()) {
+        let root_templates = self.resource.templates.iter().filter(|template| template.path.is_empty());
+        for template in root_templates {
             let is_in_region =
                 template.region.as_deref().is_none_or(|stack_region| stack_region == region.as_str());
             // CDK adds the parameter `BootstrapVersion` by itself.
@@ -250,12 +255,13 @@ impl<'t> Target<'t> {
         for (name, text) in variables {
             match (text, &self.deployed) {
                 (Some(text), _) if text.as_plain().is_some() => {
-                    environment.plain.extend(text.stored().map(|value| (name, value)));
+                    environment.plain.extend(text.as_plain().map(|value| (name, value.to_owned())));
                 }
                 (Some(text), Some(deployed)) => {
                     let value = deployed.value_with_secrets(&name, &text).await?;
                     environment.secret.push((name, value));
                 }
+                // Either the value could not be resolved, or it needs AWS and `--from-state` is not given.
                 _ => unresolved_names.push(name),
             }
         }

@@ -145,6 +145,9 @@ fn are_conditions_met(
 
 impl TaskContainer<'_> {
     /// Whether this container meets the condition on which another container waits. Fails if it never will.
+    ///
+    /// The caller asks again until the condition is met. So for `Healthy`, one call starts the health check without
+    /// waiting for it, and a later call reads its exit status.
     fn meets(&mut self, condition: Condition) -> Result<bool> {
         let Some((process, started_at)) = &mut self.process else { return Ok(false) };
         let local::Container { name, health_check, .. } = self.definition;
@@ -165,7 +168,8 @@ impl TaskContainer<'_> {
                 if check_status.is_some_and(|status| status.success()) {
                     return Ok(true);
                 }
-                if started_at.elapsed().as_secs() > check.seconds {
+                let seconds_until_unhealthy = check.seconds;
+                if started_at.elapsed().as_secs() > seconds_until_unhealthy {
                     return never_met("did not become healthy");
                 }
 
