@@ -6,7 +6,9 @@
 //! So the documents of producers are read too. A producer may itself be examined in this batch, and a cache saves the
 //! second read.
 //!
-//! A *unit* is all objects of one stack or run. An object is *known* if an earlier scrub found it clean.
+//! A *unit* is all objects of one stack or run, and a *batch* is the units that are examined together. An object is
+//! *known* if an earlier scrub found it clean. The *recent* objects of a unit are those of the current deploy, and as
+//! many others as fit into a size limit.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,7 +101,8 @@ impl Mentions {
 
 /// What was read of a stack.
 struct ReadStack {
-    /// The stack's recent objects that are not known, cached until the stack itself is examined.
+    /// The stack's recent objects that are not known, cached until the stack itself is examined. This is `None` once
+    /// that examination has taken them, or if `read_deployed` has read the stack.
     bodies: RefCell<Option<Vec<Body>>>,
     mentions: Mentions,
     /// Whether the stack has any document.
@@ -136,6 +139,8 @@ impl<'d> Documents<'d> {
         if let Owner::Stack(key) = &unit.owner {
             let cell = self.cache_cell(key);
             let stack = cell.get_or_try_init(|| self.read_and_repair_stack(unit, region)).await?;
+            // If a consumer has read this stack first through `read_deployed`, the cache has no bodies, and the unit is
+            // read below.
             if let Some(bodies) = stack.bodies.take() {
                 return Ok((bodies, stack.mentions.clone()));
             }
@@ -169,7 +174,7 @@ impl<'d> Documents<'d> {
         Ok((bodies, mentions))
     }
 
-    /// Reads objects, and adds what they mention.
+    /// Reads objects, adds what they mention to `mentions`, and returns them with their contents.
     pub async fn read_mentions(
         &self,
         objects: &[&StoredObject],
@@ -244,8 +249,8 @@ impl<'d> Documents<'d> {
         self.cache_cell(key).get_or_try_init(|| self.read_uncached_producer(key)).await.cloned()
     }
 
-    /// If the producer belongs to this batch and the cache has room, it is read in full, so that its own examination
-    /// can reuse the result.
+    /// Reads what a producer mentions. If it belongs to this batch and the cache has room, its recent objects are read
+    /// and kept, so that its own examination can reuse them. Otherwise only its current deploy is read.
     async fn read_uncached_producer(&self, key: &RecordKey) -> Result<Rc<ReadStack>> {
         if let Some(unit) = self.units_by_stack.get(key) {
             let size: u64 = recent_objects_not_known(unit).iter().map(|object| object.size).sum();

@@ -44,7 +44,8 @@ pub(crate) enum Payload {
         run: Run,
         stacks: Vec<StackRef>,
         started: Timestamp,
-        /// Whether other runs have had their turn since this one has selected its stacks.
+        /// Whether the run has stood behind other runs since it selected its stacks. Those runs may have changed which
+        /// stacks it needs, so `begin` answers `selectsAgain` instead of locking when its turn comes.
         #[serde(default, rename = "hasWaited")]
         has_waited: bool,
     },
@@ -65,9 +66,10 @@ pub(crate) struct BeginResponse {
     /// this.
     #[serde(skip_serializing_if = "Option::is_none")]
     levels: Option<Vec<Vec<StackOfLevel>>>,
-    /// Whether an earlier run left calls open in any of the stacks.
+    /// Whether an earlier run has left calls without an outcome, or unfinished resources, in any of the stacks.
     recover: bool,
-    /// Whether the run needs the step `prepare`, which plans all stacks before the first one changes, even if it has only one stack.
+    /// Whether the run needs the step `prepare` even if it has only one stack. That step plans all stacks before the
+    /// first one changes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     reviews: bool,
     /// If this is not 0, no stack is locked, because the run has to wait for others. `begin` is invoked again after so many
@@ -147,8 +149,11 @@ async fn begin_deploy(
             }
         };
 
-    // The clean-up of a stack comes after that of the stacks which use it. Besides the imports, two kinds of dependencies
-    // count: those of removed stacks that may move resources to another stack, and indirect ones.
+    // The clean-up of a stack comes after that of the stacks which use it. Three kinds of dependencies count:
+    // - A stack imports from another one.
+    // - A stack that leaves the app may move resources to another one, and has to give them up before that one may
+    //   delete any.
+    // - A stack that leaves the app depends on another such stack through a third one.
     let imports = imports_among_stacks(invocation, &locked).await;
     let move_dependencies = task.edges_of_emptied_stacks(config.order());
     let indirect_dependencies = shortcuts(&View::new(invocation), &task.leaving_stacks()).await;
@@ -182,7 +187,8 @@ async fn begin_deploy(
     })
 }
 
-/// A destroy has no `read-assembly`, so this step also finds its stacks and writes its document.
+/// Locks the stacks of a destroy. A destroy has no `read-assembly`, so this also finds its stacks and writes
+/// `run.json`.
 async fn begin_destroy(
     invocation: &Invocation,
     run: Run,
@@ -198,9 +204,9 @@ async fn begin_destroy(
         return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), 0));
     }
 
-    // A destroy that waits in line may name stacks which a deploy before it is going to create.
     let timeout = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
     let line = Line::read(invocation, Position { started, execution: run.execution.clone() }).await?;
+    // A destroy that may wait in line may name stacks which a deploy before it is going to create.
     let awaited_stacks = if input.lock_wait_seconds > 0 { line.awaited_stacks() } else { Vec::new() };
     let (run, config) = Box::pin(write_run_documents(invocation, &run, input, &awaited_stacks)).await?;
 
@@ -212,6 +218,7 @@ async fn begin_destroy(
                 let stacks = keys.iter().map(StackRef::from).collect();
                 return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), seconds));
             }
+            // This cannot happen, because only a deploy sets `has_stale_selection`.
             Attempt::SelectsAgain => {
                 return Err(Error::new(
                     Code::InternalError,
@@ -315,7 +322,8 @@ async fn lock_and_load_all(
     }
 
     if let Some(error) = first_error {
-        // `load_stack` has written the changes in these journals to the records. A journal stays if its stack still needs recovery.
+        // The run gives up all locks. `load_stack` has written the changes in the journals of the loaded stacks to
+        // their records, so these journals are removed. A journal stays if its stack still needs recovery.
         let with_obsolete_journal: Vec<&LockedStack> =
             locked.iter().filter(|loaded| !loaded.recover).collect();
         let _cleared =
@@ -363,10 +371,12 @@ async fn load_stack(
             // `session.found` is the journal as this invocation found it, and `open` are its open calls.
             let recover = !session.found.open.is_empty() || needs_recovery(&records.record);
 
-            // A deploy extends the expiry of a stack at once. A rollback needs the earlier one.
+            // A deploy extends the expiry of a stack below, before anything else changes. `Begun` keeps the earlier
+            // expiry for a rollback. Both values are `None` if the expiry is not extended.
             let new_expiry = config.and_then(|config| config.extended_expiry(&records.record));
             let earlier_expiry = match new_expiry {
-                // An earlier try of this step has extended it, so only the `Begun` of that try has the earlier expiry.
+                // The record already has the new expiry. If an earlier try of this step has written it, only the
+                // `Begun` of that try still has the earlier one.
                 Some(_) if new_expiry == records.record.expiry() => {
                     let earlier_try = invocation.runs.documents(run).read_own_for_stack::<Begun>(key).await?;
                     earlier_try.and_then(|begun| begun.earlier_expiry)

@@ -29,8 +29,11 @@ use cdkd_core::{Code, Error, Kind, NextCommand, Result};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Finds the stacks that a destroy names, fails if outside consumers still use them (requirement E34), and writes the
-/// run's configuration. A dry run notes the refusals and continues. `awaited` are the stacks of deploys that are queued
-/// before this run.
+/// run's configuration. Returns the run with the digest of that document, and the configuration.
+///
+/// A dry run does not check the consumers here. It stores the locks that a real destroy would meet as refusals or
+/// warnings, and continues. `awaited` are the stacks of the deploys that are queued before this run, which may be named
+/// although they do not exist yet.
 pub(super) async fn write_run_documents(
     invocation: &Invocation,
     run: &Run,
@@ -79,6 +82,7 @@ pub(super) async fn write_run_documents(
     // Order the stacks in levels, so that a stack is destroyed before those from which it imports.
     let readable = records.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
     let uses = Uses::on_record(keys.iter().cloned(), readable, RunOperation::Destroy);
+    // A stack may also depend on another one through a third stack that is not destroyed.
     let uses = uses.and(shortcuts(&view, &keys).await);
 
     let describe_level = |level: Vec<Needs<'_>>| {
@@ -153,7 +157,8 @@ async fn find_stacks(
 
     let mut notices = Vec::new();
     for (name, error) in not_found_errors {
-        // If none of the stacks is left, the names may be wrong, even if such stacks once existed.
+        // A stack that an earlier destroy has removed is skipped only if another named stack is left. If none is left,
+        // the names may be wrong, even if such stacks once existed, and so each is an error.
         if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
             notices.push(format!(
                 "stack `{name}` is no longer in the state, so it is skipped: an earlier command has \
@@ -164,7 +169,7 @@ async fn find_stacks(
         }
     }
 
-    // Errors that may pass by themselves come first.
+    // Retryable errors are sorted first.
     errors.sort_by_key(|error| error.kind() != Kind::Retryable);
     Error::all(errors)?;
     Ok(FoundStacks { keys, notices })
@@ -186,7 +191,8 @@ async fn was_destroyed(
     Ok(deleted.iter().any(|key| key.ends_with("/state.json")))
 }
 
-/// Finds the region in which a stack is on record. Two regions are ambiguous (requirement E34).
+/// Finds the region in which a stack is on record. Fails if there is none, or if there are several and `asked_region`
+/// does not choose one (requirement E34).
 async fn find_stack(
     invocation: &Invocation,
     catalog: &StackCatalog,
@@ -315,6 +321,8 @@ async fn check_other_stacks(
         let retained = Retained { listed: &input.retain, all: input.retain_all };
         let producers = intents_of_producers(keys, records, &retained)?;
         let has_outputs = records.values().flatten().any(|record| !record.outputs().is_empty());
+        // Other stacks are read only if they can be affected. The locks matter because another tool that holds one may
+        // be about to record an import. Outputs cannot stop the destroy, but their readers get a warning.
         let locks = if producers.is_empty() { Vec::new() } else { view.locks().await? };
         let extracts_by_region =
             if has_outputs || !producers.is_empty() { view.all_extracts().await? } else { Vec::new() };
@@ -340,7 +348,8 @@ async fn check_other_stacks(
     Ok(warnings)
 }
 
-/// Returns what the destroy would remove from each stack whose exports or resources other stacks may use.
+/// Returns what the destroy would remove from each stack whose exports or resources other stacks may use. Fails if the
+/// record of a top-level stack cannot be read.
 fn intents_of_producers(
     keys: &[RecordKey],
     records: &BTreeMap<RecordKey, Result<Record>>,

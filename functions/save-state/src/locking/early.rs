@@ -24,8 +24,9 @@ pub(crate) struct Payload {
     token: String,
 }
 
-/// Signals the stack's failure to the stacks that wait for it. The Step Functions task `token` is returned once the
-/// consumers that started early have ended.
+/// Signals the stack's failure to the stacks that wait for it, and then lets it wait for the consumers that have
+/// started early. The state machine is paused on the Step Functions task `token`. It resumes when all of them have
+/// reported through `signal_producers` that nothing is left of them, or one reports that something is.
 pub(crate) async fn await_consumers(payload: Payload, invocation: &Invocation) -> Result<()> {
     let Payload { run, stack, turn, token } = payload;
     let succeeded = false;
@@ -54,6 +55,7 @@ pub(crate) async fn signal_producers(invocation: &Invocation, run: &Run, stack: 
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     // The record is written before the first call, and deleted only when no resource and no open call is left.
     let is_gone = invocation.state.records().tree(&key, &[]).await?.merged().is_none();
+    // A rollback reverses the order, so the stacks that wait here are those that are deployed before this one.
     let turn = Turn { phase: Phase::Undo, followers: config.before(&key).iter().map(id_in_run).collect() };
     turn.signal(invocation, run, stack, is_gone).await
 }

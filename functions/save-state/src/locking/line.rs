@@ -47,7 +47,7 @@ pub(crate) struct Line {
     /// The runs that were started before it.
     earlier_runs: Vec<EarlierRun>,
     /// Whether the run selected its stacks while other runs held them or were ahead in line, so that the selection may
-    /// be outdated.
+    /// be outdated. This is false until `begin` sets it from `hasWaited`.
     pub has_stale_selection: bool,
 }
 
@@ -92,10 +92,13 @@ impl Line {
     }
 
     /// Records which stacks a deploy needs, so that only runs on those stacks wait while it publishes its assets.
-    /// Returns whether other runs hold its stacks or are ahead of it.
+    /// Returns whether other runs hold its stacks or are ahead of it. The state machine passes that answer to `begin`
+    /// as `hasWaited`.
     pub async fn join(&self, invocation: &Invocation, run: &Run, stacks: Vec<RecordKey>) -> Result<bool> {
         let now = settings::now();
         let this_run = WaitingRun::while_publishing(self.position.clone(), stacks, now);
+        // The document from `reserve_position` names no stacks yet (`is_reading`), and is replaced. A document that
+        // already names stacks stays as it is.
         if self.own_document.as_ref().is_none_or(WaitingRun::is_reading) {
             write_waiting_run(invocation, &this_run, Condition::Always).await?;
         }
@@ -127,6 +130,8 @@ impl Line {
     ) -> Result<Attempt<Held>> {
         let fresh_entry =
             WaitingRun::new(self.position.clone(), run.operation, stacks, timeout, settings::now());
+        // Each try of `begin` computes a new deadline. `continuing` keeps the stored one if the run has already waited
+        // for locks, and also keeps the mark that a newer run has superseded this one.
         let this_run = match &self.own_document {
             Some(earlier) => fresh_entry.continuing(earlier),
             None => fresh_entry,
@@ -137,14 +142,16 @@ impl Line {
         let mut liveness_by_run = BTreeMap::new();
         let mut refusal = None;
 
-        // `decide` makes no requests, so each round fetches the one fact that it asks for: whether an earlier run in the line is
-        // still alive (`Ask`), or whether the locks are free (`TakeLocks`). If they are not, `refusal` has the `StackLocked` error.
+        // `decide` makes no requests, so each round fetches the one fact that it asks for. With `Ask`, that is whether
+        // an earlier run in the line is still alive. With `TakeLocks`, it is whether the locks are free. If they are
+        // not, `refusal` gets the `StackLocked` error, and the next round answers `Wait` or `End`.
         loop {
             match decide(&this_run, &earlier_runs, &liveness_by_run, refusal.as_ref(), settings::now()) {
                 Turn::Ask(_)
                     if liveness_by_run.is_empty() && holds_any(invocation, run, &this_run.stacks).await? =>
                 {
-                    // An earlier try of this step has taken the locks, so the run has had its turn.
+                    // Before it asks about the first earlier run, the run checks whether it already holds a lock. If
+                    // so, an earlier try of this step has had its turn, and the line no longer matters.
                     earlier_runs.clear();
                 }
                 Turn::Ask(other) => {
@@ -240,7 +247,8 @@ async fn mark_superseded(
     let store = &invocation.aws.store;
     let key = waiting.position.key(&settings.prefix);
 
-    // The run may have written its document anew, so the mark counts only once it has been read back.
+    // The other run may have rewritten its document since it was read. The conditional write then changes nothing, and
+    // reports no error. So the document is read back until it has the mark.
     while waiting.superseded_by.is_none() {
         waiting.superseded_by = Some(newer_run.execution.clone());
         write_waiting_run(invocation, &waiting, Condition::Matches(&etag)).await?;
@@ -300,6 +308,7 @@ async fn remove_position(invocation: &Invocation, position: &Position) -> Result
     invocation.aws.store.purge(&settings.state_bucket, &position.key(&settings.prefix), keep_current).await
 }
 
+/// Writes the document of a waiting run. If `condition` does not hold, this writes nothing and still succeeds.
 async fn write_waiting_run(
     invocation: &Invocation,
     waiting_run: &WaitingRun,
@@ -324,7 +333,8 @@ pub(crate) async fn held_by(invocation: &Invocation, run: &Run, key: &RecordKey)
     Ok(own_lock.map(|lock| lock.nonce().unwrap_or_default().to_owned()))
 }
 
-/// Returns the error with which the lock of a stack would be refused now, without trying to take it.
+/// Returns the error with which the lock of a stack would be refused now, without trying to take it. Returns `None` if
+/// the run could take the lock, or if a scrub or a drift check holds it, for which `lock_one` waits.
 pub(crate) async fn lock_refusal(
     invocation: &Invocation,
     run: &Run,

@@ -2,8 +2,11 @@
 //! [`cdkd_core::run::queue::turn`].
 //!
 //! A waiting stack stores its Step Functions task token in the runs bucket, and a finished stack stores a signal there.
-//! Each side writes first and then reads the other side's documents. Whoever finds the wait over returns the token,
-//! which resumes the waiting stack.
+//! Each side writes first and then reads the other side's documents. Whoever finds the wait over returns the token to
+//! Step Functions, which resumes the waiting stack.
+//!
+//! For example, `Api` waits for `Db`. If `Db` finishes first, the `wait` of `Api` finds its signal. If `Api` waits
+//! first, the `signal` of `Db` finds its token. Because both write before they read, they cannot miss each other.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::run::RunDocuments;
@@ -114,7 +117,8 @@ async fn resume_if_wait_is_over(
 
     let outcomes = Error::collect(signals.await)?;
 
-    // `None` means that the wait goes on. `go` tells the resumed stack whether it may start.
+    // The wait is over when all awaited stacks have succeeded (`go` is true), or one has failed (`go` is false, and the
+    // resumed stack must not start). Until then `may_go` returns `None`.
     let Some(go) = may_go(&outcomes) else { return Ok(()) };
     invocation.aws.executions.resume(&invocation.settings.region, &waiter.token, &json!({ "go": go })).await
 }

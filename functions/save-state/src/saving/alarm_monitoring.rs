@@ -46,10 +46,12 @@ pub(crate) async fn watch(
     let (config, prepared) = futures::try_join!(documents.read::<RunConfig>(), documents.read::<Prepared>())?;
     let task = config.deploy()?;
 
-    // The triggers name the alarms and the monitoring time. Those from the step `prepare` take precedence.
+    // The rollback triggers name the alarms and the monitoring time. Those from the step `prepare` take precedence over
+    // those in the configuration of the run.
     let triggers = prepared.triggers.as_ref().or(task.guards.triggers.as_ref()).cloned().unwrap_or_default();
     let until = until.unwrap_or(now + Duration::from_mins(triggers.monitoring_time_minutes.into()));
 
+    // A cancelled deploy is always rolled back. After an alarm, that depends on the option `rollback`.
     if invocation.runs.cancelled_at(&run).await.is_some() {
         return Ok(Watched {
             until,

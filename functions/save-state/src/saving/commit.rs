@@ -41,8 +41,9 @@ use crate::saving::stabilization;
 pub(crate) struct Payload {
     run: Run,
     stack: StackRef,
-    /// Whether the clean-up has taken place or was not needed. A destroy leaves this out, because its
-    /// clean-up always comes first.
+    /// Whether the clean-up has taken place or was not needed. It is false if the clean-up was skipped, for example
+    /// because a stack of the run that uses this one has failed. The deletes then stay on record for the next run. A
+    /// destroy leaves this out, because its clean-up always comes first.
     #[serde(default = "yes")]
     cleaned: bool,
     /// The stacks to wake as soon as the record is saved.
@@ -65,14 +66,15 @@ pub(crate) struct CommitResponse {
     stack: StackRef,
 }
 
-/// Makes old and new outputs visible and switches to the new revision, after the apply and before anything is deleted.
+/// Makes the new outputs visible and switches to the new revision, after the apply and before anything is deleted. Old
+/// exports that other stacks of the run still import stay visible until the clean-up.
 pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef) -> Result<PublishResponse> {
     let ((), journal) =
         Session::work_on(invocation, run, &stack, async |session| publish_in(session, &stack).await).await?;
     Ok(PublishResponse { stack: stack.with_journal(journal) })
 }
 
-/// Like [`publish()`], for a caller that already has the stack's session, through which an invocation works on a locked stack.
+/// Does the work of [`publish()`], for a caller that has already opened a `Session` on the locked stack.
 pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()> {
     let Session { invocation, run, .. } = session;
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
@@ -91,6 +93,8 @@ pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()
     }
 
     publish::publish(&mut records, &plan, &evaluation);
+    // `importable` looks only at the records as they are stored in S3, so it still returns the old exports here, and
+    // the new ones after the save.
     let exports_before = importable(&records);
     let changed = records.save().await?;
     if changed && exports_before != importable(&records) {
@@ -152,7 +156,8 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     let revisions = invocation.state.revisions(&key);
     let (record_saved, on_record_saved) = oneshot::channel();
 
-    // The revisions are listed while the lock and the record are read.
+    // `commit_deploy` needs this listing only at its end. A future does nothing until it is polled, so `start_listing`
+    // polls a shared copy while the lock and the record are read.
     let revision_listing = revisions.list().shared();
     let start_listing = async {
         if run.operation == RunOperation::Deploy {
@@ -161,8 +166,9 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     };
 
     let save_and_unlock = Session::work_and_close(invocation, &run, &stack, async |session| {
-        // Each invocation adds an entry (a *fence*) to the stack's journal. So an earlier try of this commit is possible only
-        // if the number of the next journal object is not the one that the previous step has reported.
+        // Each invocation adds an entry (a *fence*) to the stack's journal. If the journal still ends where the
+        // previous step has left it (`stack.journal`), this commit has had no earlier try, and need not look for its
+        // result.
         let may_be_retry = stack.journal != Some(session.found.next);
         if may_be_retry && let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? {
             return Ok(earlier);
@@ -189,7 +195,9 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         Ok((ended, stack?))
     });
 
-    // The stacks that wait for this one need not wait until it is unlocked. If this fails, the step `signal` tells them.
+    // The stacks that wait for this one are woken once the record is saved, and need not wait until it is unlocked. If
+    // this fails, the step `signal` tells them. `cleaned` is sent as the success of this stack, because without a
+    // clean-up it may still use what they would delete.
     let wake_waiting_stacks = async {
         if let (Ok(()), Some(turn)) = (on_record_saved.await, &turn) {
             let _signalled = Box::pin(turn.signal(invocation, &run, &stack, cleaned)).await;
@@ -255,7 +263,7 @@ async fn commit_deploy(
     let mut warnings = commit::warnings(plan, &planned.stack, &evaluation, &records.record, &steps);
 
     let has_pending_deletes = commit::commit(&mut records, plan, &evaluation, cleaned);
-    // The handlers meant here are those of custom resources.
+    // This tells `finish` that no custom resource handler can have left a response to delete for this stack.
     let without_handlers = !begun.may_call_handlers(plan);
 
     // A stack that is pruned, or whose resources have all moved away, ends once nothing is left to delete.
@@ -279,11 +287,13 @@ async fn commit_deploy(
         save_and_index(session, &mut records, migrated.is_some(), &mut warnings).await
     };
 
-    // Nested stacks have templates of their own only from earlier versions of cdkd and from deploys that have failed.
-    let lists_nested =
+    // The listing finds the stored templates that are no longer needed. Nested stacks have templates of their own only
+    // from earlier versions of cdkd and from deploys that have failed. Their folders are listed only if the stack had
+    // nested stacks, and either has no stored revision or has deletes in its plan.
+    let needs_listing_of_nested =
         begun.nested().next().is_some() && (plan.stored_templates.is_empty() || !plan.deletes.is_empty());
     let listing_of_nested =
-        async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
+        async { if needs_listing_of_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
     let (changed, root_objects, nested_objects) = futures::join!(saving, revision_listing, listing_of_nested);
     let changed = changed?;
     let stored_objects = [root_objects?, nested_objects?].concat();
@@ -308,11 +318,12 @@ async fn save_and_index(
     is_migrated: bool,
     warnings: &mut Vec<String>,
 ) -> Result<bool> {
+    // Both values describe the records as they are stored in S3, without the changes that were made in memory.
     let exports_before = importable(records);
     let records_before = records.all_stored().clone();
 
-    // Note the resources that have not stabilized yet, for the scheduled check. This comes before the save, because a
-    // retry after the save would find no change.
+    // List the resources that have not stabilized yet in a document, for the scheduled check. This comes before the
+    // save, because a retry after the save would find no change.
     stabilization::note(&session.invocation, &session.key, &records.record).await?;
     let changed = records.save().await?;
     if is_migrated && !changed {
@@ -320,7 +331,8 @@ async fn save_and_index(
         records.rewrite().await?;
     }
 
-    // `publish` may have failed to update the index. If this fails again, there is a warning.
+    // `publish` may have failed to update the index, so it is updated even if this save has not changed the exports. If
+    // that fails again, `index` returns a warning.
     let concerns_index = !exports_before.is_empty() || !importable(records).is_empty();
     if concerns_index && (changed || is_migrated) {
         warnings.extend(records.index().await);

@@ -33,7 +33,7 @@ pub(crate) async fn convert(
     let run = &run;
     let summaries = each(&stacks, |stack| async move {
         let key = stack.key();
-        // The tool uses the same lock.
+        // The command line tool uses the same lock, so it cannot deploy the stack during the conversion.
         let taken = take_lock(invocation, &key, &lock_owner(run)?).await?;
         let written = convert_records(invocation, &key).await;
         unlock_stack(invocation, &key, &run.execution, &taken.nonce).await?;

@@ -1,7 +1,10 @@
 //! The actions `move` and `moveBack`. A *move* gives a resource another logical id or stack by changing only the state
 //! records. `move` runs before any stack is deployed, and `moveBack` undoes it if an alarm rolls the deploy back.
 //!
-//! A move between stacks has two halves: the *departure* from the old stack's record, and the *arrival* in the new one.
+//! A move between stacks has two halves. For example, `Queue` moves from stack `A` to `B`. The *departure* turns it
+//! into a pending delete of `A`, marked so that it is never deleted. The *arrival* then adds it to the record of `B`.
+//! The move is *unfinished* until the stacks are deployed, or until `moveBack` has reversed it.
+//!
 //! A `Session` is an invocation's access to one locked stack, and `Prepared` has what the step `prepare` has decided.
 
 use cdkd_aws::Invocation;
@@ -42,6 +45,8 @@ pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[Stac
     }
     Box::pin(depart_and_arrive(invocation, run, &prepared, &involved, reversed_moves)).await?;
 
+    // A normal move is finished by the deploy of its stacks. A reversed one is finished here without a deploy, because
+    // the deployed templates still have the resources at their original logical ids.
     let finish_in_records = each(&involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             finish_reversed_moves(session, stack, reversed_moves).await
@@ -60,7 +65,8 @@ async fn finish_reversed_moves(session: &Session, stack: &StackRef, reversed_mov
     let nested_stack_removals = changes::abandoned_stacks(&records.record, &begun);
     session.change(&mut records, nested_stack_removals).await?;
 
-    // A stack that has a record only because of the moves gets no `abort`, so its record is deleted here.
+    // A new stack that was never started has a record only because of the moves, and that record is empty now. Such a
+    // stack gets no `abort`, so its record is deleted here.
     let is_gone = !is_started(stack) && records.record.is_empty() && !records.record.was_deployed();
     if is_gone { records.delete().await } else { save(session, &mut records).await }
 }
@@ -70,7 +76,8 @@ fn is_started(stack: &StackRef) -> bool {
     stack.documents.contains_key(PlanDocument::NAME)
 }
 
-/// Whether a stack is rolled back or was never started, and the run still holds its lock.
+/// Whether a stack is rolled back or was never started, had no unfinished moves before this run, and is still locked by
+/// this run.
 async fn may_move_back(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<bool> {
     if is_started(stack) && !stack.documents.contains_key(RolledBackStack::NAME) {
         return Ok(false);

@@ -104,9 +104,10 @@ async fn plan_restore(invocation: &Invocation, root: &RecordKey, accept: bool) -
         .iter()
         .filter_map(|lost| if accept { lost.current_record() } else { lost.last_written.as_ref() });
 
-    // With `accept`, the other stacks are searched even if their own records are lost.
+    // Only with `accept` does the search include other stacks whose own records are lost.
+    let includes_lost = accept;
     let shared_resources =
-        resources_also_in_other_stacks(invocation, root, records_to_keep.collect(), accept).await?;
+        resources_also_in_other_stacks(invocation, root, records_to_keep.collect(), includes_lost).await?;
     let is_in_other_stack =
         |state: &ResourceState| shared_resources.iter().any(|other| is_same(other, state));
 
@@ -122,8 +123,10 @@ async fn plan_restore(invocation: &Invocation, root: &RecordKey, accept: bool) -
     Ok(planned)
 }
 
-/// Returns the resources in `records` that another stack of the region also has. Unless `includes_lost` is set, other
-/// stacks whose records are lost too are ignored, so that each of them can still be restored.
+/// Returns the resources in `records` that another stack of the region also has.
+///
+/// Without `includes_lost`, other stacks whose records are lost or unreadable are ignored, so that each of them can
+/// still be restored. With it, their present records count, and an unreadable one is an error.
 async fn resources_also_in_other_stacks(
     invocation: &Invocation,
     root: &RecordKey,

@@ -13,7 +13,8 @@ use cdkd_core::{Result, format};
 
 use crate::{all_of, each};
 
-/// Notes the resources of a stack on which AWS still works, for [`follow`].
+/// Writes the document that lists the resources of a stack on which AWS still works, if there are any. [`follow`]
+/// checks them later.
 pub(crate) async fn note(invocation: &Invocation, key: &RecordKey, record: &Record) -> Result<()> {
     match StabilizingStack::from_record(key, record) {
         Some(stack) => write(invocation, &stack).await,
@@ -21,7 +22,7 @@ pub(crate) async fn note(invocation: &Invocation, key: &RecordKey, record: &Reco
     }
 }
 
-/// Asks Cloud Control about all of these resources, and reports those whose create has failed.
+/// Asks Cloud Control about the resources in the documents of all stacks, and reports those whose create has failed.
 pub(crate) async fn follow(invocation: &Invocation) -> Result<()> {
     let settings = &invocation.settings;
     let listed = invocation.aws.store.list(&settings.state_bucket, &folder(&settings.prefix)).await?;
@@ -36,16 +37,16 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
 
     // A document that cannot be read may come from a newer version of cdkd. Skipping it is safe, because the next run
     // checks the record anyway.
-    let Ok(mut noted) = format::read::<StabilizingStack>(&object.body) else { return Ok(()) };
-    let Ok(key) = RecordKey::parse(&noted.stack, &noted.region) else { return Ok(()) };
+    let Ok(mut stabilizing) = format::read::<StabilizingStack>(&object.body) else { return Ok(()) };
+    let Ok(key) = RecordKey::parse(&stabilizing.stack, &stabilizing.region) else { return Ok(()) };
 
     let cloud = invocation.aws.cloud_control.for_region(&key.region);
-    let count_before = noted.resources.len();
-    let responses = each(&noted.resources, |resource| cloud.status(&resource.request_token)).await;
+    let count_before = stabilizing.resources.len();
+    let responses = each(&stabilizing.resources, |resource| cloud.status(&resource.request_token)).await;
 
     // `retain` visits the resources in order, so each gets its own response.
     let mut responses = responses.iter().map(stabilization_of);
-    noted.resources.retain(|resource| {
+    stabilizing.resources.retain(|resource| {
         let stabilization = responses.next().unwrap_or(Stabilization::No);
         if stabilization == Stabilization::Failed {
             // What Cloud Control says may repeat a secret, so it is not in the log.
@@ -58,14 +59,16 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
                  the stack again to replace it"
             );
         }
+        // A resource stays in the document while AWS still works on it (`No`), or refuses to tell (`Unknown`). It is
+        // removed once its create has succeeded (`Yes`) or failed (`Failed`).
         matches!(stabilization, Stabilization::No | Stabilization::Unknown)
     });
 
-    if noted.resources.is_empty() {
+    if stabilizing.resources.is_empty() {
         let keep_current = false;
         return store.purge(&settings.state_bucket, document, keep_current).await;
     }
-    if noted.resources.len() < count_before { write(invocation, &noted).await } else { Ok(()) }
+    if stabilizing.resources.len() < count_before { write(invocation, &stabilizing).await } else { Ok(()) }
 }
 
 async fn write(invocation: &Invocation, stack: &StabilizingStack) -> Result<()> {

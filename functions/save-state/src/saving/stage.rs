@@ -21,6 +21,8 @@ pub(crate) async fn stage(invocation: &Invocation, run: &Run, stack: &StackRef) 
         let mut records = session.record().await?;
         let (planned, evaluation) = evaluate(session, &config, stack, &records).await?;
         let staged = stage::stage(&mut records, &planned.plan, &evaluation, &run.execution);
+        // The records do not get the new outputs. They only note which resources are behind them, because later stacks
+        // of the run may use these resources even if the run dies before it publishes.
         records.save().await?;
         documents.write_of(stack, &staged).await
     })
@@ -47,6 +49,7 @@ async fn publish(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result
     });
 
     match published.await {
+        // The run no longer holds the lock, as after a rollback that has failed.
         Err(error) if error.code() == Code::LockLostError => Ok(()),
         other => other.map(drop),
     }

@@ -26,8 +26,9 @@ pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
     let now = settings::now();
 
+    // These are the stacks that expire within a day, or have expired.
     let expiring_stacks = ending(&records, now);
-    let outcomes = each(&expiring_stacks, |key| warn_once(invocation, key, now)).await;
+    let outcomes = each(&expiring_stacks, |key| warn_and_decide(invocation, key, now)).await;
 
     let mut expiry_times = BTreeMap::new();
     let mut results = Vec::new();
@@ -41,7 +42,8 @@ pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
         }
     }
 
-    // Each group gets one destroy. A group has several stacks only if they use each other in a cycle.
+    // `unused` leaves out the stacks that another stack still needs, and groups the others. Each group gets one
+    // destroy. A group has several stacks only if they use each other in a cycle.
     let expired_stacks: BTreeSet<RecordKey> = expiry_times.keys().cloned().collect();
     let groups = Vec::from_iter(unused(&expired_stacks, &records));
     results.extend(each(&groups, |group| start_destroy(invocation, group, &expiry_times, now)).await);
@@ -58,7 +60,7 @@ enum Verdict {
 }
 
 /// Sends the warning for a stack, unless an earlier pass has done so. Returns whether the stack may be destroyed now.
-async fn warn_once(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> Result<Verdict> {
+async fn warn_and_decide(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> Result<Verdict> {
     let store = &invocation.aws.store;
     let installation = &invocation.settings;
     let tree = invocation.state.records().tree(key, &[]).await?;
@@ -68,8 +70,14 @@ async fn warn_once(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> 
     let marker_key = warning_marker(key, &installation.prefix, expires_at);
     let was_warned = store.is_listed(&installation.state_bucket, &marker_key).await?;
     if was_warned {
-        let has_expired = is_over(&deploy, now);
-        return Ok(if has_expired { Verdict::Destroy { expired_at: expires_at } } else { Verdict::Keep });
+        // Besides the date, this checks that the stack has no termination protection, and no deploy that has not
+        // finished monitoring its alarms.
+        let may_be_destroyed = is_over(&deploy, now);
+        return Ok(if may_be_destroyed {
+            Verdict::Destroy { expired_at: expires_at }
+        } else {
+            Verdict::Keep
+        });
     }
 
     // The warning goes to the stack's own notification topics, and to that of the installation.
@@ -100,6 +108,7 @@ async fn start_destroy(
     now: Timestamp,
 ) -> Result<()> {
     let latest_expiry = group.iter().filter_map(|key| expiry_times.get(key)).max().copied().unwrap_or(now);
+    // All passes of a day compute the same name, so Step Functions starts the execution only once.
     let (name, input) = destroy_of(group, latest_expiry, now);
     let region = &invocation.settings.region;
     let account = &invocation.settings.account;

@@ -19,6 +19,7 @@ struct ObjectVersion {
     is_current: bool,
 }
 
+/// Deletes the histories and the summaries that no rollback can need any more.
 pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let store = &invocation.aws.store;
     let bucket = &invocation.settings.state_bucket;
@@ -57,13 +58,15 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
 async fn delete_history(invocation: &Invocation, key: &RecordKey) -> Result<()> {
     let revisions = invocation.state.revisions(key);
     let listed = revisions.list_all().await?;
-    // Check after the listing. Any run that wrote a listed object has left a lock, a record or a journal.
+    // A run may create the stack at any time, so this check comes after the listing, and only listed objects are
+    // deleted. Any run that wrote a listed object has left a lock, a record or a journal by then.
     if stack_may_exist(invocation, key).await? {
         return Ok(());
     }
     revisions.delete(&listed).await
 }
 
+/// Whether a stack has a lock, a record or a journal, or has lost its record.
 async fn stack_may_exist(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
     let lock = key.lock(&invocation.settings.prefix);
     if invocation.aws.store.is_listed(&invocation.settings.state_bucket, &lock).await? {

@@ -54,7 +54,7 @@ pub(crate) struct Swept {
 
 /// Sweeps after the execution in the payload, or does the scheduled pass if there is none.
 pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<Swept> {
-    let Some(execution) = payload.execution else { return sweep_catalog(invocation).await };
+    let Some(execution) = payload.execution else { return sweep_on_schedule(invocation).await };
     let Some(ended) = wait_for_end(invocation, &execution).await? else {
         // If it ends later, there will be another event.
         return Ok(Swept { swept: 0, status: Some("RUNNING".to_owned()) });
@@ -130,7 +130,7 @@ async fn read_locks(invocation: &Invocation, holder: Holder<'_>) -> Result<Locks
 
 /// The scheduled pass: does the periodic housekeeping, and removes all locks whose execution has ended. One failure
 /// does not stop the other work.
-async fn sweep_catalog(invocation: &Invocation) -> Result<Swept> {
+async fn sweep_on_schedule(invocation: &Invocation) -> Result<Swept> {
     let Locks { stacks_by_execution, mut errors } =
         read_locks(invocation, Holder::AnyExecutionOfCdkd).await?;
     errors.extend(do_housekeeping(invocation).await);
@@ -202,8 +202,9 @@ async fn sweep_run(
         let stacks: Vec<StackRef> = stacks.iter().map(StackRef::from).collect();
         abort_all(invocation, run, config.as_deref(), &stacks, &error, cause).await?;
     } else {
-        // No result has to be written. `close_unfinished` saves the changes in the journal, and unlocks the stack. It also gives up
-        // the export names that the run has claimed, unless the run only examines stacks, as a drift check does.
+        // No result has to be written, because the run has written one, has succeeded, holds no lock, or only examines
+        // stacks, as a drift check does. `close_unfinished` saves the changes in the journal, and unlocks the stack.
+        // Unless the run only examines stacks, it also gives up the export names that the run has claimed.
         let keep = if run.operation.only_examines() { Keep::Journal } else { Keep::JournalWithoutClaims };
         let locked_stacks: Vec<StackRef> = locked_stacks.iter().map(StackRef::from).collect();
         all_of(each(&locked_stacks, |stack| close_unfinished(invocation, run, stack, keep)).await)?;
