@@ -1,6 +1,6 @@
 //! The middle phase of `read-assembly`, after `origin` has found the templates. [`select()`] picks the stacks that the
-//! input asks for. [`read()`] expands their macros, and runs all checks that need no plan: on the input, the templates,
-//! and who owns the stacks. `documents` then writes the resulting [`Findings`].
+//! input asks for. `expand_and_check` expands their macros, and runs all checks that need no plan: on the input, the
+//! templates, and who owns the stacks. `documents` then writes the resulting [`Findings`].
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
@@ -43,7 +43,8 @@ pub(crate) struct Findings<'f> {
     pub adoption: Adoption,
     /// What the expansion of macros has produced.
     pub macros: Expanded,
-    /// The execution whose expansions of macros the run uses.
+    /// The execution whose results of macros the run uses. It is this one, unless a saved plan names the dry run that
+    /// has expanded them.
     pub expanded_by: String,
 }
 
@@ -54,7 +55,8 @@ pub(crate) async fn select(
     input: &DeployInput,
     origin: &Origin<'_>,
 ) -> Result<Selection> {
-    // A rollback may have no stack to deploy, for example if it only destroys newer ones.
+    // In a rollback, `members` has the stacks to deploy. There may be none, for example if it only destroys newer
+    // stacks.
     if origin.rollback.is_some() && origin.members.is_empty() {
         return Ok(Selection::default());
     }
@@ -66,6 +68,7 @@ pub(crate) async fn select(
         account: invocation.settings.account.clone(),
         parameters: input.parameters.clone(),
         publish_only: input.options.publish_only,
+        // For an uploaded assembly, `StoredAssembly::select` narrows this to the exports that are not deployed yet.
         exporters: Exporters::All,
     };
 
@@ -75,9 +78,10 @@ pub(crate) async fn select(
     Ok(selection)
 }
 
-/// Checks the selected stacks. `saved_plan` is the plan that the run deploys, if any. The caller passes the `SourceStacks` to the
-/// module `deployed`, which adds the deployed stacks that have to join the run.
-pub(crate) async fn read<'i>(
+/// Expands the macros of the selected stacks, and checks the stacks. `saved_plan` is the plan that the run deploys, if
+/// any. The caller passes the `SourceStacks` to the module `deployed`, which adds the deployed stacks that have to join
+/// the run.
+pub(crate) async fn expand_and_check<'i>(
     invocation: &'i Invocation,
     run: &Run,
     input: &'i DeployInput,
@@ -109,13 +113,14 @@ pub(crate) async fn read<'i>(
         if deploys_uploaded_app { owners::read_records(invocation, &selection).await? } else { Vec::new() };
     let task = deploy_task(invocation, &records, input, &adoption).await?;
     if rollback.is_none() {
-        owners::check_owners(invocation, &selection, input).await?;
+        owners::check_resources_to_import(invocation, &selection, input).await?;
     }
     let notices = notices_of_non_expiring_stacks(input, &selection, &records, &invocation.settings.rules);
     selection.notices.extend(notices);
 
     // A deploy reports a missing asset only if it has to publish it. A dry run cannot know that, so it warns of each.
-    let (upload, warnings_of_missing_assets) = templates.upload(invocation, run, &assets_to_publish).await?;
+    let (upload, warnings_of_missing_assets) =
+        templates.current_upload(invocation, run, &assets_to_publish).await?;
     if run.dry_run {
         selection.warnings.extend(warnings_of_missing_assets);
     }
@@ -136,7 +141,8 @@ async fn deploy_task(
 ) -> Result<DeployTask> {
     let refusals = owners::refusals_of_cloudformation_stacks(invocation, records).await?;
     let refusal_causes = refusals.iter().chain(&adoption.obstacles).map(Cause::from).collect();
-    // A plan may be the first thing that somebody tries, so a dry run only notes the refusals in the task, and goes on.
+    // A real run fails with the refusals here. A dry run may be the first thing that somebody tries, so it goes on, and
+    // keeps them in the task to report them with its plan.
     if !input.options.dry_run {
         Error::all(refusals)?;
     }

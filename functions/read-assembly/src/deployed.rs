@@ -15,6 +15,8 @@ use crate::redeploy::read_stack;
 
 /// Reads the deployed stacks that may join the run, and lets the core select the final stacks.
 pub(crate) async fn read_and_select(invocation: &Invocation, source: SourceStacks<'_>) -> Result<RunStacks> {
+    // An *extract* has the imports and exports of one record. The selection needs the extracts of all regions only if
+    // the run prunes an app, or if consumers follow.
     let regions =
         if source.needs_references() { View::new(invocation).all_extracts().await? } else { Vec::new() };
     let references = regions.iter().flat_map(|region| region.iter()).collect();
@@ -46,6 +48,7 @@ async fn read_revisions(
         let revisions = concurrently(IN_FLIGHT, reads).await;
 
         for (key, revision) in consumers.into_iter().zip(revisions) {
+            // The search goes on only through a stack that can be redeployed from its revision.
             if let Ok(revision) = &revision
                 && revision.obstacle_to_following(&key, &source.selection).is_none()
             {

@@ -62,7 +62,8 @@ pub(crate) async fn write(
 
     let (stack_configs, templates_to_write) = stack_settings.configs(run);
 
-    // `keep_owners` forbids taking a stack from the app that owns it. The records are enough to check that.
+    // `keep_owners` forbids taking a stack from the app that owns it. The records are enough to check that, so the
+    // deploy is refused here, before assets are published or locks are taken.
     let deploys_without_saved_plan = !run.dry_run && approved.is_none();
     if input.keep_owners && deploys_without_saved_plan {
         judge_owners(&stack_configs, &stacks.records)?;
@@ -111,6 +112,7 @@ pub(crate) async fn write(
         run,
         publish_only: assembly_document.publish_only,
         cloudformation_stacks: adoption.cloudformation_stacks,
+        // The response has room only for the first notices and warnings. `assembly.json` has all of them.
         notices: first_items(&assembly_document.config.notices),
         warnings: first_items(&assembly_document.config.warnings),
         levels: assembly_document.config.levels,

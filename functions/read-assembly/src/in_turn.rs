@@ -26,9 +26,9 @@ impl EarlierSelection {
         Ok(Self { run, document })
     }
 
-    /// Whether the earlier selection must be kept: because somebody has approved it, or because the uploaded assembly
-    /// may have been replaced since.
-    pub async fn is_final(&self, invocation: &Invocation, input: &DeployInput) -> Result<bool> {
+    /// Whether the run keeps its earlier selection. It does if it deploys an approved plan. Otherwise only a rollback
+    /// selects again, and a deploy whose zip is still the one that it read before it queued.
+    pub async fn must_be_kept(&self, invocation: &Invocation, input: &DeployInput) -> Result<bool> {
         if self.document.config.deploy()?.guards.approved.is_some() {
             return Ok(true);
         }
@@ -38,7 +38,9 @@ impl EarlierSelection {
             AssemblySource::Upload(zip @ Location::Zip { .. }) => {
                 self.is_zip_replaced_or_gone(invocation, zip).await
             }
-            _ => Ok(true),
+            AssemblySource::Upload(Location::Prefix { .. })
+            | AssemblySource::CloudFormation
+            | AssemblySource::Records => Ok(true),
         }
     }
 
@@ -58,6 +60,7 @@ impl EarlierSelection {
     /// queued.
     pub fn check_last_deploy(&self, current_point: &RollbackPoint) -> Result<()> {
         let stacks = &self.document.config.deploy()?.stacks;
+        // The earlier selection has stored its rollback point with the stacks that it restores.
         let intended = stacks.iter().find_map(|stack| stack.rollback_resources.as_ref());
 
         match intended {

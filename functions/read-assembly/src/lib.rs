@@ -4,6 +4,9 @@
 //!
 //! It reports everything that can be known to be wrong with the input, before anything is touched. The next step reads
 //! `assembly.json` and the templates, which are in the runs bucket under `runs/{name}/`.
+//!
+//! A run passes through four modules: `origin` finds the templates, `checked` selects and checks the stacks, `deployed`
+//! adds the deployed stacks that have to join, and `documents` writes the result.
 
 mod adoption;
 mod check;
@@ -71,14 +74,15 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
         ..Run::new(payload.execution, payload.name, RunOperation::Deploy)
     });
 
-    // A run that has queued selects its stacks again, unless its first selection is final.
+    // A run that had to wait for its locks calls this step a second time, and normally selects its stacks again. If it
+    // has to keep its first selection, the response has no stacks, and names the documents of the first call.
     let earlier_selection = match payload.waited {
         Some(queued_run) => Some(EarlierSelection::read(&invocation, queued_run).await?),
         None => None,
     };
 
     if let Some(earlier_selection) = &earlier_selection
-        && earlier_selection.is_final(&invocation, &input).await?
+        && earlier_selection.must_be_kept(&invocation, &input).await?
     {
         return respond(&Response::without_stacks(earlier_selection.run.clone(), Vec::new(), Vec::new()));
     }
@@ -94,7 +98,7 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
     // and its stacks explicitly.
     if let Some(rollback) = &origin.rollback {
         if rolls_back_last_deploy {
-            input_json["stacks"] = rollback.names.clone().into();
+            input_json["stacks"] = rollback.changed_stack_names.clone().into();
             if let Some(earlier_selection) = earlier_selection {
                 earlier_selection.check_last_deploy(&rollback.point)?;
             }
@@ -106,8 +110,15 @@ async fn read_assembly(payload: Value, invocation: Invocation) -> Result<Value> 
     Box::pin(moves::resolve_paths(&invocation, &mut input.moves, &selection)).await?;
 
     // Check the selected stacks, add the deployed stacks that have to join them, and write the documents of the run.
-    let (source_stacks, findings) =
-        Box::pin(checked::read(&invocation, &run, &input, approved_plan.as_ref(), origin, selection)).await?;
+    let (source_stacks, findings) = Box::pin(checked::expand_and_check(
+        &invocation,
+        &run,
+        &input,
+        approved_plan.as_ref(),
+        origin,
+        selection,
+    ))
+    .await?;
     let stacks = Box::pin(deployed::read_and_select(&invocation, source_stacks)).await?;
     // A renamed stack inherits parameter values from its old name. This fails if its macros have run without them.
     findings.macros.check_inherited(&stacks.selection, &stacks.inherited)?;

@@ -39,7 +39,8 @@ pub(crate) struct Expanded {
 }
 
 impl Expanded {
-    /// Whether another run could get other templates.
+    /// Whether another run could get other templates from the same assembly, because a user-defined macro or a file in
+    /// S3 may change.
     pub fn may_differ(&self) -> bool {
         !self.user_macros.is_empty() || self.has_downloads
     }
@@ -58,8 +59,8 @@ impl Expanded {
     }
 }
 
-/// Expands all templates of the selection. `expanded_by` is the execution whose results are reused, see
-/// [`macros::expand`].
+/// Expands all templates of the selection. `expanded_by` is this execution, or the dry run of a saved plan, whose
+/// results are then reused. See [`macros::expand`].
 pub(crate) async fn expand(
     invocation: &Invocation,
     run: &Run,
@@ -142,6 +143,8 @@ async fn expand_stack(
             found.record.deploy().unwrap_or_default().parameters.into_iter().collect();
     }
 
+    // A stack with dependencies may look up SSM parameters that those stacks have not created yet. With
+    // `before_others`, a missing parameter is an unknown value instead of an error.
     let lookups = &if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
     let lookup_service = &invocation.lookups;
     let allowed_macros = &invocation.settings.macros;
@@ -149,6 +152,7 @@ async fn expand_stack(
         .evaluate(&key.region, lookups, || stack.bind_for_macros(&parameter_sources, lookups))
         .await?;
     let mut expanded = Expanded::default();
+    // `reads` names the exports and outputs that the `TemplateURL`s use, and `imported` has their values.
     let mut reads = Reads::default();
     let mut imported = Imported::default();
     let mut included_files = BTreeMap::new();
@@ -179,6 +183,7 @@ async fn expand_stack(
             expanded.has_downloads = true;
         }
 
+        // These templates have had all their included files inserted, and only have to be put into the stack.
         for (path, template) in missing.completed {
             stack.set_expanded(&path, template)?;
         }
@@ -209,6 +214,8 @@ async fn run_macros(
     let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, expansions).await)?;
     for ((path, expansion), template) in missing.expansions.iter().zip(results) {
         expanded.user_macros.extend(expansion.own_macros().map(str::to_owned));
+        // If the result may depend on parameter values, `keep_in` stores the request in its `Metadata`, so that a
+        // deploy can confirm the result.
         stack.set_expanded(path, expansion.keep_in(template))?;
     }
     Ok(())

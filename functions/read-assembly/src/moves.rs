@@ -16,6 +16,7 @@ use cdkd_core::{Kind, Result};
 
 use crate::IN_FLIGHT;
 
+/// Replaces the construct paths in `moves` with logical ids. `app` has the selected stacks, with the new paths.
 pub(crate) async fn resolve_paths(
     invocation: &Invocation,
     moves: &mut MoveResources,

@@ -23,6 +23,7 @@ pub(crate) struct Origin<'o> {
     pub region: Region,
     /// For a redeploy or a rollback: the settings with which each stack takes part in the run.
     pub members: Members,
+    /// This is empty unless the run is an adoption.
     pub adoption: Adoption,
     pub rollback: Option<Rollback>,
 }
@@ -40,7 +41,8 @@ impl<'o> Origin<'o> {
     }
 }
 
-/// Reads the source that the input names. This may narrow the stacks of the input to those that the source has.
+/// Reads the source that the input names. This may change `input.stacks`: an adoption drops the stacks that are adopted
+/// already, and a rollback clears the list, because it returns exactly the stacks to deploy.
 pub(crate) async fn read<'i>(
     invocation: &'i Invocation,
     run: &Run,

@@ -85,7 +85,7 @@ async fn deployed_only_by_cloudformation<'r>(
 }
 
 /// Refuses the existing resources that the input asks to import, if they belong to another stack, of cdkd or of CloudFormation.
-pub(crate) async fn check_owners(
+pub(crate) async fn check_resources_to_import(
     invocation: &Invocation,
     selection: &Selection,
     input: &DeployInput,

@@ -69,7 +69,8 @@ pub(crate) async fn read_stack(
     forget: &[String],
 ) -> Result<DeployedRevision> {
     let (record, revision) = match read_revision(invocation, key).await {
-        // The stack is not locked yet, so a deploy may have replaced the revision after the record was read.
+        // The revision is missing, or is not the one that the record names. The stack is not locked yet, so a deploy
+        // may have replaced the revision after the record was read. Both are read once more.
         Err(error) if is_lacking(&error) => read_revision(invocation, key).await?,
         read => read?,
     };

@@ -50,12 +50,14 @@ use crate::templates::Descriptions;
 /// What a rollback needs besides the templates.
 pub(crate) struct Rollback {
     pub point: RollbackPoint,
-    /// The names of the stacks that have changed since the point.
-    pub names: Vec<String>,
+    /// The names of the stacks that have changed since the point. It lacks those that join only because of a move.
+    pub changed_stack_names: Vec<String>,
     pub stacks: RollbackStacks,
 }
 
-/// Returns the notice of a run that only [reports](RollbackReport) a rollback after an alarm, or fails with its error.
+/// After an alarm, a deploy rolls itself back, and starts a run that only [reports](RollbackReport) how that has ended.
+/// For such a run, this returns the notice, or fails with the error of the report. It returns `None` for an ordinary
+/// rollback.
 pub(crate) async fn report_of_alarm_rollback(invocation: &Invocation, run: &Run) -> Result<Option<String>> {
     if !run.name.starts_with(RollbackReport::PREFIX) {
         return Ok(None);
@@ -85,6 +87,7 @@ pub(crate) async fn read_stacks(
     let mut notices = notices_of_target(invocation, input, &target, &named, &log).await?;
     let Target { attempts, point, .. } = target;
 
+    // From here on, the attempts count as one run, with all stacks that any of them has changed.
     let (logged_run, summary) = attempts.merged();
     let scope = RollbackScope {
         log: &log,
@@ -100,7 +103,7 @@ pub(crate) async fn read_stacks(
     // The histories of the stacks say which of them have changed since.
     let (mut stacks, warnings) = Box::pin(select_stacks(invocation, &scope)).await?;
     scope.check_app(&stacks)?;
-    let stack_names = stacks.keys().map(|key| key.stack.to_string()).collect();
+    let changed_stack_names = stacks.keys().map(|key| key.stack.to_string()).collect();
     Box::pin(add_other_stacks_of_moves(invocation, &mut stacks, &scope)).await?;
     scope.check_has_earlier_deploy(&stacks)?;
 
@@ -124,7 +127,7 @@ pub(crate) async fn read_stacks(
 
     // These are exactly the stacks to deploy, so the patterns of the input must not be applied again.
     input.stacks.clear();
-    Ok((descriptions, members, Rollback { point, names: stack_names, stacks: rollback }))
+    Ok((descriptions, members, Rollback { point, changed_stack_names, stacks: rollback }))
 }
 
 /// Returns the notices that tell the user which deploy the rollback refers to.
@@ -195,7 +198,7 @@ fn describe_stacks(
         descriptions.insert(key.clone(), revision.description());
 
         // Revisions do not store a stack's alarms and expiry date. The history entry of the run that removed the stack
-        // does.
+        // does. It is the first undone entry without a revision.
         let mut member = member_settings(scope, &key, &record, revision);
         if is_created_again
             && let Some((_, removal)) =
@@ -224,7 +227,7 @@ async fn select_stacks(
     let mut warnings = scope.unselected();
     for (key, decision) in try_concurrently(IN_FLIGHT, decisions).await? {
         match decision {
-            StackDecision::RolledBack(stack) => drop(stacks.insert(key.clone(), *stack)),
+            StackDecision::RollBack(stack) => drop(stacks.insert(key.clone(), *stack)),
             StackDecision::Excluded(warning) => warnings.push(warning),
             StackDecision::Unchanged => {}
         }
@@ -254,7 +257,7 @@ async fn stacks_that_joined_app(
 
 /// What a rollback does with a stack.
 enum StackDecision {
-    RolledBack(Box<StackToRestore>),
+    RollBack(Box<StackToRestore>),
     /// The stack is left out, with this warning.
     Excluded(String),
     /// The stack is already as it was at the point: unchanged since, or absent both then and now.
@@ -312,7 +315,7 @@ async fn decide_for_stack(
          to return to. The stack stays as it is; destroy it yourself if you do not need it";
         return Ok(StackDecision::Excluded(scope.left_behind(key, why)));
     }
-    Ok(StackDecision::RolledBack(Box::new(StackToRestore { record, revision, rolled_back })))
+    Ok(StackDecision::RollBack(Box::new(StackToRestore { record, revision, rolled_back })))
 }
 
 /// Reads the revision that the stack had before `first_undone`. Returns `None` if the stack did not exist then.
@@ -345,6 +348,7 @@ async fn last_deploy_with_stored_revision<'h>(
 ) -> Result<Option<&'h EntryKey>> {
     let revisions = invocation.state.revisions(key);
     for entry in history.entries.iter().rev().filter(|entry| entry.at < first_undone.at) {
+        // The search ends at a run before which the stack was not deployed, or had no revision.
         let Before::Revision(digest) = &entry.before else { break };
         if entry.occasion.is_deploy() && revisions.read_earlier(digest).await?.is_some() {
             return Ok(Some(entry));
@@ -396,7 +400,8 @@ async fn add_other_stacks_of_moves(
     Ok(())
 }
 
-/// Reads a stack that takes part in the rollback with its present revision.
+/// Reads a stack that takes part in the rollback with its present revision. Returns `None` if it has no record, or is
+/// deployed without a stored revision.
 async fn read_with_current_revision(
     invocation: &Invocation,
     key: &RecordKey,
@@ -421,6 +426,7 @@ async fn check_owners(
 ) -> Result<()> {
     let stacks_to_recreate =
         stacks.iter().filter(|(_, stack)| stack.revision.is_some() && stack.record.is_new());
+    // `None` stands for a stack without a record, which makes the check ask CloudFormation about it.
     let stacks_to_recreate: Records = stacks_to_recreate.map(|(key, _)| (key.clone(), None)).collect();
     Error::all(owners::refusals_of_cloudformation_stacks(invocation, &stacks_to_recreate).await?)?;
 
@@ -441,6 +447,7 @@ fn member_settings(
 ) -> Member {
     let mut member = Member {
         assets: revision.assets,
+        // The stack is not locked yet. The run fails if its record names another revision once it is.
         expected_revision: Some(named_revision(Some(record))),
         restored_parameters: Some(revision.parameters),
         ..Member::new(StackReason::Chosen, key, record)
@@ -449,7 +456,9 @@ fn member_settings(
     if record.is_new() {
         member.app = revision.app;
     }
-    // A revision does not store the stack's dependencies, but the logged summary of its run does.
+    // A revision does not store the stack's dependencies, but the summary of the target run does. `needs_of` has those
+    // of that run, for a point after it. `depended_on` has those from before the run whose values the stack did not
+    // use.
     if !scope.point.is_before {
         member.depends_on.extend(scope.summary.needs_of(key));
     } else if let Some(stack) = scope.summary.stack(key) {

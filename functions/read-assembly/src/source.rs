@@ -24,6 +24,7 @@ use crate::IN_FLIGHT;
 pub(crate) struct StoredAssembly<'a> {
     invocation: &'a Invocation,
     location: Location,
+    /// This is `None` if the upload consists of plain objects below a prefix.
     zip: Option<UploadedZip<'a>>,
     parts: Parts,
 }
@@ -92,9 +93,12 @@ impl<'a> StoredAssembly<'a> {
         opted_out(choice_of_input, cdk_json.as_deref())
     }
 
-    /// Selects the stacks. A stack that is related to them only by an export name is added only if that export does not
-    /// exist yet. Otherwise the run would deploy changes to that stack that nobody asked for. An added stack may import further
-    /// missing exports, so the selection is repeated until it finds no new one.
+    /// Selects the stacks. A stack that is related to them only by an export name is added only if that export is not
+    /// deployed yet. Otherwise the run would deploy changes to that stack that nobody asked for.
+    ///
+    /// For example, the user selects `Api`, which imports the name `VpcId` that `Network` exports. `Network` joins the
+    /// run only if no deployed stack has `VpcId`. It may import further missing exports, so the selection is repeated
+    /// until it finds no new one.
     pub async fn select(&self, request: Request, deployed_stacks: &View<'_>) -> Result<Selection> {
         let mut missing_exports = BTreeSet::new();
         loop {

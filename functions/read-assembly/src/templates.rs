@@ -35,7 +35,7 @@ impl Templates<'_> {
 
     /// Returns the current version of the upload, covering the assets at the given paths, and a warning for each
     /// missing asset.
-    pub async fn upload(
+    pub async fn current_upload(
         &self,
         invocation: &Invocation,
         run: &Run,

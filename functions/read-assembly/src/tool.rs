@@ -42,6 +42,7 @@ pub(crate) async fn stacks_to_convert(
 
 /// Whether a stack has records in the format of the npm tool. Fails if one of them cannot be converted.
 async fn needs_conversion(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
+    // Unlike `records`, `other_records` also accepts the formats of the npm tool.
     let tree = invocation.state.other_records().tree(key, &[]).await?;
     let tool_records = tree.to_convert(key);
     let account = &invocation.settings.account;

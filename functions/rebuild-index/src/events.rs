@@ -12,8 +12,8 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-/// Returns the records that a batch names, each with the ids of the messages that name it. Events about other
-/// objects need no further work.
+/// Returns the records that a batch names, each with the ids of the messages that name it. The id is empty for an event
+/// that did not come through SQS. Events about other objects are left out.
 pub(crate) fn messages_by_record(event: &Value, prefix: &str) -> BTreeMap<RecordKey, Vec<String>> {
     let mut found: BTreeMap<RecordKey, Vec<String>> = BTreeMap::new();
     let mut add_records = |message_id: &str, body: &Value| {

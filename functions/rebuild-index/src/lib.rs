@@ -139,14 +139,14 @@ async fn update_region(
     let references =
         invocation.catalog.change_references(region, &record_reads, DeletedRecords::These(&deleted)).await;
 
-    // These records have exports that the index lacks.
+    // These records have exports that the index lacks. For example, while an export moves from `Old` to `New`, both
+    // records have it, and the index may name `Old`. When `Old` drops the export, its entry is removed. `New` is not in
+    // that batch, so `complete_index` has to add the entry from its record.
     let unindexed_records = match (indexed_names, references) {
         (Ok(indexed_names), Ok(references)) => references.unindexed(region, &indexed_names),
         (Err(error), _) | (_, Err(error)) => return (record_reads, Err(error)),
     };
 
-    // While an export moves between stacks, both records have it, and the index may name the old owner. When the old
-    // owner drops the export, the entry has to be restored from the other record.
     if unindexed_records.is_empty() {
         return (record_reads, Ok(()));
     }
@@ -185,8 +185,8 @@ async fn update_index(
 /// Adds the exports that `references.json` has but the index lacks. If the index was lost, this covers all stacks of
 /// the region.
 ///
-/// The entry in `references.json` may be the wrong one, if an older read has overwritten a newer one. It is then
-/// corrected, or else every batch would read that record again.
+/// It may instead be `references.json` that is wrong, if an older read has overwritten a newer one. So its entry is
+/// corrected if the record has another `ETag` or is gone. Otherwise every batch would read that record again.
 async fn complete_index(
     region: &Region,
     unindexed_records: &[UnindexedRecord],
@@ -283,6 +283,7 @@ async fn rebuild_region(region: &Region, invocation: &Invocation) -> Result<Valu
             // that imports one of them would then scan all records, and fail on this one.
             let mut records = Vec::new();
             for (key, _, extract) in &record_reads {
+                // The third item is the `ETag` of the record, which is optional.
                 records.push((key, extract.as_ref().map_err(Clone::clone)?, None));
             }
 

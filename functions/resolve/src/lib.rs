@@ -5,7 +5,7 @@
 //! | payload | does |
 //! |---|---|
 //! | `{action: "check", run, stacks}` | finds out without locks whether the run has nothing to do |
-//! | `{action: "prepare", run, stacks}` | plans and judges the run, and notes what its stacks have to know |
+//! | `{action: "prepare", run, stacks}` | plans and judges the run, and writes `prepared.json` for the turns of its stacks |
 //! | `{action: "survey", run, stacks}` | reads every resource of an adoption, and finds the attributes that only CloudFormation knows |
 //! | `{action: "adopt", run, stacks}` | plans and judges an adoption, so that it is refused before CloudFormation gives anything up |
 //! | `{action: "early", run, stack}` | plans what a new stack can create before its producers have ended |
@@ -45,6 +45,8 @@ const MAX_CONCURRENT_ITEMS: usize = 40;
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Payload {
+    /// An action for the whole run. Serde takes the first variant that fits, so this has to come before `DryRun`, which
+    /// differs only in having no `action`.
     AllStacks {
         action: Action,
         run: Run,

@@ -31,6 +31,7 @@ pub(crate) async fn judge(reader: &Reader, run: &Run, stacks: &[StackRef]) -> Re
     let as_dry_run = Run { dry_run: true, ..run.clone() };
     let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
     let plan = Box::pin(rounds::run::deploy(reader, &view, &as_dry_run, &config, stacks)).await?;
+    // This reads what the checks need, and runs them. Despite its name, it is not the action `survey`.
     survey_and_judge(reader, &view, &plan, Timing::Ahead).await?.check()?;
     Ok(run.clone().into())
 }
@@ -45,6 +46,7 @@ pub(crate) async fn survey(
 ) -> Result<SurveyResponse> {
     let (config, earlier_survey) =
         futures::try_join!(reader.config(run), reader.adoption_survey_so_far(run))?;
+    // Only the readings of earlier invocations are kept. Each invocation finds the obstacles and warnings anew.
     let readings = earlier_survey.map(|earlier_survey| earlier_survey.readings).unwrap_or_default();
     let mut survey = Survey { execution: run.execution.clone(), readings, ..Survey::default() };
 
@@ -89,6 +91,7 @@ async fn survey_stack(
 ) -> Result<bool> {
     let key = deployment.stack.key();
     let readings = survey.readings.remove(&id_in_run(key)).unwrap_or_default();
+    // `new` returns `None` for a stack that the run does not adopt, which has nothing to read.
     let Some(mut stack_survey) = StackSurvey::new(deployment, readings)? else { return Ok(true) };
     let mut has_time_left = true;
     while has_time_left {
@@ -104,11 +107,13 @@ async fn survey_stack(
                 // assume it.
                 Some(Err(_)) if deployment.stack.stack.inputs.config.role.is_some() => {}
                 Some(Err(refused)) => obstacles.push(unreadable_resource_error(key, read, &refused.message)),
+                // The time ran out before this resource was read.
                 None => has_time_left = false,
             }
         }
     }
 
+    // If the time has run out, this conclusion is incomplete. The next invocation then draws it again.
     if let Err(obstacle) = stack_survey.conclude(survey) {
         obstacles.push(obstacle);
     }

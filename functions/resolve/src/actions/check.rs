@@ -17,8 +17,9 @@ use crate::rounds;
 use crate::rounds::verdict::survey_and_judge;
 use crate::write::Writer;
 
-/// Returns the summaries of all stacks if all are unchanged, and otherwise none. An error also gives none, because the
-/// regular steps will meet it again and report it.
+/// Returns the summaries of all stacks as `unchanged` if the run has nothing to do. Otherwise the response has only the
+/// run, and the deploy goes on with its regular steps. That is also the response after an error, because these steps
+/// will meet the error again and report it.
 pub(crate) async fn check(
     reader: &Reader,
     writer: &Writer,
@@ -71,7 +72,8 @@ async fn is_refused(reader: &Reader, view: &View<'_>, plan: &RunPlan<'_>) -> Res
     Ok(verdict.check().is_err())
 }
 
-/// Whether another run has appeared while the records were read, or the last deploy of a stack has failed.
+/// Whether another run has appeared while the records were read, or the last deploy of a stack has failed. After such a
+/// failure, even a deploy without changes has to go on, because it deletes the marker of the failure.
 async fn is_busy_or_has_failed(reader: &Reader, keys: &[RecordKey], plan: &RunPlan<'_>) -> Result<bool> {
     let (is_busy, has_failed) =
         futures::try_join!(reader.is_busy(keys), reader.has_failure_in_history(plan))?;

@@ -39,6 +39,8 @@ pub(crate) async fn deploy(
 
     let survey = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
     let verdict = Box::pin(judge_with_review(reader, &survey, &plan)).await;
+    // `survey` has what the checks need from outside the plan. This is another survey: the result of the action
+    // `survey`, which reads the resources of an adoption.
     let adoption_survey = reader.adoption_survey(run).await?;
     let constructs = reader.constructs(run).await?;
     let (plan, mut objections) = plan.with_verdict(verdict, &constructs);
@@ -55,6 +57,7 @@ pub(crate) async fn deploy(
     let shown = plan.views(&survey.external_state());
     let mut plans: Vec<PlanDocument> =
         plan.into_deployments().map(|deployment| deployment.planned.document(&run.execution)).collect();
+    // A property that is secret now may have had a plain value before, which the plans must not show.
     mask_earlier_secrets(&mut plans);
 
     let findings = Findings {
@@ -95,6 +98,8 @@ pub(crate) async fn destroy(reader: &Reader, writer: &Writer, run: &Run) -> Resu
         plans: plan.stacks.iter().map(to_plan_document).collect(),
         shown: plan.views(&survey.external_state()),
         notices: verdict.notices,
+        // Unlike a deploy, a destroy saves no plan. A later destroy with this id is refused if it would do anything
+        // else.
         plan_id: verdict.plan_id,
         ..Findings::default()
     };

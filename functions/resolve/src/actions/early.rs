@@ -15,7 +15,7 @@ use crate::write::{DeployIntent, Writer};
 
 #[derive(Serialize)]
 pub(crate) struct EarlyResponse {
-    /// Whether a round was planned. Otherwise the producers have ended.
+    /// Whether a round was planned. If not, the early creates are over, and the stack waits for its turn.
     planned: bool,
     stack: StackRef,
 }

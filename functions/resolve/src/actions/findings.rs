@@ -27,7 +27,7 @@ pub(super) struct Findings {
     /// The warnings about the run as a whole.
     pub warnings: Vec<String>,
     pub notices: Vec<String>,
-    /// The reasons for which a real run would be refused.
+    /// The reasons for which a real deploy would be refused. Those of a destroy are in its `DestroyOutlook` instead.
     pub refusals: Vec<Cause>,
     pub plan_id: Option<String>,
 }

@@ -55,6 +55,8 @@ pub(crate) async fn destroy(
     let config = reader.config(run).await?;
     let task = config.destroy()?;
     let plan = Box::pin(rounds::run::destroy(reader, &config)).await?;
+    // In the *handshake* below, the stacks mark their exports as withdrawn, and then look for importers.
+    // `BeforeHandshake` leaves that search out of the checks.
     survey_and_judge(reader, &reader.view(), &plan, Timing::BeforeHandshake).await?.check()?;
 
     let results = writer.destroy_handshake(run, stacks, task).await?;

@@ -32,18 +32,29 @@ pub(crate) async fn deploy(
     run: &Run,
     stack: &StackRef,
 ) -> Result<Resolved> {
+    // If an asset of this stack could not be published, `publish-assets` has stored the error for this moment.
     if let Some(error) = reader.failure_of_assets(run, stack).await? {
         return Err(error);
     }
-    let TurnDocuments { config, prepared, watches_alarms, staged } =
+    // While a run watches alarms, the new outputs of earlier stacks are not in their state records yet, so they come as
+    // `unpublished_outputs`. `prepared` is `None` if the run has skipped the step `prepare`.
+    let TurnDocuments { config, prepared, watches_alarms, staged: unpublished_outputs } =
         reader.turn_documents(run, stack).await?;
 
     let prepared = prepared.as_deref();
     // A dropped export is one whose name another stack of the run may take.
     let mut dropped_exports = prepared.map(Prepared::dropped).unwrap_or_default();
     let mut prepared_stack = prepared.map(|prepared| prepared.for_stack(&stack.key())).unwrap_or_default();
-    let mut deployment =
-        Box::pin(plan_alone(reader, run, stack, &config, &prepared_stack, &staged, &dropped_exports)).await?;
+    let mut deployment = Box::pin(plan_alone(
+        reader,
+        run,
+        stack,
+        &config,
+        &prepared_stack,
+        &unpublished_outputs,
+        &dropped_exports,
+    ))
+    .await?;
 
     // A stack that has waited long for its turn checks whether the run was cancelled in the meantime.
     let has_waited = settings::now().since(deployment.stack.begun_at) > cancellation::INTERVAL;
@@ -74,10 +85,12 @@ pub(crate) async fn deploy(
     let mut stack = stack.clone();
     if !unplanned.is_idle(&planned) {
         let intent = DeployIntent { planned: &planned, config: &unplanned.stack.inputs.config };
+        // Unchanged stacks get no turn and keep their imports, so the handshake treats them as outside of the run.
         let members = stacks_with_turns(&config, prepared);
         let handshake;
-        (handshake, stack) =
-            writer.deploy_handshake(run, &stack, intent, members, dropped_exports, &staged).await?;
+        (handshake, stack) = writer
+            .deploy_handshake(run, &stack, intent, members, dropped_exports, &unpublished_outputs)
+            .await?;
         planned = planned.after_handshake(handshake);
     }
 
