@@ -130,7 +130,8 @@ pub fn merge(files: impl IntoIterator<Item = File>) -> Result<Vec<File>> {
     Ok(kept)
 }
 
-/// Returns the account in the ARN of a role. It is `None` if the ARN has a placeholder there.
+/// Returns the account in the ARN of a role. It is `None` if the text is no ARN, or has a placeholder instead of the
+/// account.
 pub(super) fn account_of_role(role: &str) -> Option<&str> {
     let account = Arn::parse(role)?.account;
     account.parse::<Account>().is_ok().then_some(account)
@@ -147,6 +148,7 @@ pub struct Destination<'a> {
     pub kind: &'static str,
     /// The name of the bucket or repository.
     pub storage: &'a str,
+    /// The account of the role with which the CDK CLI would publish the asset, if the manifest names one.
     pub role_account: Option<&'a str>,
 }
 
@@ -166,7 +168,8 @@ impl File {
 pub fn missing_storage(destination: Destination<'_>, account: &str) -> Error {
     let Destination { asset, kind, storage, .. } = destination;
 
-    // The names that CDK and cdkd choose end with the account and the region.
+    // The default names of CDK and cdkd end with the account and the region, as in `cdkd-assets-ACCOUNT-REGION`. Their
+    // beginning shows which command creates the storage.
     let hint = match storage.rsplit_once(&format!("-{account}-")) {
         Some((name_prefix, region)) if name_prefix.starts_with("cdkd-") => {
             format!("create it again with {}", NextCommand::bootstrap(Some(region)))
@@ -238,9 +241,9 @@ fn other_account_of<'a>(destination: Destination<'a>, own_account: &str) -> Opti
     named_accounts.find(|account| *account != own_account)
 }
 
-/// Returns the account ids in the name of a bucket.
-fn accounts_in(bucket: &str) -> impl Iterator<Item = &str> {
-    bucket.split(['-', '.']).filter(|part| part.len() == 12 && part.bytes().all(|c| c.is_ascii_digit()))
+/// Returns the account ids in the name of a bucket or repository.
+fn accounts_in(storage: &str) -> impl Iterator<Item = &str> {
+    storage.split(['-', '.']).filter(|part| part.len() == 12 && part.bytes().all(|c| c.is_ascii_digit()))
 }
 
 #[cfg(test)]

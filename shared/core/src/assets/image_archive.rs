@@ -5,8 +5,9 @@
 //! - OCI image layout: `index.json` names manifests, and every file is below `blobs/sha256/` under its digest.
 //! - `docker save` before version 25, and some build tools: `manifest.json` names the configuration and the layers.
 //!
-//! A layer that is not compressed is compressed before it is published, as `docker push` does. This changes its digest, so
-//! the manifest is written anew. All other manifests stay byte for byte as they are, because their digest may be known.
+//! A layer that is not compressed is compressed before it is published, as `docker push` does. This changes its digest,
+//! so each manifest that refers to it is written anew. So is an index that lists manifests which the archive lacks. All
+//! other manifests stay byte for byte as they are, because their digest may be known.
 //!
 //! A caller runs a [`Scan`] over the archive and asks it for the [`image`](Scan::image). It then publishes the parts of that [`Manifest`],
 //! and at last the result of [`Manifest::to_bytes`]. A *descriptor* is the JSON object with which a manifest refers to a part: its media
@@ -151,7 +152,7 @@ impl Scan {
     /// files or documents.
     pub fn supply(&mut self, bytes: &[u8]) -> Result<()> {
         let wanted_length = self.wanted().map_or(0, |range| range.end - range.start);
-        // An archive may end without the two empty blocks that mark its end.
+        // No bytes instead of a header are the end of the archive. It may lack the two empty blocks that mark its end.
         if bytes.is_empty() && matches!(self.next, NextRead::Header(_)) {
             self.next = NextRead::Nothing;
             return Ok(());
@@ -175,8 +176,8 @@ impl Scan {
         Ok(())
     }
 
-    /// Reads the first bytes of a file, and returns what has to be read next. A small file that begins like JSON is read to its end. Of any
-    /// other file, only the range and the compression are noted.
+    /// Reads the first bytes of a file, and returns what has to be read next. A small file that begins like JSON is
+    /// read to its end. Of any other file, only the range and the compression are stored.
     fn read_beginning(&mut self, name: String, content: Range<u64>, beginning: &[u8]) -> Result<NextRead> {
         let size = content.end - content.start;
         let begins_like_json = matches!(beginning.first(), Some(b'{' | b'['));
@@ -325,7 +326,9 @@ impl Scan {
         Err(damaged("has no image"))
     }
 
-    /// Returns the manifest of an OCI layout to which a descriptor refers, or `None` if it is not in the archive.
+    /// Returns the manifest of an OCI layout to which a descriptor refers. Returns `None` if it is not in the archive,
+    /// or if it is an index whose images are all missing. `depth` counts the indexes between `index.json` and the
+    /// descriptor.
     fn oci_manifest(&self, descriptor: &Value, depth: usize) -> Result<Option<Manifest>> {
         let Some((bytes, document)) = self.document(&blob_path(descriptor))? else { return Ok(None) };
         if depth > MAX_INDEX_DEPTH {
@@ -446,7 +449,8 @@ impl Scan {
 pub struct Manifest {
     pub media_type: String,
     document: Value,
-    /// The bytes in the archive. They stay valid unless the digest of a part changes.
+    /// The bytes in the archive, which `to_bytes` returns unless a part has changed. This is `None` for the layout with
+    /// `manifest.json`, which has no manifest that a registry accepts.
     original: Option<Vec<u8>>,
     pub parts: Parts,
 }
@@ -456,7 +460,7 @@ pub struct Manifest {
 pub enum Parts {
     /// The configuration, followed by the layers.
     Blobs(Vec<Blob>),
-    /// Manifests, with their positions in the list.
+    /// The manifests of an index that the archive has, each with its position in the list `manifests` of that index.
     Children(Vec<(usize, Manifest)>),
 }
 
@@ -568,7 +572,8 @@ fn header_checksum(block: &[u8]) -> u32 {
     sum
 }
 
-/// Whether a manifest in an index is an image that runs, and not an attestation about one.
+/// Whether a manifest in an index is an image that runs, and not an attestation about one. Docker gives an attestation
+/// the platform `unknown/unknown`.
 fn is_image(descriptor: &Value) -> bool {
     descriptor["platform"]["os"] != "unknown"
 }

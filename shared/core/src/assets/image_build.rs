@@ -26,7 +26,7 @@ const USABLE_CACHE_KIND: &str = "registry";
 pub struct BuildInput {
     /// The arguments of `docker buildx build`.
     pub arguments: Vec<String>,
-    /// The names of environment variables, and the secrets that are their values in the form of CodeBuild:
+    /// Each pair has the name of an environment variable, and the secret with which CodeBuild fills it, in the form
     /// `secret-id:json-key:version-stage:version-id`.
     pub secrets: Vec<(String, String)>,
     /// Whether the build runs on an ARM processor.
@@ -163,8 +163,9 @@ impl BuildCommand<'_> {
     }
 }
 
-/// Returns the arguments about caches. Unless the app names its own, the build reads and writes one image in the cache `repository`.
-/// The tag of that image stands for the asset and not for its content, so each version reuses the layers of the one before.
+/// Returns the arguments about caches. Unless the app names its own, the build reads and writes one image in the cache
+/// `repository`. The tag of that image is a hash of the asset's title, target and platform, and not of its content. So
+/// a new version with the same title reuses the layers of the one before.
 fn cache_arguments(image: &Image, build: &ImageBuild, repository: &str) -> Vec<String> {
     if build.cache_disabled {
         return vec!["--no-cache".to_owned()];

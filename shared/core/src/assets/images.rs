@@ -26,13 +26,15 @@ pub struct ImageName {
 pub struct Image {
     /// The id of the asset.
     pub id: String,
-    /// The name for messages: the display name, or else the path.
+    /// The name for messages: the display name, or else the path, or else the id. Unlike `name`, it means nothing to
+    /// the registry.
     pub title: String,
     pub source: ImageSource,
     pub region: Region,
+    /// The repository and the tag under which this run publishes the image, after the redirection.
     pub name: ImageName,
-    /// Other names in the same registry under which the image may be there already. One of them is that in the storage
-    /// of `cdk bootstrap`, if the image is redirected from there.
+    /// Other names in the same registry under which the image may be there already, so that `publish-assets` can copy
+    /// it. One of them is that in the storage of `cdk bootstrap`, if the image is redirected from there.
     pub other_names: BTreeSet<ImageName>,
     /// The account of the role with which the CDK CLI would publish the image, if the manifest names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

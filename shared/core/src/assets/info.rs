@@ -11,19 +11,27 @@ use crate::error::{Cause, Code, Error, Result};
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StorageInfo {
+    /// A summary of the asset storage for people.
     pub message: String,
+    /// The version of the installed cdkd.
     pub version: String,
-    /// Version 0.1.0 does not tell its commit.
+    /// The commit from which the installed cdkd was built. Version 0.1.0 does not tell it.
     pub commit: Option<String>,
     pub state_bucket: String,
+    /// The prefix of the keys of the records.
     pub prefix: String,
     pub region: String,
+    /// The action `info` creates nothing, and always sets this to false.
     pub created: bool,
+    /// The settings of the state bucket.
     pub settings: Value,
+    /// How many root stacks have a record.
     pub stacks: usize,
+    /// How many records there are, including those of nested stacks.
     pub records: usize,
-    /// How many records have each version.
+    /// How many records have each version of the format.
     pub versions: BTreeMap<String, u64>,
+    /// The first keys, in sorted order, of the records that cannot be parsed.
     pub unreadable: Vec<String>,
     pub assets: Vec<RegionInfo>,
 }

@@ -134,8 +134,8 @@ pub fn default_storage(account: &Account, region: &Region) -> Storage {
     }
 }
 
-/// Refuses to use one of cdkd's other buckets as asset storage. Whoever destroys the storage of the region
-/// would otherwise delete what else is in the bucket.
+/// Refuses to use one of cdkd's other buckets, whose names are `reserved`, as asset storage. Whoever destroys the
+/// storage of the region would otherwise delete what else is in the bucket.
 ///
 /// Fails with `InvalidInput`.
 pub fn check_not_reserved(storage: &Storage, reserved: &[String]) -> Result<()> {

@@ -35,13 +35,14 @@ impl Neighbour<'_> {
     }
 }
 
-/// What is known about references to the old storage.
+/// What tells a reference to an asset from one to another object in the old storage.
 #[derive(Clone, Copy)]
 pub(super) struct KnownAssets<'s> {
-    /// The object keys and image tags of all assets. They are not stored between the steps of a run, so a later step has `None`. Every key
-    /// then counts as that of an asset, unless its reference is in `kept`.
+    /// The object keys and image tags of all assets. The rewrite has them, but they are not stored for the later steps
+    /// of a run, which have `None`. There, every key counts as that of an asset, unless its reference is in `kept`.
     pub keys: Option<&'s BTreeSet<String>>,
-    /// References that were left unchanged, because they do not refer to an asset.
+    /// The references that the rewrite has left unchanged, because they do not refer to an asset. Each has the form
+    /// `STORAGE/KEY`.
     pub kept: &'s BTreeSet<String>,
 }
 
@@ -50,8 +51,8 @@ pub(super) struct KnownAssets<'s> {
 pub(super) enum Action<'t> {
     /// It is replaced by the name of the new storage.
     Redirect(&'t Redirection),
-    /// It stays, because it refers to an object or image that is not an asset of the assembly. The text is
-    /// the name and the key.
+    /// It stays, because it refers to an object or image that is not an asset of the assembly. The text is the
+    /// reference, in the form `STORAGE/KEY`.
     Keep(String),
 }
 
@@ -85,6 +86,7 @@ pub(super) fn decide<'t>(
         Some(key) if is_not_an_asset(known_assets, redirection, key) => {
             Some(Action::Keep(format!("{}/{key}", redirection.from)))
         }
+        // The key is that of an asset, or the name has no complete key after it, as in `arn:aws:s3:::B/*`.
         _ => Some(Action::Redirect(redirection)),
     }
 }
@@ -108,7 +110,7 @@ fn is_name_character(c: u8) -> bool {
     c.is_ascii_alphanumeric() || c == b'-' || c == b'_'
 }
 
-/// Whether a name may begin after this text.
+/// Whether a name may begin after this text. `continues_unknown` says that unknown text comes before it.
 fn name_may_begin_after(text: &str, continues_unknown: bool) -> bool {
     let bytes = text.as_bytes();
     match bytes.last() {
@@ -122,7 +124,7 @@ fn name_may_begin_after(text: &str, continues_unknown: bool) -> bool {
     }
 }
 
-/// Whether a name may end before this text.
+/// Whether a name may end before this text. `continues_unknown` says that unknown text comes after it.
 fn name_may_end_before(text: &str, continues_unknown: bool) -> bool {
     let Some(rest) = text.strip_prefix('.') else {
         return match text.bytes().next() {

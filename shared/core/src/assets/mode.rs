@@ -54,8 +54,9 @@ pub fn gc_notice(region: &Region) -> String {
     )
 }
 
-/// Returns the notice for an adopted stack whose resources refer to the storage of `cdk bootstrap`, in a region that has
-/// storage of cdkd's own. `templates` are those of the stack and its nested stacks.
+/// Returns the notice for an adopted stack whose resources refer to the storage of `cdk bootstrap`, or `None` if none
+/// does. It is meant for a region that has storage of cdkd's own, which the caller has to check. `templates` are those
+/// of the stack and its nested stacks.
 pub fn adoption_notice<'t>(key: &RecordKey, templates: impl Iterator<Item = &'t [u8]>) -> Option<String> {
     let mut count = 0;
     for template in templates {

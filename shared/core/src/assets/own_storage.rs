@@ -1,8 +1,9 @@
 //! Finds the buckets and repositories that an app has chosen for its assets, by searching the records of deployed resources. The
 //! default storage of `cdk bootstrap` and of cdkd is left out.
 //!
-//! An upgrade allows publishing to them (requirement U5). A bucket counts only if it is named together with the hash of an asset, as in
-//! `{"S3Bucket": "my-assets", "S3Key": "<hash>.zip"}`, so that a bucket which merely holds data does not become writable.
+//! An upgrade of cdkd puts them into the parameter `AssetStorage` of the installation, which allows publishing to them
+//! (requirement U5). A bucket counts only if it is named together with the hash of an asset, as in `{"S3Bucket":
+//! "my-assets", "S3Key": "<hash>.zip"}`, so that a bucket which merely holds data does not become writable.
 
 use std::collections::BTreeSet;
 

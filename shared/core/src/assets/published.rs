@@ -26,8 +26,11 @@ pub struct AssetToPublish {
     pub size: Option<u64>,
     /// The CRC-32 of the whole object.
     pub crc32: Option<u32>,
-    /// If the size is unknown, this is the [`fingerprint`](super::archive::fingerprint) of the archive. If the key is not a
-    /// hash, it is the name of the run, so that a run writes the object only once, even if it is tried again.
+    /// A text that identifies the content where the other fields cannot. It has one of two meanings:
+    ///
+    /// - If the size is unknown, it is the [`fingerprint`](super::archive::fingerprint) of the archive.
+    /// - If the key is not a hash of the content, it is the name of the run. Every run then writes the object again,
+    ///   but only once, even if its step is retried.
     pub source: Option<String>,
 }
 
@@ -81,7 +84,8 @@ impl PublishedAssets {
         self.assets.get(&hash(&[name])) == Some(&content_hash(etag_or_digest, asset))
     }
 
-    /// Whether cdkd has published an asset with this name.
+    /// Whether cdkd has published anything under this name. Unlike `has`, this does not say that the object or image is
+    /// still the same.
     pub fn contains(&self, name: &str) -> bool {
         self.assets.contains_key(&hash(&[name]))
     }
@@ -141,8 +145,9 @@ pub fn is_content_addressed(key: &str) -> bool {
     stem.len() == 64 && stem.bytes().all(|c| c.is_ascii_digit() || (b'a'..=b'f').contains(&c))
 }
 
-/// Whether the parts of a multipart upload are abandoned, so that nobody will complete it. An invocation of a Lambda function ends after
-/// 15 minutes at the latest, and a day is enough for a manual upload with another tool.
+/// Whether a multipart upload that `began` at this time is abandoned, so that nobody will complete it. That is assumed
+/// after a day: an invocation of a Lambda function ends after 15 minutes at the latest, and a day is enough for a
+/// manual upload with another tool.
 pub fn are_abandoned(began: Timestamp, now: Timestamp) -> bool {
     const DAY: Duration = Duration::from_hours(24);
     now.since(began) > DAY

@@ -1,5 +1,5 @@
-//! This module groups ranges of an object into few requests. Each request has a limited size and fetches few
-//! bytes that nobody needs.
+//! This module groups ranges of an object into few requests. Each request has a limited size and fetches few bytes that
+//! nobody needs. `publish-assets` uses it to read many small files of an uploaded zip at once.
 
 use std::ops::Range;
 
@@ -23,8 +23,8 @@ pub struct Span {
 /// Groups ranges, given by offset and length in bytes. It only joins neighbours in the list and keeps their
 /// order.
 ///
-/// A group covers at most [`WINDOW`] bytes. At least half of them are needed, not counting short gaps. A
-/// range that is longer than a window has a group of its own, and the caller fetches it in pieces.
+/// A group covers at most [`WINDOW`] bytes. Either at least half of them are needed, or its gaps are short on average.
+/// A range that is longer than a window has a group of its own, and the caller fetches it in pieces.
 pub fn spans(ranges: &[(u64, u64)]) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     // How many bytes of the last span are needed.

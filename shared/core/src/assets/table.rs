@@ -63,8 +63,8 @@ pub(super) struct Redirection {
 
 /// The redirections of a stack and its nested stacks, which have the same asset manifest.
 ///
-/// The serialized form contains only what the audit needs: the names, and the references that were left
-/// unchanged.
+/// The step `rewrite-template` creates the table, and later steps read it from the stored run. The serialized form
+/// contains only the names, and the references that were left unchanged. That is enough for `audit` and `repoint`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct AssetRedirections {
     redirections: Vec<Redirection>,
@@ -76,6 +76,7 @@ pub struct AssetRedirections {
     /// `kept` counts as one to an asset.
     #[serde(skip)]
     keys: Option<Keys>,
+    /// This is `None` after deserializing. `fill` then leaves the placeholders in a text.
     #[serde(skip)]
     placeholders: Option<Placeholders>,
     /// See [`AssetRedirections::common_ending`].
@@ -249,9 +250,9 @@ impl AssetRedirections {
         self.keys = None;
     }
 
-    /// Remembers that a reference was left unchanged, so that the audit accepts it.
-    pub(super) fn keep(&mut self, text: String) {
-        self.kept.insert(text);
+    /// Remembers that a reference, in the form `STORAGE/KEY`, was left unchanged, so that the audit accepts it.
+    pub(super) fn keep(&mut self, reference: String) {
+        self.kept.insert(reference);
     }
 
     /// Whether a text may contain a name of the table. This is a quick check for the common ending of all
@@ -260,8 +261,8 @@ impl AssetRedirections {
         self.common_ending().is_some_and(|common_ending| common_ending.find(bytes).is_some())
     }
 
-    /// Returns a search for `assets-<account>-<region>`. All old names of the table end with that text, because they belong to one
-    /// account and region.
+    /// Returns a search for `assets-<account>-<region>`, or `None` if the table is empty. All old names of the table
+    /// end with that text, because they belong to one account and region.
     pub(super) fn common_ending(&self) -> Option<&Finder<'static>> {
         self.common_ending
             .get_or_init(|| {
@@ -314,7 +315,9 @@ impl AssetRedirections {
         }
     }
 
-    /// Returns a copy of a value of the last deploy in which the names of the old storage are replaced, or `None` if it has none.
+    /// Returns a copy of a recorded value in which the names of the old storage are replaced, or `None` if nothing is
+    /// replaced. The plan uses it to find out whether a resource changes only because its assets have moved. Unlike
+    /// `rewrite`, this takes a value that is already evaluated.
     pub fn repoint(&self, value: &Value) -> Option<Value> {
         if self.is_empty() {
             return None;
@@ -398,6 +401,7 @@ impl<'v> Audit<'v> {
     /// Adds a finding for each name of the old storage that a text should no longer have.
     fn check_text(&mut self, text: &str) {
         self.table.for_each_old_name(&Neighbour::NOTHING, text, &Neighbour::NOTHING, |_, action| {
+            // The value is final, so a name that would be redirected is one that the rewrite has missed.
             let Action::Redirect(redirection) = action else { return };
             let path = self.path.iter().map(|segment| match segment {
                 Segment::Key(key) => (*key).to_owned(),
@@ -466,6 +470,7 @@ pub(crate) fn bootstrap_environment(kind: StorageKind, name: &str) -> Option<(&s
     is_default_name.then_some((account, region))
 }
 
+/// Whether a text can be the qualifier in a name of `cdk bootstrap`, as `hnb659fds` is.
 pub(crate) fn is_qualifier(text: &str) -> bool {
     (1..=10).contains(&text.len())
         && text.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'_' || c == b'-')

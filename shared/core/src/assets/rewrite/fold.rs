@@ -53,7 +53,9 @@ pub(super) fn function_call(fields: &Map<String, Value>) -> Option<(&str, &Value
 pub(super) enum Fragment<'b> {
     /// Text that is constant for the deploy.
     Text(Cow<'b, str>),
-    /// The value of a parameter, as far as it is known before the stack is locked. The previous value in the record may still replace it.
+    /// The value of a parameter, as far as it is known before the stack is locked. The previous value in the record may
+    /// still replace it, so the rewrite has to be able to turn it into a `Ref` again. A pseudo parameter cannot change,
+    /// and is a `Text`.
     Parameter { name: &'b str, value: &'b str },
     /// A variable `${name}` of a `Fn::Sub` that is not constant.
     Variable(&'b str),
@@ -167,7 +169,8 @@ impl<'f> ConstantEvaluator<'f> {
     }
 }
 
-/// Whether an expression that is not constant contains text that may name a bucket.
+/// Whether an expression that is not constant may have text in its arguments that names a bucket, as the branches of a
+/// `Fn::If` may. The rewrite then has to descend into it.
 pub(super) fn may_contain_text(value: &Value) -> bool {
     match value {
         Value::Array(_) => true,

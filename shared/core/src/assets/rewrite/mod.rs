@@ -30,7 +30,7 @@ use fold::{
     join_with_optional_items, may_be_no_value, may_contain_text,
 };
 
-/// The values that are constant for the deploy of one stack.
+/// The values that the rewrite treats as constant for the deploy of one stack.
 #[derive(Clone, Debug, Default)]
 pub struct Constants {
     /// The values of pseudo parameters (`AWS::Region`) and parameters by their names. Secrets are not among
@@ -88,7 +88,8 @@ impl AssetRedirections {
             *mappings_section = mappings;
         }
 
-        // The later check of evaluated values has to accept the references that were left on purpose.
+        // Later steps check that no evaluated value still names the old storage (`audit`). That check has to accept the
+        // references that were left on purpose.
         for (_, text) in &rewritten.left {
             self.keep(text.clone());
         }
@@ -96,8 +97,9 @@ impl AssetRedirections {
     }
 }
 
-/// Returns the reference to the asset of a resource. CDK writes the path of its property into the metadata. If bucket and key
-/// are separate fields, they are joined.
+/// Returns the reference to the asset of a resource, or `None` if its metadata names no asset. CDK writes the path of
+/// the property, such as `Code`, into the metadata. If bucket and key are separate fields, they are joined to
+/// `BUCKET/KEY`, because whether a reference is kept depends on the key that follows the name.
 fn asset_reference(resource: &Value) -> Option<Value> {
     let property = resource.get("Metadata")?.get("aws:asset:property")?.as_str()?;
     let mut value = resource.get("Properties")?;
@@ -120,8 +122,11 @@ enum JoinItem {
     Expression(Value),
 }
 
-/// Constant text that remembers which parts of it are values of parameters. A parameter outside of a redirected name becomes a `Ref` again.
-/// The rewrite runs before the stack is locked, and the previous value in the record may still replace the value that is known now.
+/// Constant text that remembers which parts of it are values of parameters.
+///
+/// The rewrite runs before the stack is locked. A parameter may get its previous value from the record, so it may still
+/// end up with another value than the one that is known now. Therefore its value is not written into the template: it
+/// becomes a `Ref` again, unless it is a part of a redirected name.
 #[derive(Clone, Default)]
 struct ConstantText {
     text: String,
@@ -371,9 +376,11 @@ impl Rewriter<'_> {
         before: &Neighbour<'_>,
         after: &Neighbour<'_>,
     ) -> bool {
+        // Any item may be left out, so it is not known what lies beyond a delimiter.
         let delimiter = Neighbour { text: delimiter.into(), continues_unknown: true };
-        // If all items between an item and the end of the list may be left out, the item may be next to the
-        // text outside of the list. Then its neighbour is unknown.
+        // If all items between an item and one end of the list may be left out, the item is next to either a delimiter
+        // or the text outside of the list. So its neighbour on that side is unknown. If there is no text outside, the
+        // delimiter is assumed.
         let item_count = items.len();
         let leading_optional_count = items.iter().take_while(|item| may_be_no_value(item)).count();
         let trailing_optional_count = items.iter().rev().take_while(|item| may_be_no_value(item)).count();
