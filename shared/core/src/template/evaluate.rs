@@ -117,13 +117,14 @@ fn eval_map(map: &Map<String, Value>, scope: &Scope<'_>, at: &Path<'_>) -> Resul
     Ok(Node::Map(nodes_by_key))
 }
 
-/// Replaces the dynamic references to `ssm` whose values were looked up.
+/// Replaces the dynamic references to `ssm` whose values were looked up. The others stay unknown, and `scope.lookups`
+/// remembers them, so that the caller can look them up and evaluate again.
 fn replace_ssm_references(text: Text, scope: &Scope<'_>) -> Text {
     text.replace_ssm_references(&|token| scope.lookups.ssm_reference(token))
 }
 
 /// Appends `prefix` and the value of an expression, which must be a string. If the value is `AWS::NoValue`,
-/// this appends nothing and returns false.
+/// this appends nothing and returns false. `prefix` is the delimiter of an `Fn::Join`, or empty.
 pub(super) fn append_text(
     expression: &Value,
     scope: &Scope<'_>,

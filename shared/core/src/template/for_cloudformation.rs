@@ -26,7 +26,8 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-/// A longer template has to be an object in S3 (AWS CloudFormation User Guide, "Quotas").
+/// How many bytes a template may have in a request. A longer one has to be an object in S3 (AWS CloudFormation User
+/// Guide, "Quotas").
 pub const LONGEST_BODY: usize = 51_200;
 
 /// The `Metadata` entry of a resource that saves its original policies. The entry also makes the update a real change, because
@@ -55,7 +56,8 @@ pub fn in_ascii(template: &Value) -> String {
     text
 }
 
-/// Whether CloudFormation leaves all resources of a template in AWS when it deletes the stack, also nested stacks.
+/// Whether CloudFormation leaves all resources of a template in AWS when it deletes the stack, also nested stacks. The
+/// temporary secret of `probes` does not count, because it is meant to be deleted with the stack.
 pub fn is_retained(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flatten();
     resources.all(|(id, resource)| {
@@ -75,7 +77,8 @@ pub fn is_no_change(template: &Value, logical_id: &str, property: &str, cause: O
         return true;
     }
 
-    // CloudFormation returns letters outside ASCII as question marks. Deploying those would be a real change, whatever the cause.
+    // The template comes from CloudFormation, which returns letters outside ASCII as question marks. So a `?` may stand
+    // for such a letter, and deploying it would be a real change, whatever the cause.
     let may_be_garbled = template["Resources"][logical_id]["Properties"][property].to_string().contains('?');
     let has_harmless_cause = cause.is_some_and(|cause| pins::is_pin_or_resource(template, cause));
     has_harmless_cause && !may_be_garbled
@@ -118,13 +121,15 @@ fn remove_if_empty(template: &mut Value, section: &str) {
     }
 }
 
-/// Returns a template whose resources stay in AWS when its stack is deleted.
+/// Returns a template whose resources stay in AWS when its stack is deleted, except for the temporary secret of
+/// `probes`.
 pub fn retained(template: &Value) -> Value {
     let mut template = template.clone();
     for (id, resource) in template["Resources"].as_object_mut().into_iter().flatten() {
         if id == probes::SECRET {
             continue;
         }
+        // If the template was edited before, its policies are already `Retain` and must not replace the saved ones.
         let are_policies_saved = resource["Metadata"][ORIGINAL_POLICIES].is_object();
         if !are_policies_saved {
             save_policies(resource);
@@ -150,6 +155,7 @@ fn save_policies(resource: &mut Value) {
 }
 
 /// Returns a template in which these outputs have literal values. Each pair has the name of an output and its value.
+/// An output that is no function call stays as it is.
 pub fn with_literals<'o>(template: &Value, outputs: impl IntoIterator<Item = (&'o str, &'o str)>) -> Value {
     let mut template = template.clone();
     for (name, value) in outputs {

@@ -57,7 +57,8 @@ pub struct Lookups {
     answers: RefCell<BTreeMap<Lookup, LookupResult>>,
     /// The open lookups, which an evaluation has asked for and which have no result yet.
     unanswered: RefCell<BTreeSet<Lookup>>,
-    /// The SSM parameters that do not exist yet. It is `None` if all of them have to exist.
+    /// The lookups of SSM parameters that do not exist yet. Unlike the `unanswered` ones, they are not asked for again.
+    /// Only `before_others` sets this field. With `None`, every SSM parameter has to exist.
     missing_parameters: Option<RefCell<BTreeSet<Lookup>>>,
 }
 
@@ -69,7 +70,7 @@ impl Lookups {
         Self { missing_parameters: Some(RefCell::default()), ..Self::default() }
     }
 
-    /// Returns the result if it is known, and otherwise remembers the lookup.
+    /// Returns the result if it is known. Otherwise the lookup is remembered as open, unless it is known to be missing.
     pub fn get(&self, lookup: Lookup) -> Option<LookupResult> {
         let answer = self.answers.borrow().get(&lookup).cloned();
         if answer.is_none() && !self.is_missing(&lookup) {
@@ -111,7 +112,7 @@ impl Lookups {
         !missing_parameters.borrow().is_empty()
     }
 
-    /// Whether a result depends on resources, which a deploy may change.
+    /// Whether there is a result that a deploy may change. That is any result but a list of availability zones.
     pub fn reads_resources(&self) -> bool {
         self.answers.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
     }
@@ -146,7 +147,7 @@ pub struct LookupResults {
 }
 
 impl LookupResults {
-    /// Whether an SSM parameter has another value than it had `earlier`.
+    /// Whether an SSM parameter has another value than it had `earlier`. One that only one side has does not count.
     pub fn have_changed_since(&self, earlier: &Self) -> bool {
         has_changed_value(&self.tokens, &earlier.tokens)
             || has_changed_value(&self.parameters, &earlier.parameters)

@@ -40,8 +40,10 @@ pub(super) fn redirect_to_single_resource_stacks(
     let launchers = launchers(resources);
 
     // Step 1. `targets` maps each logical id that a script may name to the resource whose single-resource stack serves it.
+    // A launch template whose configuration has moved maps to its launcher.
     let mut targets = move_configurations(resources, &launchers);
 
+    // A resource that gets a single-resource stack is its own target.
     let mut ids_with_own_stack = BTreeSet::new();
     for (id, resource) in resources.iter() {
         if needs_stack_for_instances(resource) {
@@ -123,8 +125,9 @@ fn starts_instances_from(resource: &Resource, launch_template: &str) -> bool {
     is_group_or_instance && refers_to(&resource.properties, launch_template)
 }
 
-/// Moves the configuration of each launch template to its launcher, because an instance needs no permission to read from the stack
-/// that has created it. Returns the launchers by the launch templates whose configuration has moved.
+/// Moves the configuration of each launch template to its launcher. The launcher's single-resource stack creates the
+/// instances, and an instance needs no permission to read from the stack that has created it. A launcher that has a
+/// configuration of its own gets nothing. Returns the launchers by the launch templates whose configuration has moved.
 fn move_configurations(
     resources: &mut IndexMap<LogicalId, Resource>,
     launchers: &BTreeMap<LogicalId, LogicalId>,
@@ -245,7 +248,8 @@ impl Redirection<'_> {
             ]);
         }
 
-        // The command has no literal logical id, so only its program shows that it talks to CloudFormation.
+        // The command has no literal logical id, so only its program can show that it reads or signals the stack. Any
+        // other program with such an option is left alone.
         if !mentions_program(words, "cfn-") && !mentions_program(words, "signal-resource") {
             return None;
         }

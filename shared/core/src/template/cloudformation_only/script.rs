@@ -16,7 +16,7 @@ const CONTINUATIONS: [char; 3] = ['\\', '`', '^'];
 enum Segment<'v> {
     /// A string, also that of an `Fn::Sub`, whose variables stand in the text as they are written.
     Text(&'v mut String),
-    /// A call of another function, with its placeholder in the text.
+    /// A value that is no text (see `is_text`), such as a `Ref`, with the placeholder that stands for it in the text.
     Call(&'v mut Value, &'static str),
     /// What `Fn::Join` puts between two items.
     Separator(String),
@@ -81,8 +81,9 @@ fn edit_one_text(expression: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edit>)
         match segment {
             Segment::Text(text) => apply_edits(text, &span, &edits),
             Segment::Call(call, _) => match edits.iter().find(|edit| edit.overlaps(&span)) {
+                // A call cannot be edited in part, so a literal replaces all of it.
                 Some(edit) => *call = Value::from(edit.replacement_in(&span)),
-                // The branches of an `Fn::If` are texts of their own.
+                // An untouched call may contain texts of its own, such as the branches of an `Fn::If`.
                 None => edit_texts(call, find_edits),
             },
             Segment::Separator(_) => {}
@@ -172,7 +173,8 @@ impl Word<'_> {
 }
 
 /// Splits a script into commands, and these into words without quotes. That is enough to find the options of a program in the
-/// languages of shells, in batch files and in files of settings.
+/// languages of shells, in batch files and in files of settings. `=` separates words too, so `--stack=Web` and
+/// `--stack "Web"` both give the words `--stack` and `Web`.
 pub(super) fn commands(script: &str) -> Vec<Vec<Word<'_>>> {
     let mut commands = Vec::new();
     let mut words = Vec::new();

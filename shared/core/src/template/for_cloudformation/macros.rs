@@ -1,4 +1,4 @@
-//! Resources for which a macro of AWS makes a nested stack, such as the rotation of a secret.
+//! Restores the resources for which a macro of AWS makes a nested stack, such as the rotation of a secret.
 //!
 //! The *processed* template is the result of the macros. It cannot be deployed again, because the URL of the nested template expires
 //! (AWS Serverless Application Repository API Reference, `CreateCloudFormationTemplate`). So cdkd gives CloudFormation these resources
@@ -29,6 +29,7 @@ pub fn declare(template: &mut Value, name: &str) {
 }
 
 /// Whether a resource of a processed template is the nested stack that a macro has made for the resource `owner`.
+/// Only the beginning of the logical id shows that, so a nested stack of the user can match too.
 pub(crate) fn is_made_for(owner: &str, logical_id: &str, resource: &Value) -> bool {
     resource["Type"] == NESTED && logical_id.starts_with(owner)
 }

@@ -26,6 +26,7 @@ const OUTPUT_PREFIX: &str = "CdkdProbe";
 /// The `Metadata` entry in which those versions have saved the user's outputs that had to make room for probes.
 const SET_ASIDE_OUTPUTS: &str = "cdkd:set-aside";
 
+/// An attribute to read. The secret can hold only text, so the items of a list are joined with `ITEM_SEPARATOR`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Probe {
@@ -49,7 +50,7 @@ impl Probe {
     }
 }
 
-/// Returns an attribute from the content of the secret.
+/// Returns an attribute from the content of the secret, or `None` if no probe for it is found there.
 pub fn read(content: &str, logical_id: &str, attribute: &str) -> Option<Value> {
     // The first field is the title. The rest are pairs of a probe and its value.
     let mut fields = content.split(FIELD_SEPARATOR).skip(1);

@@ -4,8 +4,9 @@
 //! (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/814>).
 //! So they have to come from the app. A change set then shows whether they are those that were deployed.
 //!
-//! 1. [`outside_ascii`] collects such texts from the app's template, for example `Grüße`.
-//! 2. [`needed`] shortens that list. A text is listed with its JSON pointer only if another text is garbled in the same way.
+//! 1. [`outside_ascii`] collects such texts from the app's template, for example `Grüße`. It lists each text twice:
+//!    alone, and with the JSON pointer of its place in the template.
+//! 2. [`needed`] drops the entry with the pointer, unless another text is garbled in the same way, as `Größe` is.
 //! 3. [`restore`] replaces the garbled text `Gr??e` in the returned template by `Grüße`.
 
 use std::collections::{BTreeMap, BTreeSet};

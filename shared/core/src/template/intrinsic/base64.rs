@@ -30,7 +30,8 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
         return Ok(Node::text(STANDARD.encode(plain)));
     }
 
-    // The text has a secret. If that is an attribute of a custom resource, cdkd can encode it later, when it reads the secret.
+    // The text has secrets. If all of them are attributes of custom resources that cdkd keeps as secrets, the result is
+    // a new secret that carries the text. cdkd encodes it later, when it reads those attributes.
     if let Some(secret) = attribute_store::in_base64(&text) {
         let mut encoded = Text::default();
         encoded.push(Piece::Secret(secret));

@@ -99,7 +99,8 @@ impl Block {
     fn divide(&self, count: u32, host_bits: u32) -> Option<Vec<String>> {
         // The bits between the prefix of this block and the host bits number the new blocks.
         let numbering_bits = (self.address_bits - self.prefix_length).checked_sub(host_bits)?;
-        // 8 bits are enough for the 256 blocks that are allowed. With more bits, the shift could overflow.
+        // `count` is at most 256, so it always fits into 8 or more bits. Those cases skip the shift, which could
+        // overflow.
         if numbering_bits < 8 && count > 1 << numbering_bits {
             return None;
         }

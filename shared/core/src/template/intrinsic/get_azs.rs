@@ -38,6 +38,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
     let region: Region = region
         .parse()
         .map_err(|_| FUNCTION.error(&format!("takes a region, and `{region}` is not one"), at))?;
+    // Without a result, `get` remembers the lookup. The caller then asks AWS and evaluates again.
     match scope.lookups.get(Lookup::Zones(region.to_string())) {
         Some(LookupResult::List(zones)) => Ok(Node::List(zones.into_iter().map(Node::text).collect())),
         _ => Ok(Node::Unknown(Reason::Other(format!(

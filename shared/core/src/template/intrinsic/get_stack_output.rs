@@ -69,7 +69,8 @@ pub(in crate::template) fn output(
 
 /// Whether the output belongs to the stack that reads it.
 fn is_own_output(read: &OutputRead, scope: &Scope<'_>) -> bool {
-    // This compares the recorded name, which for a nested stack differs from `AWS::StackName`.
+    // `template.stack` is the name in the state record, such as `Parent~Child` for a nested stack. `AWS::StackName` has
+    // another form there, so it is not compared.
     let is_same_name = read.source.stack.as_str() == scope.template.stack;
     let is_same_region = read.source.region.as_str().eq_ignore_ascii_case(&scope.pseudo.region);
     is_same_name && is_same_region && read.other_account(&scope.pseudo.account).is_none()
@@ -86,7 +87,8 @@ fn evaluate_stack_name(
     parse("StackName", &text, &at.key("StackName"), errors)
 }
 
-/// Returns the role, if the call gives a valid ARN. A role in another partition adds an error to `errors`.
+/// Returns the role. `None` means that the call has no `RoleArn` or an invalid one, and only `errors` tells which. A
+/// role in another partition is returned, but adds an error too.
 fn evaluate_role(
     argument: &Value,
     scope: &Scope<'_>,

@@ -48,6 +48,7 @@ fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) 
         return analyzer.errors.push(FUNCTION.error("cannot be used where a literal value is required", at));
     }
     analyzer.visit_condition_name(name, &at.index(0));
+    // The form of both branches is checked. If the condition has no value, neither of them counts as taken.
     let condition = analyzer.condition_value(name);
     analyzer.visit_branch(condition == Some(true), |analyzer| {
         analyzer.visit_expression(yes, &at.index(1));

@@ -38,6 +38,8 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
     let Some(text) = node.scalar_text() else {
         return Err(FUNCTION.error(&format!("splits a string, not {}", kind(&node)), at));
     };
+    // cdkd may keep an attribute of a custom resource as a secret. If that may contain the delimiter, CloudFormation
+    // would split it, so leaving it whole could give a wrong list.
     if text.secrets().any(|secret| may_have_delimiter(secret, delimiter)) {
         let error =
             FUNCTION.error("cannot split an attribute of a custom resource that cdkd treats as a secret", at);

@@ -72,6 +72,8 @@ impl Expansion {
 /// `.Resources.Queue`, and is empty if it means the compared values themselves. The deepest such path is preferred.
 ///
 /// `result` and `repeated` come from two runs of the macros with the same input, and `other` from a run with other parameter values.
+/// Whatever differs between the first two is called *random*, such as a timestamp. `None` means that only random parts
+/// differ in `other`, or nothing at all.
 pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value) -> Option<String> {
     if result == other {
         return None;

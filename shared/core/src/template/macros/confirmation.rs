@@ -28,7 +28,7 @@ use crate::template::{Scope, StackTree, ValueSources, parse_document, partial};
 pub struct Confirmation<'a> {
     pub with_placeholders: &'a Expansion,
     pub with_values: Expansion,
-    /// The real values, by the names of their parameters.
+    /// The values in which `with_values` differs, by the names of their parameters.
     values: BTreeMap<String, String>,
 }
 
@@ -51,6 +51,7 @@ impl Expansion {
         // The language extensions write the values of parameters into the template.
         let copies_values =
             declared_macros(&self.original).filter_map(name_of).any(|name| name == LANGUAGE_EXTENSIONS);
+        // CDK adds `BootstrapVersion` to every template, and only a rule uses it.
         let has_parameters = self.parameters.keys().any(|name| name != BOOTSTRAP_VERSION);
         let may_depend_on_values = has_parameters && (has_user_macros || copies_values);
         if !may_depend_on_values {
@@ -61,8 +62,9 @@ impl Expansion {
         let Value::Object(metadata) = template.entry("Metadata").or_insert_with(|| json!({})) else {
             return expanded;
         };
-        // As a text, the request is not taken for a part of the template. `readsParameters` tells `may_read` that a macro may use
-        // parameters to which the template does not refer, so that their values are looked up too.
+        // The request is stored as a string of JSON, so that its expressions are not taken for a part of the template.
+        // `readsParameters` tells `may_read` that a macro may use parameters to which the template does not refer, so
+        // that their values are looked up too.
         let kept_request = json!({ "readsParameters": has_user_macros, "request": json!(self).to_string() });
         metadata.insert(METADATA_KEY.to_owned(), kept_request);
         Value::Object(template).to_string().into_bytes()
@@ -84,6 +86,8 @@ impl Expansion {
     /// Whether a parameter that the macros have got with its real value has another value now.
     pub fn any_is_outdated(tree: &StackTree<'_>) -> bool {
         for (path, expansion) in Self::kept_in(tree) {
+            // No resources and imports are known here. A parameter that depends on one has no plain text, and is
+            // skipped.
             let bound = tree.parameters(path, ValueSources::nothing()).unwrap_or_default();
             for (name, sent_value) in expansion.parameters_with_real_values() {
                 // The request has its values in the encoding of `encode_text`, so the current value is encoded for the comparison.
@@ -119,8 +123,8 @@ impl Expansion {
     /// Returns the parameters of the request that `check` covers, each with the expression that yields its current value.
     fn parameters_to_check(&self, check: MacroCheck) -> Vec<(String, Value)> {
         let mut parameters = Vec::new();
-        // The results of AWS's macros never depend on a placeholder.
-        if check != MacroCheck::Nothing && self.has_user_macros() {
+        // Placeholders matter only for macros of the user, because the results of AWS's macros never depend on one.
+        if matches!(check, MacroCheck::Placeholders | MacroCheck::AllValues) && self.has_user_macros() {
             parameters.extend(self.withheld_expressions());
         }
         if check == MacroCheck::AllValues {
