@@ -285,7 +285,8 @@ impl NextCommand {
         Self { region: region.map(str::to_owned), ..self.with_arguments(names) }
     }
 
-    /// Names the stacks, and their region if they have only one. Another region may have stacks of the same names.
+    /// Names the stacks. If all of them are in one region, it names that too, because another region may have stacks of
+    /// the same names.
     fn with_stacks<'k>(mut self, stacks: impl IntoIterator<Item = &'k RecordKey>) -> Self {
         let mut names = BTreeSet::new();
         let mut regions = BTreeSet::new();

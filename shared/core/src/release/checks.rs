@@ -41,6 +41,7 @@ pub fn check_releasable(
 ) -> Result<()> {
     // The root stack has the empty path. Its record lists the resources that the last deploy has yet to delete.
     let left_over = records.get("").and_then(Record::deploy).unwrap_or_default().left_over;
+    // Only tests switch a safeguard off.
     if !Safeguard::CheckBeforeRelease.is_on() {
         return Ok(());
     }
@@ -114,7 +115,8 @@ fn find_refusal(
         return Some(Refusal { reason, hint: DEPLOY_UNTIL_SUCCESS });
     }
 
-    // A macro may add any export, so the template alone does not show that an export was removed.
+    // A held export has left the template, and stays until its consumers are deployed. `describe_difference` can miss
+    // it, because it skips the exports of a template with a macro, which may add any export.
     if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
         return Some(Refusal {
             reason: format!(
@@ -127,7 +129,8 @@ fn find_refusal(
     None
 }
 
-/// An unfinished move shows as a departure in the old stack, and as an arrival in the new one.
+/// Returns a resource whose move to another stack or logical id is unfinished. Such a move shows as a departure in the
+/// record of the old stack, and as an arrival in that of the new one.
 fn resource_of_unfinished_move(record: &Record) -> Option<ResourceAddress> {
     if let Some((departed, _)) = record.departures().first() {
         return Some(departed.address().clone());
@@ -143,6 +146,7 @@ fn resource_of_unfinished_move(record: &Record) -> Option<ResourceAddress> {
 /// # Errors
 /// Returns `CannotRelease`.
 pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<String, Value>) -> Result<()> {
+    // The record has, for each imported export, the digests of the values that the stack's resources may still have.
     for (name, values_in_use) in holds::on_record(record) {
         let Some(current) = exports.get(&name) else { continue };
         let mut digests_in_use = values_in_use.iter().filter_map(|provenance| provenance.value.as_ref());
@@ -169,7 +173,7 @@ pub fn obstacles_of_handlers(
     foreign_reads: &[ForeignRead],
     accepted: &[String],
 ) -> Vec<Error> {
-    let drawn_values = find_drawn_names(stacks, foreign_reads);
+    let all_drawn_names = find_drawn_names(stacks, foreign_reads);
 
     let mut errors = Vec::new();
     for (plan, record) in stacks {
@@ -180,7 +184,7 @@ pub fn obstacles_of_handlers(
             }
 
             let stack = plan.key.stack.as_str();
-            errors.extend(refusals_of_second_create(stack, &resource, state, &drawn_values));
+            errors.extend(refusals_of_second_create(stack, &resource, state, &all_drawn_names));
         }
     }
     errors
@@ -213,7 +217,7 @@ fn refusals_of_second_create(
     stack: &str,
     resource: &RecreatedResource,
     state: &ResourceState,
-    drawn_values: &[DrawnName],
+    all_drawn_names: &[DrawnName],
 ) -> Vec<Error> {
     let flag = format!("--recreate {}", quoted(&resource.name));
     let accept_hint = format!("add `{flag}` to accept that the custom resource is created again");
@@ -228,7 +232,7 @@ fn refusals_of_second_create(
         );
         errors.push(Error::new(Code::CannotRelease, message).hint(accept_hint.clone()));
     }
-    for name in drawn_values {
+    for name in all_drawn_names {
         if name.source.stack == stack && name.source.logical_id == resource.logical_id {
             errors.extend(refusal_of_drawn_name(name, state, &accept_hint));
         }

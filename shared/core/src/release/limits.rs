@@ -35,7 +35,8 @@ pub fn pack(value: &Value) -> Value {
     }
 }
 
-/// Reverses [`pack`]. A value that is not a string was not packed, and is returned unchanged.
+/// Reverses [`pack`]. A value that is not a string was not packed, and is returned unchanged. Returns `None` if a
+/// string is damaged.
 pub fn unpack(value: &Value) -> Option<Value> {
     let Some(text) = value.as_str() else { return Some(value.clone()) };
 

@@ -81,6 +81,7 @@ fn pin_outputs(template: &mut Value, record: &Record, lookups: &LookupFinder) {
 }
 
 /// Infers the deployed value of a condition from a resource or an output that exists only if the condition is true.
+/// Returns `None` if the template has neither.
 fn deployed_value_of_condition(condition: &str, template: &Value, record: &Record) -> Option<bool> {
     for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
         // cdkd does not deploy some types, such as `AWS::CDK::Metadata`, so their absence from the record proves nothing.

@@ -9,6 +9,9 @@
 //!    nested stacks, and the resources of *single-resource stacks*, through which cdkd manages one resource each.
 //! 3. An update gives the stack the template that cdkd had deployed, and creates what could not be imported.
 //!
+//! For example, a stack has a queue, a nested stack and a custom resource. The queue is imported in the first phase,
+//! the nested stack joins its parent in the second, and the third creates the custom resource again.
+//!
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack", "Nesting an existing
 //! stack", and "Metadata", which cannot be the only change of an update.
 //!
@@ -34,7 +37,7 @@ pub use self::checks::{
 pub use self::effects::{Effects, LiveSetting};
 use self::limits::{check_counts, check_length, is_large, pack, unpack};
 pub use self::repositories::AddedStatements;
-use self::resources::Imports;
+use self::resources::ImportPlanner;
 pub use self::resources::{Observed, import_may_write, resources_to_read};
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, protecting};
@@ -110,11 +113,11 @@ impl RecreatedResource {
     /// Whether a name that the user has given means this resource. The name is a logical id or a construct path, with
     /// or without the generic last segments that CDK adds, such as `/Resource`.
     pub fn is_called(&self, name: &str) -> bool {
-        name == self.logical_id || without_wrappers(name) == self.name
+        name == self.logical_id || without_generic_segments(name) == self.name
     }
 }
 
-fn without_wrappers(path: &str) -> &str {
+fn without_generic_segments(path: &str) -> &str {
     path.trim_end_matches("/Default").trim_end_matches("/Resource").trim_end_matches("/CustomResource")
 }
 
@@ -135,7 +138,7 @@ impl HandBack {
         let mut resources = Vec::new();
         for logical_id in logical_ids {
             let name = match template["Resources"][logical_id]["Metadata"]["aws:cdk:path"].as_str() {
-                Some(path) => without_wrappers(path).to_owned(),
+                Some(path) => without_generic_segments(path).to_owned(),
                 None => format!("{}.{logical_id}", self.key.stack),
             };
             resources.push(RecreatedResource { logical_id: logical_id.clone(), name });
@@ -178,6 +181,7 @@ impl HandBack {
 pub struct InlinePolicy {
     /// The kind of the owner: `Group`, `Role` or `User`.
     pub of: String,
+    /// The name of that group, role or user.
     pub owner: String,
     pub name: String,
     pub document: Value,
@@ -191,10 +195,10 @@ impl InlinePolicy {
     }
 }
 
-/// The metadata key that lists the [`InlinePolicy`]s whose copies have to be deleted.
+/// The key in the metadata of the final template that lists the [`InlinePolicy`]s whose copies have to be deleted.
 const COPIES: &str = "cdkd:copies";
 
-/// Returns the inline policies that have a copy.
+/// Returns the inline policies that have a copy, from the template of the final update. Their documents are empty.
 pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
     serde_json::from_value(template["Metadata"][COPIES].clone()).unwrap_or_default()
 }
@@ -251,6 +255,8 @@ fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Deployed {
+    /// The app's template, in which the planning has replaced values from Parameter Store with the deployed ones, and
+    /// drifted settings with the live ones.
     pub template: Value,
     pub parameters: Map<String, Value>,
     pub tags: Map<String, Value>,
@@ -415,8 +421,10 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         );
     }
 
-    // Only a resource that the adoption has left in a CloudFormation stack has an `Address`: that stack, and its logical id there.
-    if Address::from_state(state) == Some(address) {
+    // Only a resource that the adoption has left in a CloudFormation stack has an `Address`: that stack, and its
+    // logical id there.
+    let is_already_in_place = Address::from_state(state) == Some(address);
+    if is_already_in_place {
         return Ok(Handover::Stay);
     }
 
@@ -460,8 +468,9 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
 
     // The resource has a type that only CloudFormation can provision, or needs a macro. It can be neither imported nor moved.
     if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
-        // A *note*, such as a wait condition handle, has nothing in AWS that a new one could collide with.
-        if is_only_a_note(type_name, state.id(), state.properties()) {
+        // Some of these, such as a wait condition handle, have nothing in AWS that a new one could collide with.
+        let has_nothing_in_aws = is_only_a_note(type_name, state.id(), state.properties());
+        if has_nothing_in_aws {
             return Ok(Handover::CreateAgain);
         }
 
@@ -516,7 +525,7 @@ fn allows_neither_import_nor_second_create(state: &ResourceState) -> bool {
     }
 
     // A type without Cloud Control cannot be imported. Some of these types allow a second resource, as long as the app
-    // has not given it a fixed name.
+    // has not given it a fixed name. For these, `coexists_without` is the property that would have that name.
     let allows_second_resource = match facts(type_name).migration.coexists_without {
         Some(name_property) => state.properties().get(name_property).is_none(),
         None => false,
@@ -558,6 +567,9 @@ fn definition(state: &ResourceState) -> Value {
 }
 
 /// Plans the release of one stack or nested stack, which gets this `name` in CloudFormation.
+///
+/// `deployed` arrives with the app's template and settings. This function edits that template for the final update,
+/// fills in `moved`, `unused` and `policies`, and stores the result in the metadata of the import template.
 fn plan_stack(
     account: &Account,
     key: &RecordKey,
@@ -568,7 +580,7 @@ fn plan_stack(
     obstacles: &mut Vec<Error>,
 ) -> Result<HandBack> {
     lookups::keep_deployed_values(&mut deployed.template, record);
-    let mut imports = Imports {
+    let mut planner = ImportPlanner {
         key,
         observed,
         stack_id: record.deploy().unwrap_or_default().stack_id,
@@ -587,12 +599,12 @@ fn plan_stack(
             Ok(Handover::Import(mut resource)) => {
                 complete_identifier(&mut resource, account, key);
                 let mut definition = definition(state);
-                definition["Properties"] = imports.properties_to_import(logical_id, state);
+                definition["Properties"] = planner.properties_to_import(logical_id, state);
                 resources.insert(logical_id.to_string(), definition);
                 imported.push(resource);
             }
             Ok(Handover::Move(mut resource)) => {
-                resource.definition["Properties"] = imports.properties_to_import(logical_id, state);
+                resource.definition["Properties"] = planner.properties_to_import(logical_id, state);
                 moved.insert(logical_id.to_owned(), resource);
             }
             Ok(Handover::CreateAgain) => {
@@ -606,7 +618,7 @@ fn plan_stack(
         }
     }
 
-    let Imports { effects, statements, obstacles: import_obstacles, .. } = imports;
+    let ImportPlanner { effects, statements, obstacles: import_obstacles, .. } = planner;
     obstacles.extend(import_obstacles);
     AddedStatements::write(&statements, &mut deployed.template);
 
@@ -632,7 +644,8 @@ fn complete_identifier(resource: &mut ImportedResource, account: &Account, key: 
     }
 }
 
-/// Returns the name of the single-resource stack that has the resource, if it is in one.
+/// Returns the name of the single-resource stack that has the resource, if it is in one. For a resource that an
+/// adoption has left in CloudFormation, `state.stack()` is an address of the form `Stack#LogicalId` instead.
 fn single_resource_stack_of(state: &ResourceState) -> Option<String> {
     let stack = state.stack()?;
     let was_left_by_adoption = Address::parse(stack).is_some();
@@ -690,10 +703,11 @@ fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &D
     check_counts(key, &deployed.template)?;
     check_length(key, &complete_import_template)?;
     check_length(key, &deployed.template_after(&complete_import_template))?;
+    // The policy is built here only to find out whether it fits.
     policy_after_release(&complete_import_template).map(drop)
 }
 
-/// Returns the other stacks from which a stack and its nested stacks read.
+/// Returns the other root stacks from which a stack and its nested stacks import exports or read outputs.
 fn needed_stacks(root: &RecordKey, records: &BTreeMap<StackPath, Record>) -> Result<Vec<RecordKey>> {
     let mut needs = BTreeSet::new();
     for record in records.values() {
@@ -733,12 +747,13 @@ impl Deployed {
         self.moved.iter().filter(|moved| !is_there(moved)).collect()
     }
 
-    /// Returns the deployed template with its imports replaced by the values in `exports`. A change set can then
-    /// preview the final update even before the producers have their exports in CloudFormation.
+    /// Returns the deployed template with each `Fn::ImportValue` replaced by its value in `exports`. A change set can
+    /// then preview the final update even before the producers have their exports in CloudFormation.
     pub fn preview(&self, exports: &Map<String, Value>) -> Value {
         let mut template = self.template.clone();
         inline_imports(&mut template, exports);
-        // The change set would create these resources, and CloudFormation refuses names that exist.
+        // The moved resources join the stack only in the second phase, so a change set before that would create them.
+        // CloudFormation refuses names that exist, so their identifying properties get a made-up value.
         for MovedResource { resource, .. } in &self.moved {
             let definition = &mut template["Resources"][resource.logical_id.as_str()];
             let Some(Value::Object(properties)) = definition.get_mut("Properties") else { continue };
@@ -788,7 +803,7 @@ fn parameter_text(value: &Value) -> String {
     }
 }
 
-/// Replaces imports by their values.
+/// Replaces each `Fn::ImportValue` that has a literal name with its value, if `exports` has that name.
 fn inline_imports(value: &mut Value, exports: &Map<String, Value>) {
     let export_name = value.get("Fn::ImportValue").and_then(Value::as_str);
     if let Some(exported_value) = export_name.and_then(|name| exports.get(name)) {

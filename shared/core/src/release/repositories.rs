@@ -15,7 +15,7 @@ use crate::stack_plan::live::compare::compare;
 use crate::stack_plan::live::same::parse_embedded_json;
 use crate::state::ResourceState;
 
-/// The key of the [`AddedStatements`] in the metadata of the app's template.
+/// The key of the [`AddedStatements`] in the metadata of the template for the final update.
 const STATEMENTS_KEY: &str = "cdkd:statements";
 const POLICY_PROPERTY: &str = "RepositoryPolicyText";
 
@@ -68,7 +68,8 @@ impl AddedStatements {
         Some(Self { repository: state.id().to_string(), policy })
     }
 
-    /// Returns the `present` policy with the missing statements added, or `None` if no statement is missing.
+    /// Returns the `present` policy with the missing statements added, or `None` if no statement is missing. `present`
+    /// is `None` if the repository has no policy.
     pub fn completed(&self, present: Option<Value>) -> Option<Value> {
         let Some(mut policy) = present.filter(Value::is_object) else { return Some(self.policy.clone()) };
 

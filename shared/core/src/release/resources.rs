@@ -42,11 +42,13 @@ pub struct Observed {
     pub keeps_stack_id: bool,
 }
 
-/// Returns the resources whose live properties are needed, because the import may write to them.
+/// Returns the resources whose live properties are needed, because the import may write to them. A resource that the
+/// adoption has left in CloudFormation is never imported, so it is not read.
 pub fn resources_to_read(record: &Record) -> Vec<Resource> {
     let mut resources = Vec::new();
     for (logical_id, state) in record.resource_states() {
-        if import_may_write(state.type_name()) && Address::from_state(state).is_none() {
+        let was_left_by_adoption = Address::from_state(state).is_some();
+        if import_may_write(state.type_name()) && !was_left_by_adoption {
             resources.extend(readable_resources(logical_id, state).unwrap_or_default());
         }
     }
@@ -63,8 +65,9 @@ pub fn import_may_write(type_name: &ResourceType) -> bool {
         && !import_writes_nothing(type_name)
 }
 
-/// Collects the effects and obstacles of the resources that one stack imports.
-pub(super) struct Imports<'a> {
+/// Decides the properties of the resources that CloudFormation imports into one stack. Along the way it writes live
+/// settings into the final template, and collects the effects and obstacles of the release.
+pub(super) struct ImportPlanner<'a> {
     pub key: &'a RecordKey,
     pub observed: &'a Observed,
     /// The `AWS::StackId` with which cdkd has deployed the resources.
@@ -72,11 +75,12 @@ pub(super) struct Imports<'a> {
     /// The template for the final update.
     pub template: &'a mut Value,
     pub effects: Effects,
+    /// The statements that AWS has added to the policies of ECR repositories.
     pub statements: Vec<AddedStatements>,
     pub obstacles: Vec<Error>,
 }
 
-impl Imports<'_> {
+impl ImportPlanner<'_> {
     /// Returns the properties of a resource for the import template, and collects the effects of its release.
     pub fn properties_to_import(&mut self, logical_id: &ResourceAddress, state: &ResourceState) -> Value {
         let schema = schema::lookup(state.type_name()).unwrap_or_default();
@@ -88,7 +92,7 @@ impl Imports<'_> {
         }
         self.check_user_data(logical_id, state, &schema);
         if !self.observed.keeps_stack_id {
-            self.note_new_stack_id(logical_id, state, &schema);
+            self.check_uses_of_stack_id(logical_id, state, &schema);
         }
 
         // The record keeps resource attributes, such as `UpdatePolicy`, among the properties.
@@ -181,8 +185,9 @@ impl Imports<'_> {
             return;
         }
         let would_replace = has_create_only_part(schema, properties, name, has_hidden_text);
+        let import_may_write_it = !import_ignores(&schema.type_name, name);
 
-        if would_replace || !import_ignores(&schema.type_name, name) {
+        if would_replace || import_may_write_it {
             let message = format!(
                 "{name} of `{logical_id}` of {} has a secret that CloudFormation could not resolve when it imports the resource",
                 self.key
@@ -192,6 +197,7 @@ impl Imports<'_> {
                  importing the secret or reading it from an attribute. Then deploy, and release again",
             ));
         } else if schema.required.iter().any(|required| required == name) {
+            // A required property cannot be left out, so only the texts with secrets are replaced.
             edit_strings(&mut properties[name], &mut |text| {
                 // `HEAD` begins every dynamic reference.
                 if text.contains(MASK) || text.contains(HEAD) {
@@ -224,9 +230,9 @@ impl Imports<'_> {
         }
     }
 
-    /// Notes the properties that use `AWS::StackId`. Refuses a create-only property that contains a part of the old
-    /// id, because the new id would replace the resource.
-    fn note_new_stack_id(
+    /// Adds the properties that use `AWS::StackId` to the effects. Refuses a create-only property that contains a part
+    /// of the old id, because the new id would replace the resource.
+    fn check_uses_of_stack_id(
         &mut self,
         logical_id: &ResourceAddress,
         state: &ResourceState,

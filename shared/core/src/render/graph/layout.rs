@@ -16,6 +16,7 @@ pub(super) struct Spot {
     pub width: f64,
 }
 
+/// The height of a box.
 pub(super) const HEIGHT: f64 = 44.0;
 /// The vertical gap between two boxes.
 const ROW_GAP: f64 = 18.0;
@@ -30,7 +31,7 @@ const MAX_COLUMN_OFFSET: f64 = 248.0;
 /// A part of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Slot {
-    /// The box with this position in the drawing.
+    /// The box with this index in `Drawing::vertices`.
     Box(usize),
     /// The room in which lines cross a column. Lines share a lane if they look alike and lead to the same box, `to`.
     Lane { column: usize, to: usize, kind: Kind, has_problem: bool },
@@ -90,7 +91,7 @@ impl Layout {
         Self { spots, chains, width: x - COLUMN_GAP + MARGIN, height: MARGIN + tallest - ROW_GAP + MARGIN }
     }
 
-    /// Returns the places of the boxes with their positions in the drawing.
+    /// Returns the index of each box in `Drawing::vertices`, with its place.
     pub(crate) fn boxes(&self) -> impl Iterator<Item = (usize, Spot)> {
         self.spots.iter().filter_map(|(slot, spot)| match slot {
             Slot::Box(index) => Some((*index, *spot)),
@@ -206,8 +207,8 @@ fn assign_columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize>
     column_of
 }
 
-/// Sorts each column by the average height of the slots that each slot is linked with, so that fewer lines cross. The passes
-/// alternate between left to right and right to left.
+/// Sorts each column by the average vertical position of the slots that each slot is linked with, so that fewer lines
+/// cross. The passes alternate between left to right and right to left.
 fn reduce_crossings(columns: &mut [Vec<Slot>], neighbors: &BTreeMap<Slot, BTreeSet<Slot>>) {
     let mut middles: BTreeMap<Slot, f64> = BTreeMap::new();
     for column in columns.iter() {
@@ -220,14 +221,14 @@ fn reduce_crossings(columns: &mut [Vec<Slot>], neighbors: &BTreeMap<Slot, BTreeS
             let column_index = if is_left_to_right { column_index } else { columns.len() - 1 - column_index };
             let Some(column) = columns.get_mut(column_index) else { continue };
 
-            let best_height = |slot: &Slot| average_middle_of_neighbors(*slot, neighbors, &middles);
-            column.sort_by(|a, b| best_height(a).total_cmp(&best_height(b)).then(a.cmp(b)));
+            let best_y = |slot: &Slot| average_middle_of_neighbors(*slot, neighbors, &middles);
+            column.sort_by(|a, b| best_y(a).total_cmp(&best_y(b)).then(a.cmp(b)));
             update_middles(column, &mut middles);
         }
     }
 }
 
-/// Notes the height of the middle of each slot, measured from the middle of its column.
+/// Stores the vertical position of the middle of each slot, measured from the middle of its column.
 fn update_middles(column: &[Slot], middles: &mut BTreeMap<Slot, f64>) {
     let mut top = -height_of(column) / 2.0;
     for slot in column {

@@ -2,6 +2,9 @@
 //!
 //! [`from_records`] makes a [`Picture`] from the state records of all stacks. It can be rendered as JSON, as DOT for Graphviz, as
 //! Mermaid, or as a self-contained HTML page. The last three share a `Drawing` of boxes and lines.
+//!
+//! `functions/strong-ref-scan/src/graph.rs` completes the picture before it renders it: `compare_reads` needs the
+//! current outputs, and `retired_in_proxies` the importers that only CloudFormation knows.
 
 mod layout;
 mod page;
@@ -77,7 +80,7 @@ pub struct Retired {
     pub export: ExportName,
     pub resources: BTreeSet<ResourceAddress>,
     pub importers: BTreeSet<RecordKey>,
-    /// Whether stacks of CloudFormation may import it.
+    /// Whether its root stack has a proxy stack, through which stacks of CloudFormation may import it.
     #[serde(skip)]
     is_in_proxy: bool,
 }
@@ -110,18 +113,19 @@ struct Read {
     kind: Kind,
     /// The name of the export or output.
     name: String,
-    source: VertexId,
+    source: ReadSource,
     /// Whether the stack was deployed with an earlier value of the export or output.
     stale: bool,
-    /// Whether the source has no record, or has a record without this export.
+    /// Whether the source has no record, or lacks this export or output. An export that is being withdrawn is not
+    /// missing.
     missing: bool,
     /// Whether the export stays only for the stacks that import it.
     retired: bool,
 }
 
-/// The source of a read.
+/// The stack from which a value is read.
 #[derive(Clone, Debug, PartialEq)]
-enum VertexId {
+enum ReadSource {
     Stack(RecordKey),
     /// A stack that CloudFormation manages in this region.
     CloudFormation(String),
@@ -186,16 +190,16 @@ pub fn from_records<'r>(
 fn reads_of_stack(stack: &StackReferences<'_>, all_stacks: &ReferencesByStack<'_>) -> Vec<Read> {
     let mut reads = Vec::new();
     for Import { export_name, source_stack, source_region } in &stack.reads.imports {
-        let source = VertexId::parse(source_stack, source_region);
+        let source = ReadSource::parse(source_stack, source_region);
         let producer = record_of_source(&source, all_stacks);
         reads.push(Read::for_import(ExportName::borrowed(export_name), source, stack.record, producer));
     }
 
     for read in &stack.reads.output_reads {
         let OutputRead { source_stack, source_region, output_name } = read;
-        let source = VertexId::parse(source_stack, source_region);
+        let source = ReadSource::parse(source_stack, source_region);
         let missing = record_of_source(&source, all_stacks).is_none();
-        // The source has no record because CloudFormation manages it.
+        // If the value came from a stack of CloudFormation, no record is to be expected. Such a read is not shown.
         if missing && stack.reads.is_from_cloudformation(read) {
             continue;
         }
@@ -203,17 +207,17 @@ fn reads_of_stack(stack: &StackReferences<'_>, all_stacks: &ReferencesByStack<'_
     }
 
     for CfnImport { export_name, source_region } in &stack.reads.cfn_imports {
-        let source = VertexId::CloudFormation(source_region.clone());
+        let source = ReadSource::CloudFormation(source_region.clone());
         reads.push(Read::new(Kind::CfnImport, export_name, source));
     }
     reads
 }
 
 fn record_of_source<'r>(
-    source: &VertexId,
+    source: &ReadSource,
     all_stacks: &ReferencesByStack<'r>,
 ) -> Option<&'r RecordReferences> {
-    let VertexId::Stack(key) = source else { return None };
+    let ReadSource::Stack(key) = source else { return None };
     all_stacks.get(key).map(|stack| stack.record)
 }
 
@@ -261,14 +265,15 @@ fn unreadable(key: &RecordKey, error: &Error) -> Error {
 }
 
 impl Picture {
-    /// Marks the reads whose outputs are gone, or have other values by now.
+    /// Marks each `Fn::GetStackOutput` whose output is gone, or has another value by now. `from_records` does that only
+    /// for imports, because it gets the values of exports but not those of other outputs.
     pub fn compare_reads(&mut self, records: &[Extract<'_>], outputs: &Outputs) {
         for reader in readers::all(records).filter(|reader| outputs.contains_key(&reader.source)) {
             let Ok(position) = self.stacks.binary_search_by(|stack| stack.key.cmp(reader.key)) else {
                 continue;
             };
             let value = reader.value_in(outputs);
-            let source = VertexId::Stack(reader.source.clone());
+            let source = ReadSource::Stack(reader.source.clone());
             for read in &mut self.stacks[position].reads {
                 if read.kind == Kind::OutputRead && read.name == reader.output && read.source == source {
                     read.missing = value.is_none();
@@ -334,7 +339,7 @@ impl StackNode {
     }
 }
 
-impl VertexId {
+impl ReadSource {
     fn parse(stack: &str, region: &str) -> Self {
         match RecordKey::parse(stack, region) {
             Ok(key) => Self::Stack(key),
@@ -347,7 +352,7 @@ impl Read {
     /// Describes an import of the stack `consumer`. `producer` is the record of the exporting stack, if it has one.
     fn for_import(
         export_name: &ExportName,
-        source: VertexId,
+        source: ReadSource,
         consumer: &RecordReferences,
         producer: Option<&RecordReferences>,
     ) -> Self {
@@ -372,18 +377,18 @@ impl Read {
         }
     }
 
-    fn new(kind: Kind, name: &str, source: VertexId) -> Self {
+    fn new(kind: Kind, name: &str, source: ReadSource) -> Self {
         Self { kind, name: name.to_owned(), source, stale: false, missing: false, retired: false }
     }
 
     fn to_json(&self) -> Value {
         let name_field = if self.kind == Kind::OutputRead { "output" } else { "export" };
         let mut document = match &self.source {
-            VertexId::Stack(key) => {
+            ReadSource::Stack(key) => {
                 json!({ name_field: self.name, "stack": key.stack.as_str(), "region": key.region.as_str() })
             }
-            VertexId::CloudFormation(region) => json!({ name_field: self.name, "region": region }),
-            VertexId::InvalidName(stack, region) => {
+            ReadSource::CloudFormation(region) => json!({ name_field: self.name, "region": region }),
+            ReadSource::InvalidName(stack, region) => {
                 json!({ name_field: self.name, "stack": stack, "region": region })
             }
         };
@@ -444,13 +449,13 @@ impl Vertex {
         short.to_string()
     }
 
-    fn source(source: &VertexId) -> Self {
+    fn source(source: &ReadSource) -> Self {
         match source {
-            VertexId::Stack(key) => Self::new(key),
-            VertexId::CloudFormation(region) => {
+            ReadSource::Stack(key) => Self::new(key),
+            ReadSource::CloudFormation(region) => {
                 Self { name: "CloudFormation".to_owned(), region: region.clone() }
             }
-            VertexId::InvalidName(stack, region) => Self { name: stack.clone(), region: region.clone() },
+            ReadSource::InvalidName(stack, region) => Self { name: stack.clone(), region: region.clone() },
         }
     }
 }

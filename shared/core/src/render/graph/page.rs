@@ -136,7 +136,7 @@ fn labels_overlap(one: Point, other: Point) -> bool {
     is_in_same_gap && (one.y - other.y).abs() < LABEL_HEIGHT
 }
 
-/// Draws the box of each stack.
+/// Draws the box of each stack that a line touches. `stacks_without_references` lists the others.
 fn add_boxes(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) {
     for (index, spot) in layout.boxes() {
         let Some((vertex, stack)) = drawing.vertices.get(index) else { continue };
