@@ -19,6 +19,7 @@ pub(crate) struct Companion {
     pub on_delete: fn(&Value) -> OnDelete,
 }
 
+/// What the delete of a companion does to the data in its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnDelete {
     KeepsData,
@@ -87,7 +88,8 @@ pub(crate) fn companion(type_name: &str) -> Option<&'static Companion> {
 }
 
 impl Companion {
-    /// Whether a delete removes the resource itself, and not only data in it.
+    /// Whether the delete of the companion removes the target itself, and not only data in it. Only
+    /// `Custom::LogRetention` does that, to its log group.
     pub(crate) fn deletes_target(&self, properties: &Value) -> bool {
         self.target_type == "AWS::Logs::LogGroup" && (self.on_delete)(properties) == OnDelete::DeletesData
     }

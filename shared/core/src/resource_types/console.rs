@@ -26,7 +26,8 @@ const PAGES: &[(&str, &str)] = &[
     ("AWS::SSM::Parameter", "systems-manager/parameters/{}/description?region={region}"),
 ];
 
-/// Returns the address of a resource in the AWS console, if it has a page there.
+/// Returns the URL of a resource in the AWS console. Returns `None` in a partition whose console is not known, and for
+/// a type that is not in `PAGES` if the resource has no `arn`.
 pub fn console_link(
     type_name: &str,
     physical_id: &str,
@@ -47,6 +48,7 @@ pub fn console_link(
     Some(format!("https://{host}/{page}"))
 }
 
+/// The characters that are percent-encoded: all but letters, digits, `-`, `_` and `.`.
 const RESERVED: &percent_encoding::AsciiSet =
     &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 

@@ -170,6 +170,8 @@ fn is_data_volume(mapping: &Value) -> bool {
     !outlives_instance && !ROOT_DEVICES.contains(&device)
 }
 
+/// Whether a type is known to hold data. `false` does not mean that a delete loses nothing, which only `is_stateless`
+/// tells.
 pub fn holds_data(type_name: &str) -> bool {
     WITH_DATA.contains(&type_name)
 }

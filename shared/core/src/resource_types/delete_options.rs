@@ -3,11 +3,11 @@
 //! CloudFormation passes the template's properties to the delete handler, but Cloud Control passes only the identifier.
 //! If a delete needs such a property, cdkd deletes the resource through a temporary CloudFormation stack.
 
-/// The properties with write-only parts in `schema/types.txt` that only a create or an update uses. The list is model-labelled,
-/// from their names and types. A property of a later schema is treated as needed until it is added.
+/// The properties with write-only parts in `schema/types.txt` that only a create or an update uses. A language model
+/// has chosen them by their names and types. A property of a later schema is treated as needed until it is added.
 const UNUSED: &str = include_str!("unused_by_deletes.txt");
 
-/// Without one of these, a delete does less, waits longer, or fails.
+/// The properties that only force a delete. Without one of these, a delete does less, waits longer, or fails.
 const FORCING: &[&str] = &[
     "DeleteAllPolicyResources",
     "DeleteAssociatedResources",
@@ -27,10 +27,13 @@ const FORCING: &[&str] = &[
 /// What a write-only property means for a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeleteUse {
+    /// Only a create or an update uses the property.
     Unused,
-    /// The delete needs it to be complete, but no data is lost without it.
+    /// The delete needs the property to be complete, but no data is lost without it. So if the resource cannot be
+    /// imported into a temporary stack, cdkd may still try the delete through Cloud Control.
     Forcing,
-    /// It may save something, as `FinalSnapshotName` does.
+    /// The property may save something, as `FinalSnapshotName` does, so the delete must get it. Every property that is
+    /// in neither list counts as needed.
     Needed,
 }
 

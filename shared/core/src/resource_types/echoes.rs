@@ -2,8 +2,11 @@
 //! patches the model that it has read, and sends all of it, so an echo makes the update fail. These functions fix that
 //! for common types. Other types need a slower [temporary stack](crate::provider::temporary_stack).
 //!
-//! Each function gets the model that Cloud Control would send, and the properties of the template. Sources: `src/revert` of
-//! go-to-k/cdk-real-drift and `src/provisioning/cc-read-back-*.ts` of go-to-k/cdkd, which have met these refusals in real accounts.
+//! The entry of a type in `by_service` names its function in `drop_refused_echoes`. Each function gets the `model` that
+//! Cloud Control would send, and the properties of the template as `desired`.
+//!
+//! Sources: `src/revert` of go-to-k/cdk-real-drift and `src/provisioning/cc-read-back-*.ts` of go-to-k/cdkd, which have
+//! met these refusals in real accounts.
 
 use serde_json::Value;
 
@@ -23,8 +26,10 @@ pub(super) fn trim_stage(model: &mut Value, desired: &Value) {
     }
 }
 
-/// Glue returns the capacity of a job in three forms, and accepts one.
-pub(super) fn trim_job(model: &mut Value, desired: &Value) {
+/// Glue returns the capacity of a job in three forms, and accepts only one: a `WorkerType` with `NumberOfWorkers`,
+/// `MaxCapacity`, or `AllocatedCapacity`. The form of the template stays. If the template has none, the workers stay,
+/// or else `MaxCapacity`.
+pub(super) fn trim_glue_job(model: &mut Value, desired: &Value) {
     let sets_capacity = ["AllocatedCapacity", "MaxCapacity"].iter().any(|name| desired.get(name).is_some());
     if sets_capacity {
         remove_unless_desired(model, desired, &["NumberOfWorkers", "WorkerType"]);
@@ -36,7 +41,7 @@ pub(super) fn trim_job(model: &mut Value, desired: &Value) {
 }
 
 /// A search domain returns an option that newer engine versions refuse, and settings for features that most instance types lack.
-pub(super) fn trim_domain(model: &mut Value, desired: &Value) {
+pub(super) fn trim_search_domain(model: &mut Value, desired: &Value) {
     if is_switched_off(&model["AIMLOptions"]) {
         remove_unless_desired(model, desired, &["AIMLOptions"]);
     }
@@ -53,7 +58,7 @@ pub(super) fn trim_listener_rule(model: &mut Value, desired: &Value) {
 }
 
 /// An ECS service that runs on every instance refuses a number of tasks.
-pub(super) fn trim_service(model: &mut Value, desired: &Value) {
+pub(super) fn trim_ecs_service(model: &mut Value, desired: &Value) {
     if model["SchedulingStrategy"] == "DAEMON" {
         remove_unless_desired(model, desired, &["DesiredCount"]);
     }
@@ -78,7 +83,7 @@ pub(super) fn trim_volume(model: &mut Value, desired: &Value) {
 
 /// An RDS instance on gp3 storage returns its baseline IOPS and throughput. It refuses both below a storage size that depends on its
 /// engine (pulumi-aws-native issue 968).
-pub(super) fn trim_database(model: &mut Value, desired: &Value) {
+pub(super) fn trim_db_instance(model: &mut Value, desired: &Value) {
     let has_base_speed = model["Iops"] == 3000 && model["StorageThroughput"] == 125;
     if has_base_speed {
         remove_unless_desired(model, desired, &["Iops", "StorageThroughput"]);

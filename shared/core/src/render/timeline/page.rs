@@ -17,7 +17,7 @@ use crate::timestamp::Timestamp;
 
 const PAGE: &str = include_str!("page.html");
 
-/// The height of a row in pixels, as the page sets it.
+/// The height of a row in pixels. It must equal the height that `page.html` sets.
 const ROW_HEIGHT: usize = 24;
 
 /// A step is said to have waited for its turn if it started this much later than it could, in milliseconds.
@@ -28,7 +28,7 @@ pub(super) fn html(result: &RunResult, timeline: &Timeline<'_>) -> String {
     let grid_interval = scale.grid_interval();
     let mut stack_rows = String::new();
     for (position, stack) in result.stacks.iter().enumerate() {
-        stack_rows.push_str(&rows(position, stack, timeline, &scale));
+        stack_rows.push_str(&rows_of_stack(position, stack, timeline, &scale));
     }
 
     fill(
@@ -118,7 +118,8 @@ fn axis(scale: &Scale, grid_interval: i64) -> String {
     out
 }
 
-/// Whether all of these steps leave their resources in AWS.
+/// Whether all of these steps leave their resources in AWS. The page then says that a destroyed stack is "no longer
+/// managed, kept in AWS" instead of "destroyed".
 fn only_retain<'b>(mut bars: impl Iterator<Item = &'b Bar<'b>>) -> bool {
     bars.all(|bar| bar.step.operation == Work::Retain)
 }
@@ -165,6 +166,7 @@ fn bar_class(bar: &Bar<'_>) -> &'static str {
         Work::Replace => "replace",
         Work::Delete => "delete",
         Work::Restore => "restore",
+        // `Note` changes only the state record, and `Recover` finishes a change of an interrupted deploy.
         Work::Adopt | Work::Note | Work::Retain | Work::Recover => "other",
     }
 }
@@ -181,7 +183,12 @@ fn legend(timeline: &Timeline<'_>) -> String {
 }
 
 /// Returns the rows of a stack, in the order in which its steps started.
-fn rows(stack_position: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) -> String {
+fn rows_of_stack(
+    stack_position: usize,
+    stack: &StackResult,
+    timeline: &Timeline<'_>,
+    scale: &Scale,
+) -> String {
     // The positions of the stack's bars in the timeline, in ascending order. Each of them gets one row.
     let mut positions = Vec::new();
     let mut bars = Vec::new();
@@ -219,11 +226,13 @@ fn stack_heading(stack: &StackResult, bars: &[&Bar<'_>], scale: &Scale) -> Optio
 fn add_step_row(out: &mut String, row: usize, positions: &[usize], timeline: &Timeline<'_>, scale: &Scale) {
     let Some(&position) = positions.get(row) else { return };
     let Some(bar) = timeline.bars.get(position) else { return };
+    // The path leads from earlier bars to later ones, so its positions are sorted, as `positions` are.
     let is_critical = timeline.critical_path.binary_search(&position).is_ok();
 
     // The blocker is the step that kept this one from starting earlier.
     let blocker_position = blocking_step(&timeline.bars, &timeline.related_stacks, position);
     let blocker = blocker_position.and_then(|index| timeline.bars.get(index));
+    // A blocker in another stack has no row here. One in this stack started earlier, so its row is above.
     let blocker_row = blocker_position.and_then(|index| positions.binary_search(&index).ok());
 
     // On the critical path, a line links the two steps if they are in the same stack.
@@ -257,7 +266,8 @@ fn bar_html(scale: &Scale, start: i64, end: i64) -> String {
     )
 }
 
-/// Returns a line from the end of a step down to the start of the next one on the critical path.
+/// Returns the HTML of a line from the end of `blocker` down to the start of `bar`, which follows it on the critical
+/// path.
 fn link(scale: &Scale, bar: &Bar<'_>, blocker: &Bar<'_>, rows_apart: usize) -> String {
     let from = blocker.end().min(bar.step.started);
     format!(

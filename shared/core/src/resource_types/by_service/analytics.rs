@@ -72,7 +72,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::Glue::Database",
         names: NameFacts {
-            // The template has the name a second time, in `DatabaseInput` or `TableInput`.
+            // The template has the name a second time, in `DatabaseInput`, so cdkd must not generate another.
             naming: Naming::Never,
             ..NameFacts::ORDINARY
         },
@@ -86,13 +86,13 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::Glue::Job",
         names: NameFacts { naming: Naming::AnyCase("Name", 255), ..NameFacts::ORDINARY },
-        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_job), ..RequestFacts::ORDINARY },
+        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_glue_job), ..RequestFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Glue::Table",
         names: NameFacts {
-            // The template has the name a second time, in `DatabaseInput` or `TableInput`.
+            // The template has the name a second time, in `TableInput`, so cdkd must not generate another.
             naming: Naming::Never,
             ..NameFacts::ORDINARY
         },
@@ -126,7 +126,10 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::OpenSearchService::Domain",
         names: NameFacts { naming: Naming::LowerCase("DomainName", 28), ..NameFacts::ORDINARY },
-        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_domain), ..RequestFacts::ORDINARY },
+        request: RequestFacts {
+            drop_refused_echoes: Some(echoes::trim_search_domain),
+            ..RequestFacts::ORDINARY
+        },
         cloudformation: CloudFormationFacts {
             update_policies: &["EnableVersionUpgrade"],
             ..CloudFormationFacts::ORDINARY
@@ -181,7 +184,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// Converts the command line tool's `database|table` to Cloud Control's `catalog|database|table`.
+/// Converts the command line tool's `database|table` to Cloud Control's `catalog|database|table`. Only the properties
+/// have the catalog, so this returns `None` if they are missing or name another database.
 fn table_identifier(parts: &[&str], properties: Option<&Value>) -> Option<String> {
     let [database, table] = parts else { return None };
     let property = |name: &str| properties?.get(name).and_then(scalar);

@@ -33,6 +33,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::ApiGateway::Deployment",
         update: UpdateFacts {
+            // A deployment with a `StageName` creates or takes over that stage, and AWS deletes the stage with it.
             served_stage: Some(ServedStage {
                 type_name: "AWS::ApiGateway::Stage",
                 identifier: stage_identifier,

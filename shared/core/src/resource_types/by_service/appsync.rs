@@ -21,13 +21,13 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         },
         attributes: AttributeFacts {
             reference: Some("Arn"),
-            // The id of a key is the key itself.
+            // The id of a key is the key itself, and the ARN ends with it.
             minted_secrets: &["ApiKey", "ApiKeyId", "Arn"],
             ..AttributeFacts::ORDINARY
         },
         migration: MigrationFacts {
             physical_id_is_identifier: true,
-            // An import would need the key in plain text.
+            // CloudFormation cannot take a key back, because an import would need it in plain text.
             is_created_once: true,
             ..MigrationFacts::ORDINARY
         },
@@ -56,7 +56,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::AppSync::GraphQLSchema",
         delete: DeleteFacts {
-            // A schema belongs to its API.
+            // A schema belongs to its API, so its own delete sends no request.
             service_delete: Some(ServiceDelete::Nothing),
             ..DeleteFacts::ORDINARY
         },
@@ -84,8 +84,9 @@ fn api_key_id<'r>(arn: &'r str, _properties: &'r Value) -> Option<(&'static str,
 /// account.
 pub(crate) const UNLOCATED_APPSYNC: &str = "arn:aws:appsync:*:*:";
 
-/// Takes the parts of the tool's physical id, and returns the name of the ARN attribute and the ARN. So do the next two
-/// functions.
+/// Builds the ARN of an API from the parts of the command line tool's physical id, for a record that lacks the ARN.
+/// Returns the name of the attribute and the ARN, which has `*` for the region and the account. The next two functions
+/// do the same for their types.
 fn api_arn(parts: &[&str]) -> Option<(&'static str, String)> {
     let [api] = parts else { return None };
     Some(("Arn", format!("{UNLOCATED_APPSYNC}apis/{api}")))

@@ -16,6 +16,7 @@ pub(crate) const CFN_JSON: &str = "Custom::AWSCDKCfnJson";
 pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CDK::Metadata",
+        // cdkd neither deploys nor records the metadata of CDK.
         plan: PlanFacts { is_passed_over: Some(|_| true), ..PlanFacts::ORDINARY },
         ..ORDINARY
     },
@@ -42,7 +43,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CloudFormation::WaitConditionHandle",
         delete: DeleteFacts {
-            // A handle is a URL.
+            // A handle is only a URL, so there is nothing to delete in AWS.
             service_delete: Some(ServiceDelete::Nothing),
             ..DeleteFacts::ORDINARY
         },
@@ -73,12 +74,13 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "Custom::CrossRegionExportWriter",
         update: UpdateFacts {
-            // Earlier handlers refuse another value, and later ones ignore it (aws-cdk issue 30771).
+            // If an existing export gets another value, the handlers of earlier CDK versions refuse it, and later ones
+            // ignore it (aws-cdk issue 30771).
             regional_exports: Some("/WriterProps/exports"),
             ..UpdateFacts::ORDINARY
         },
         migration: MigrationFacts {
-            // The handler of CDK refuses to create parameters in other regions that exist.
+            // CDK's handler writes SSM parameters in another region, and its create fails if these exist already.
             is_created_once: true,
             ..MigrationFacts::ORDINARY
         },
@@ -86,6 +88,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "Custom::S3BucketNotifications",
+        // Deleting one of these resources also undoes the notifications that another has set on the same bucket.
         delete: DeleteFacts { shared_setting: Some("NotificationConfiguration"), ..DeleteFacts::ORDINARY },
         ..ORDINARY
     },
@@ -97,7 +100,8 @@ pub const APPLICATION: &str = "AWS::Serverless::Application";
 /// The type that makes a function a macro.
 pub const MACRO: &str = "AWS::CloudFormation::Macro";
 
-/// A wait condition, which stands in the single-resource stack of its handle.
+/// The type of a wait condition. cdkd deploys its handle through a CloudFormation stack with that single resource.
+/// CloudFormation accepts a handle only from the stack of the condition, so the condition is added to that stack.
 pub(crate) const WAIT_CONDITION: &str = "AWS::CloudFormation::WaitCondition";
 
 /// Whether the macro of the Serverless Application Model has to turn a resource of a type into others before cdkd can deploy it.

@@ -30,7 +30,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::AppStream::Fleet",
         cloudformation: CloudFormationFacts {
-            // Both policies of a fleet start or stop it.
+            // The `CreationPolicy` and the `UpdatePolicy` of a fleet start or stop it.
             acts_on_any_policy: true,
             ..CloudFormationFacts::ORDINARY
         },
@@ -108,6 +108,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::OpsWorks::Instance",
         attributes: AttributeFacts {
+            // With `None` instead of a condition, cdkd treats an attribute as one that never exists.
             conditional_attributes: &[("PublicDnsName", None), ("PublicIp", None)],
             ..AttributeFacts::ORDINARY
         },

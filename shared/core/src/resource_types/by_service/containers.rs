@@ -28,8 +28,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                 no_snapshot: None,
                 describe: None,
             })),
-            // Cloud Control could not delete a repository with images (cloudformation-coverage-roadmap issue
-            // 2046).
+            // Cloud Control does not get the write-only `EmptyOnDelete`, and so cannot delete a repository with images
+            // (cloudformation-coverage-roadmap issue 2046). cdkd then calls ECR itself, with `force`.
             delete_options: Some(|properties, _| {
                 (properties["EmptyOnDelete"] == true).then(|| json!({ "force": true }))
             }),
@@ -54,7 +54,10 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: ECS_SERVICE,
         names: NameFacts { naming: Naming::AnyCase("ServiceName", 255), ..NameFacts::ORDINARY },
-        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_service), ..RequestFacts::ORDINARY },
+        request: RequestFacts {
+            drop_refused_echoes: Some(echoes::trim_ecs_service),
+            ..RequestFacts::ORDINARY
+        },
         timing: TimingFacts { typical_seconds: 62, ..TimingFacts::ORDINARY },
         update: UpdateFacts {
             // Each update starts a new deployment, and one whose tasks keep failing does not end by itself.
@@ -66,6 +69,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: TASK_DEFINITION,
+        // A revert may replace a task definition to give it the current value of a secret, as nothing is lost by that.
         drift: DriftFacts { is_replaced_for_secrets: true, ..DriftFacts::ORDINARY },
         ..ORDINARY
     },

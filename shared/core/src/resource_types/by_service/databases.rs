@@ -30,8 +30,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         names: NameFacts { naming: Naming::AnyCase("TableName", 255), ..NameFacts::ORDINARY },
         timing: TimingFacts {
             typical_seconds: 14,
-            // A function gets the name of the table in its environment. A stream or auto scaling needs the table
-            // itself.
+            // A function only gets the name of the table in its environment, so it need not wait until the table is
+            // active. A stream or auto scaling needs the table itself.
             usable_early_by: Some(&["AWS::Lambda::Function"]),
             ..TimingFacts::ORDINARY
         },
@@ -88,7 +88,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// Whether an attribute is the stream of a table. A table whose stream has another view type has another stream.
+/// Whether an attribute is the ARN of a table's stream. That ARN can change in an update, because the table gets a new
+/// stream if the view type changes.
 pub(crate) fn is_table_stream(type_name: &str, attribute: &str) -> bool {
     attribute == "StreamArn" && type_name.starts_with("AWS::DynamoDB::")
 }
@@ -98,8 +99,9 @@ pub(crate) fn decides_stream(property: &str) -> bool {
     property == "StreamSpecification"
 }
 
-/// Returns the property by which a table gets another primary key, or another type for it. DynamoDB can change neither (AWS
-/// CloudFormation Template Reference, `AWS::DynamoDB::Table`).
+/// Returns the property whose change gives a table another primary key, or another type for a key attribute. DynamoDB
+/// can change neither, so the table is replaced (AWS CloudFormation Template Reference, `AWS::DynamoDB::Table`).
+/// Returns `None` if the key stays the same.
 fn changed_key(before: &Value, desired: &Value) -> Option<&'static str> {
     for key_type in ["HASH", "RANGE"] {
         let name = key_attribute(before, key_type);

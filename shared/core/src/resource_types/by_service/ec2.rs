@@ -33,6 +33,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::EC2::EIP",
+        // CloudFormation's physical id is the public address alone. Only EC2 can tell the rest of the identifier.
         migration: MigrationFacts { needs_lookup: Some(|id| !id.contains('|')), ..MigrationFacts::ORDINARY },
         ..ORDINARY
     },
@@ -89,6 +90,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             ..NameFacts::ORDINARY
         },
         attributes: AttributeFacts {
+            // `Ref` returns the `GroupName` of a group that has no `VpcId`.
             reference_without: Some(("VpcId", "GroupName")),
             ..AttributeFacts::ORDINARY
         },
@@ -100,7 +102,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         },
         drift: DriftFacts {
             always_returned: Properties::Only(&["SecurityGroupEgress", "SecurityGroupIngress"]),
-            // Without traffic rules of its own, a group lets everything out, but nothing in.
+            // Without rules of its own, a group lets everything out, but nothing in. So if the template has no rules,
+            // only an ingress rule in AWS is drift.
             empty_by_default: &["SecurityGroupIngress"],
             listed_resources: &[
                 ListedResources {
@@ -119,6 +122,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             ..DriftFacts::ORDINARY
         },
         migration: MigrationFacts {
+            // Any other physical id is the name of the group, for which only EC2 can tell the id.
             needs_lookup: Some(|id| !id.starts_with("sg-")),
             tool_id: Some(ToolId::Whole(|id| id.starts_with("sg-").then(|| id.to_owned()))),
             ..MigrationFacts::ORDINARY
@@ -134,7 +138,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::EC2::SecurityGroupIngress",
         plan: PlanFacts { grant: Some(Grant::Ingress), ..PlanFacts::ORDINARY },
         delete: DeleteFacts {
-            // Early versions of the command line tool have not recorded the id of a security group rule.
+            // Early versions of the command line tool have not recorded the id of a security group rule. Such a rule is
+            // revoked from its group by its content.
             service_delete: Some(ServiceDelete::Rule),
             ..DeleteFacts::ORDINARY
         },

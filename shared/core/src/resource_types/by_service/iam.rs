@@ -26,6 +26,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                 no_snapshot: None,
                 describe: None,
             })),
+            // The physical id is only the id of the key, but `DeleteAccessKey` also needs the user.
             deleted_identifiers: Some(|id, properties| {
                 Some(vec![format!("{}|{id}", properties["UserName"].as_str()?)])
             }),
@@ -87,6 +88,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::IAM::Policy",
         identity: IdentityFacts {
+            // cdkd deploys this type as one inline policy for each group, role and user that it lists.
             expansion: Some(&Expansion {
                 targets: &[
                     ("Groups", "AWS::IAM::GroupPolicy", "GroupName"),
@@ -202,7 +204,8 @@ fn memberships(_: &str, properties: &Value) -> Option<Vec<String>> {
     Some(users.map(|user| format!("{group}|{user}")).collect())
 }
 
-/// The managed policies of an identity, each of which may name the identity in its list `owner`.
+/// Describes the `ManagedPolicyArns` of a group, role or user. AWS also returns a policy there that attaches itself, by
+/// naming the identity in its own property `owner`, such as `Roles`.
 const fn managed_policies(owner: &'static str) -> ListedResources {
     ListedResources {
         list: "ManagedPolicyArns",
@@ -212,11 +215,14 @@ const fn managed_policies(owner: &'static str) -> ListedResources {
     }
 }
 
+/// Describes the `Policies` of a group, role or user. AWS also returns those there that are resources of `item_type`,
+/// and name the identity in their property `owner`, such as `RoleName`.
 const fn inline_policies(item_type: &'static str, owner: &'static str) -> ListedResources {
     ListedResources { list: "Policies", item_type, owner, item: ListedItem::Property("PolicyName") }
 }
 
-/// The identities to which a managed policy is attached.
+/// Describes a `list` of a managed policy, such as `Roles`. AWS also returns an identity there that names the policy in
+/// its own `ManagedPolicyArns`. This is the reverse of `managed_policies`.
 const fn holders(list: &'static str, item_type: &'static str) -> ListedResources {
     ListedResources { list, item_type, owner: "ManagedPolicyArns", item: ListedItem::Identifier }
 }

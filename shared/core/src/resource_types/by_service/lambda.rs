@@ -40,8 +40,9 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         },
         timing: TimingFacts {
             typical_seconds: 8,
-            // A pending function refuses calls, versions and aliases, but not these (AWS Lambda Developer Guide,
-            // "Lambda function states"). Its log group must not come after a mapping, whose first event would make Lambda create one.
+            // A function that is still pending refuses calls, versions and aliases, but not these types (AWS Lambda
+            // Developer Guide, "Lambda function states"). The log group is listed so that it is not created later than
+            // an event source mapping, whose first event would make Lambda create a log group itself.
             usable_early_by: Some(&[
                 "AWS::ApiGateway::Deployment",
                 "AWS::ApiGateway::Method",
@@ -71,17 +72,18 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::Lambda::Permission",
         attributes: AttributeFacts { reference: Some("Id"), ..AttributeFacts::ORDINARY },
-        plan: PlanFacts { grant: Some(Grant::Statement(statement)), ..PlanFacts::ORDINARY },
+        plan: PlanFacts { grant: Some(Grant::Statement(statement_of_permission)), ..PlanFacts::ORDINARY },
         timing: TimingFacts { only_stores_names: true, ..TimingFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::Lambda::Version",
         delete: DeleteFacts {
-            // CloudFormation leaves it, too (aws-cdk-cli pull request 1564).
+            // Lambda refuses to delete a version that Lambda@Edge still replicates. The delete then only warns.
+            // CloudFormation leaves such a version, too (aws-cdk-cli pull request 1564).
             stays_by_design: Some(ToleratedRefusal {
                 refusal: "replicated function",
-                warning: replicated_version,
+                warning: warning_about_replicated_version,
             }),
             ..DeleteFacts::ORDINARY
         },
@@ -92,7 +94,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
 /// Whether a resource is an event source mapping, and the resource of `referred_type` to which it refers is the queue
 /// that it polls.
 pub(crate) fn polls_queue(type_name: &str, properties: &Value, referred_type: &str) -> bool {
-    // The mapping of a stream may name a queue as the destination of its failures.
+    // The mapping of a stream may also refer to a queue, as the destination of its failures in `DestinationConfig`. So
+    // only a mapping without that property counts.
     type_name == "AWS::Lambda::EventSourceMapping"
         && referred_type == "AWS::SQS::Queue"
         && properties.get("DestinationConfig").is_none()
@@ -106,14 +109,14 @@ fn defaults_of_function(function: &Value) -> Value {
 }
 
 /// Returns the statement that a permission adds to the policy of its function.
-fn statement(permission: &Value) -> Value {
+fn statement_of_permission(permission: &Value) -> Value {
     json!({
         "Effect": "Allow", "Principal": permission["Principal"], "Action": permission["Action"],
         "Resource": permission["FunctionName"], "SourceArn": permission["SourceArn"],
     })
 }
 
-fn replicated_version(name: &str) -> String {
+fn warning_about_replicated_version(name: &str) -> String {
     format!(
         "the Lambda@Edge version `{name}` still has replicas at edge locations, so it stays until its \
          function is deleted; no action is needed"

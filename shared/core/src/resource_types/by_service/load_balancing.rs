@@ -64,7 +64,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// Whether a property is one of the lists of settings that load balancers and their parts have.
+/// Whether a property is a list of settings of a load balancer, a listener or a target group, such as
+/// `LoadBalancerAttributes`.
 pub(crate) fn is_list_of_settings(type_name: &str, property: &str) -> bool {
     property.ends_with("Attributes") && type_name.starts_with("AWS::ElasticLoadBalancingV2::")
 }

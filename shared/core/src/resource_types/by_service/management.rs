@@ -19,7 +19,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CE::CostCategory",
         drift: DriftFacts {
-            // AWS adds their type to the rules.
+            // AWS adds a type to each rule in the JSON text of the rules.
             adds_to_documents: true,
             ..DriftFacts::ORDINARY
         },
@@ -73,6 +73,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
 /// Whether an association adds its own stack to an application. That cannot work, because a cdkd stack is no
 /// CloudFormation stack.
 fn adds_own_stack(properties: &Value) -> bool {
-    // A literal string names another stack, which may be a real CloudFormation stack.
+    // The properties are not resolved yet, so a stack names itself with an intrinsic function, which is an object. A
+    // literal string names another stack, which may be a real CloudFormation stack.
     properties["ResourceType"] == "CFN_STACK" && !properties["Resource"].is_string()
 }

@@ -56,6 +56,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::Scheduler::Schedule",
         identity: IdentityFacts {
             name_scope: &["GroupName"],
+            // The identifier lacks the group, so Cloud Control finds only the schedules in the group `default`.
             scope_outside_identifier: Some(("GroupName", "default")),
             spelling: Some(Spelling { property: "GroupName", normalized: name_or_default }),
             ..IdentityFacts::ORDINARY
@@ -94,10 +95,11 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             ..IdentityFacts::ORDINARY
         },
         delete: DeleteFacts {
-            // Requirement P20. Source: Amazon SNS Developer Guide, "Deleting an Amazon SNS topic and subscription".
+            // SNS refuses to delete a subscription that nobody has confirmed, so the delete only warns (requirement
+            // P20; Amazon SNS Developer Guide, "Deleting an Amazon SNS topic and subscription").
             stays_by_design: Some(ToleratedRefusal {
                 refusal: "pending confirmation",
-                warning: unconfirmed_subscription,
+                warning: warning_about_unconfirmed_subscription,
             }),
             ..DeleteFacts::ORDINARY
         },
@@ -195,9 +197,9 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             ..AttributeFacts::ORDINARY
         },
         request: RequestFacts {
-            // The model of AWS has the definition as text, in which everything is substituted, and a state
-            // machine can have only one form (AWS CloudFormation Template Reference,
-            // `AWS::StepFunctions::StateMachine`).
+            // A template gives the definition in one of several properties that begin with `Definition`, and a state
+            // machine can have only one of them. A read returns it as `DefinitionString`, in which everything is
+            // substituted (AWS CloudFormation Template Reference, `AWS::StepFunctions::StateMachine`).
             definition: Some(("Definition", "DefinitionString")),
             ..RequestFacts::ORDINARY
         },
@@ -210,8 +212,8 @@ fn name_or_default(name: &str) -> String {
     if name.is_empty() { "default".to_owned() } else { name.to_owned() }
 }
 
-/// Returns the reference of an EventBridge rule: `name` for `arn:…:rule/name`, and `bus|name` for
-/// `arn:…:rule/bus/name`. The name of a partner's bus contains slashes.
+/// Returns what `Ref` gives for an EventBridge rule: `name` for `arn:…:rule/name`, and `bus|name` for
+/// `arn:…:rule/bus/name`. The name of a partner's bus contains slashes, so the path is split at its last one.
 fn event_rule_reference(arn: &str) -> Option<String> {
     let (_, path) = arn.split_once(":rule/")?;
     Some(match path.rsplit_once('/') {
@@ -220,12 +222,13 @@ fn event_rule_reference(arn: &str) -> Option<String> {
     })
 }
 
+/// Returns the ARN of a rule from its `name` or `bus|name`. This is the reverse of `event_rule_reference`.
 fn event_rule_arn(account: &Account, region: &Region, reference: &str) -> String {
     let path = reference.replace('|', "/");
     format!("arn:{}:events:{region}:{account}:rule/{path}", region.partition().name)
 }
 
-fn unconfirmed_subscription(name: &str) -> String {
+fn warning_about_unconfirmed_subscription(name: &str) -> String {
     format!(
         "nobody has confirmed the subscription `{name}`, so it cannot be deleted; Amazon SNS removes it \
          after 48 hours, and no action is needed"

@@ -21,8 +21,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             // The handler of a deployment to a bucket invalidates paths, which a distribution accepts at any
             // time.
             usable_early_by: Some(&["AWS::Route53::RecordSet", "Custom::CDKBucketDeployment"]),
-            // It takes four minutes until all edge locations have a new distribution. Its domain name works
-            // earlier, and requests come to edge locations that have it.
+            // It takes four minutes until all edge locations have a new distribution, and a run does not wait for that.
+            // The domain name works earlier, and requests come to edge locations that have it.
             stabilizes_later: true,
             ..TimingFacts::ORDINARY
         },
@@ -48,6 +48,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         },
         identifier: IdentifierFacts {
             changing_identifier: &["SetIdentifier", "Type"],
+            // The identifier is `name|zone|type|set`. Its last part is empty if the record has no `SetIdentifier`.
             missing_identifier_part: Some(|_, _| Some(("SetIdentifier", ""))),
             ..IdentifierFacts::ORDINARY
         },

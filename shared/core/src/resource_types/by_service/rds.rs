@@ -84,7 +84,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             leaves_snapshot: Some(|_| true),
             service_delete: Some(ServiceDelete::Action(&DELETE_CLUSTER)),
             delete_options: Some(options_of_database),
-            before_delete: Some(leave_global_database),
+            before_delete: Some(patch_to_leave_global_database),
             ..DeleteFacts::ORDINARY
         },
         drift: DriftFacts { changed_by_aws: &["EngineVersion"], ..DriftFacts::ORDINARY },
@@ -101,13 +101,17 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::RDS::DBInstance",
         names: NameFacts { naming: Naming::LowerCase("DBInstanceIdentifier", 63), ..NameFacts::ORDINARY },
-        request: RequestFacts { drop_refused_echoes: Some(echoes::trim_database), ..RequestFacts::ORDINARY },
+        request: RequestFacts {
+            drop_refused_echoes: Some(echoes::trim_db_instance),
+            ..RequestFacts::ORDINARY
+        },
         timing: TimingFacts { typical_seconds: 339, update_minutes: 2160, ..TimingFacts::ORDINARY },
         update: UpdateFacts { only_grows: ONLY_GROWS, ..UpdateFacts::ORDINARY },
         delete: DeleteFacts {
             // Only a stand-alone instance leaves a final snapshot by default.
             leaves_snapshot: Some(|properties| properties["DBClusterIdentifier"].is_null()),
-            // RDS takes no last snapshot of such an instance, and neither does CloudFormation.
+            // RDS takes no final snapshot of a member of a cluster or of a read replica, and neither does
+            // CloudFormation.
             no_snapshot_with: &[
                 "DBClusterIdentifier",
                 "SourceDBClusterIdentifier",
@@ -205,9 +209,11 @@ const DELETE_INSTANCE: DeleteAction = DeleteAction {
     ..DELETE_CLUSTER
 };
 
-/// Returns the parameters for a direct delete, if Cloud Control would do the wrong thing. It always deletes the
-/// automated backups, and takes a final snapshot whatever the deletion policy says (`decideSnapshotIdentifier` in
-/// `DeleteHandler.java` of aws-cloudformation-resource-providers-rds).
+/// Returns the parameters with which cdkd calls the delete of RDS itself, or `None` if no parameter is needed.
+///
+/// Cloud Control always deletes the automated backups, and takes a final snapshot whatever the deletion policy says
+/// (`decideSnapshotIdentifier` in `DeleteHandler.java` of aws-cloudformation-resource-providers-rds). So parameters are
+/// needed to keep the backups, or to skip the snapshot.
 fn options_of_database(properties: &Value, takes_snapshot: bool) -> Option<Value> {
     let mut options = serde_json::Map::new();
     if properties["DeleteAutomatedBackups"] == false {
@@ -219,7 +225,8 @@ fn options_of_database(properties: &Value, takes_snapshot: bool) -> Option<Value
     if options.is_empty() { None } else { Some(options.into()) }
 }
 
-/// A member of a cluster has neither backups nor snapshots of its own.
+/// Like `options_of_database`, but returns `None` for a member of a cluster, which has neither backups nor snapshots of
+/// its own.
 fn options_of_instance(properties: &Value, takes_snapshot: bool) -> Option<Value> {
     let is_in_cluster = !properties["DBClusterIdentifier"].is_null();
     if is_in_cluster {
@@ -240,8 +247,8 @@ fn options_of_neptune_cluster(properties: &Value, takes_snapshot: bool) -> Optio
 
 /// Returns the update that a cluster needs before its service can delete it: RDS deletes no member of a global database. Cloud Control
 /// removes the cluster from it if the identifier is empty (AWS CloudFormation Template Reference, `AWS::RDS::DBCluster`).
-fn leave_global_database(properties: &Value) -> Option<Value> {
-    // RDS refuses to delete a protected cluster, which then has to stay in its database.
+fn patch_to_leave_global_database(properties: &Value) -> Option<Value> {
+    // The delete of a protected cluster will fail, so it must not be taken out of its global database first.
     let is_protected = properties["DeletionProtection"] == true;
     if is_protected || !is_in_global_database(properties) {
         return None;

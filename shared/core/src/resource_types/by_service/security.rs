@@ -17,7 +17,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CertificateManager::Certificate",
         timing: TimingFacts {
-            // Load balancers and domains use it for a while after their deletes (aws-cdk issue 4179).
+            // AWS counts a certificate as in use for a while after its load balancer or domain is deleted (aws-cdk
+            // issue 4179).
             is_freed_late: true,
             ..TimingFacts::ORDINARY
         },
@@ -91,14 +92,14 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::SecretsManager::Secret",
         names: NameFacts {
-            // An ending of `-` and six characters would be mistaken for the random part of the ARN. The hash in
-            // our names has ten.
+            // A name that ends with `-` and six characters would be mistaken for the random part of the ARN. The hash
+            // at the end of a generated name has ten, so such a name is safe.
             naming: Naming::AnyCase("Name", 512),
             ..NameFacts::ORDINARY
         },
         request: RequestFacts {
-            // AWS would generate another password, or return to one that was rotated since (AWS CloudFormation
-            // Template Reference, `AWS::SecretsManager::Secret`).
+            // If an update sent these again, AWS would generate another password, or return to one that was rotated
+            // since (AWS CloudFormation Template Reference, `AWS::SecretsManager::Secret`).
             carried_out_again: &["GenerateSecretString", "SecretString"],
             ..RequestFacts::ORDINARY
         },
