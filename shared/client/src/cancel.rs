@@ -51,6 +51,8 @@ impl Client {
 
     /// Returns the bucket and the key of the object that cancels a deploy.
     pub fn cancellation_marker(&self, execution: &str) -> (String, String) {
+        // The marker is named after the run. That is the name of the execution, except that `cdkd-plan` adds a
+        // prefix.
         let run_name = match Run::from_execution(execution) {
             Some(run) => run.name,
             None => execution_name(execution).to_owned(),

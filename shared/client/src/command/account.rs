@@ -41,6 +41,8 @@ pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
         && sdk_config.region().is_none()
     {
         sdk_config = sdk_config.into_builder().region(Region::new(region.to_owned())).build();
+        // If the next command would not get this region from a variable or from `cdk.json`, it would not find cdkd.
+        // The commands in hints read `fallback_region`, and then name the region themselves.
         if config.is_only_for_this_command("region") {
             config.fallback_region.get_or_init(|| region.to_owned());
         }

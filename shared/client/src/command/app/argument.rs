@@ -19,11 +19,12 @@ use crate::app::{App, AppOptions};
 use crate::config::Config;
 use crate::screen::terminal::Terminal;
 
-/// The positional arguments of a command.
+/// The positional arguments of a command. The variant says whether the first one may be the path of an app.
 pub enum Names<'n> {
     /// The command needs an app, and the first argument may be its path.
     AppOrStacks(&'n [String]),
-    /// The command works on deployed stacks and needs no app, so it prefers to read its arguments as stacks.
+    /// The command works on deployed stacks and needs no app. The first argument may be an app only if some argument
+    /// is not a valid stack name, or if there are several and `--app`, `--context` or `--output` is set.
     Deployed(&'n [String]),
     /// No argument can be an app.
     OnlyStacks(&'n [String]),
@@ -68,7 +69,8 @@ fn may_begin_with_app(names: &Names<'_>, config: &Config) -> bool {
     }
 }
 
-/// Whether a word is the path of an app or assembly. If it is also the name of a stack of the current app, the stack wins.
+/// Whether a word is the path of an app or assembly. If it names both the folder of another app and a stack of the
+/// current app, the stack wins. The folder of an assembly wins over a stack.
 fn is_path_of_app(word: &str, config: &Config) -> Result<bool> {
     let path = Path::new(word);
     refuse_template(path)?;
@@ -78,6 +80,8 @@ fn is_path_of_app(word: &str, config: &Config) -> Result<bool> {
     if !may_be_stack {
         return Ok(is_app(path) || is_assembly(path));
     }
+
+    // From here on, a word such as `Api` may be a stack of the current app as well as a folder.
     if is_app(path) {
         return Ok(!is_stack_of_this_app(word, config)?);
     }

@@ -28,8 +28,11 @@ impl AssemblyLock {
         let is_written = fs::write(&file, process_id.to_string()).is_ok();
         let lock = Self { file: is_written.then_some(file) };
 
-        // The read lock is written before this check, so a writer that starts now either sees the read lock, or is seen here. This command
-        // never reads while it writes, so a write lock with its own process id is a stale one that could not be removed.
+        // The read lock is written before this check, so a writer that starts now either sees the read lock, or is
+        // seen here.
+        //
+        // This command never reads while it writes. So a write lock with its own process id was left by an earlier
+        // process with the same id, and is ignored.
         if let Some(writer) = running_owner(&folder.join(WRITE_LOCK_FILE))
             && writer != process_id
         {
@@ -51,6 +54,7 @@ impl AssemblyLock {
         let lock = Self { file: Some(path) };
         write!(file, "{}", std::process::id()).ok()?;
 
+        // If a running process holds a read lock, the return drops `lock`, which removes the write lock again.
         for entry in fs::read_dir(folder).ok()?.flatten() {
             let is_read_lock = entry.file_name().to_string_lossy().starts_with("read.");
             if is_read_lock && running_owner(&entry.path()).is_some() {

@@ -25,7 +25,8 @@ pub fn for_assembly(assembly: &Path) -> Option<PathBuf> {
         return Some(parent.to_owned());
     }
 
-    // The output of an app may lie outside of its folder, or be a link to another disk.
+    // The `output` of an app may lie deeper in its folder or outside of it, or be a link to another disk. So the
+    // candidates are the folders above the real path, those above the path as it was given, and the current folder.
     let absolute_assembly = absolute(assembly).ok()?;
     let folders_above_link = absolute_assembly.ancestors().skip(1);
     let candidates = parent.ancestors().chain(folders_above_link).chain([Path::new(".")]);

@@ -63,18 +63,20 @@ pub struct AppOptions {
 pub struct App {
     /// The cloud assembly: a folder, or a zip.
     pub assembly: PathBuf,
-    /// The folder of the app, if it has to be synthesized first.
+    /// The folder of the app, if it has to be synthesized first. It is `None` if an existing assembly is used as it
+    /// is.
     pub source: Option<PathBuf>,
     pub settings: Settings,
     pub stacks: Vec<String>,
     /// Whether `stacks` lists all stacks of a [stage], because the user gave the stage's assembly and no stack.
     pub is_whole_stage: bool,
-    /// The output folder as it is passed to the app, relative to the app's folder. `None` if there is no app to run, or if the folder is
-    /// temporary.
+    /// The same folder as `assembly`, but as the app sees it: relative to `source`, or absolute. It is `None` if
+    /// there is no app to run, or if `list` has replaced a relative folder by a temporary one. To get the path that
+    /// is passed to the app, use `outdir`, which covers these cases too.
     pub output: Option<PathBuf>,
     options: AppOptions,
-    /// Whether `settings` belong to this app. An assembly of an unknown app, and a command given with `--app`, only borrow the settings of
-    /// a folder.
+    /// Whether `settings` come from the `cdk.json` of this very app. It is false for an assembly whose app was not
+    /// found, and for a command given with `--app`. The `appName` in the settings may then be that of another app.
     has_own_settings: bool,
     /// The temporary folder that holds the assembly if the app was only [listed](Self::list).
     temporary: Option<Arc<TempDir>>,
@@ -227,7 +229,8 @@ impl App {
         self.use_temporary_folder()?;
         let listing_result = self.run_listing(client, config);
 
-        // An app with a hard-coded `outdir` ignores the temporary folder, so it runs again with its usual one.
+        // An app with a hard-coded `outdir` ignores the temporary folder. The listing then fails, and the usual
+        // folder has a new manifest. Such an app runs again with its usual folder.
         if listing_result.is_err() && with_usual_folder.synthesized_at() != last_synthesis {
             *self = with_usual_folder;
             assembly_lock::remove_stale(&self.assembly);
@@ -242,7 +245,9 @@ impl App {
         self.assembly = folder.path().join(DEFAULT_OUTPUT);
         self.temporary = Some(Arc::new(folder));
 
-        // An app that is given an absolute output folder may change its working directory, so the new folder has to be absolute too.
+        // An app may change its working directory, and then works only with an absolute output folder. So if the
+        // usual folder is absolute, the temporary one is too. Otherwise `None` makes `outdir` compute a relative
+        // path.
         let was_absolute = self.output.as_deref().is_some_and(Path::is_absolute);
         self.output = if was_absolute { Some(self.assembly.clone()) } else { None };
         Ok(())
@@ -287,7 +292,8 @@ impl App {
         relay::run(cli::command(self, &arguments, None, config)?, Relayed::Errors, Route::for_command(config))
     }
 
-    /// Returns the content of the assembly if it is a zip. Fails for a zip that cdkd's Lambda functions would refuse.
+    /// Returns the content of the assembly if it is a zip, and `None` if it is a folder. Fails for a zip that cdkd's
+    /// Lambda functions would refuse.
     pub fn zip(&self) -> Result<Option<Vec<u8>>> {
         if !self.assembly.is_file() {
             return Ok(None);
@@ -317,7 +323,8 @@ impl App {
         Ok(AssemblyReader::read(request, |path| self.document(zip.as_ref(), path).ok().flatten())?)
     }
 
-    /// Calls a function with the stacks of the synthesized app, and with access to its documents.
+    /// Calls a function with the stacks of the synthesized app, and with access to its documents. `zip` is the
+    /// content of a zipped assembly. With `None`, the assembly is read as a folder.
     pub fn inspect<T>(
         &self,
         zip: Option<&[u8]>,

@@ -1,7 +1,8 @@
 //! Matches the stack arguments of a command, such as `Api`, `'Dev/*'` or `'!Canary'`, against the stacks of an app.
 //!
-//! Each argument is called a *word* here. A word is first compared with construct paths, as the CDK CLI does. Only if that finds nothing is
-//! it compared with the names that the stacks have in AWS.
+//! Each argument is called a *word* here. A word is first compared with construct paths (`display_name`), such as
+//! `Dev/Api`, as the CDK CLI does. Only if that finds nothing is it compared with the names that the stacks have in
+//! AWS, such as `Dev-Api`.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use globset::{GlobBuilder, GlobMatcher};
 /// Indices in [`Assembly::stacks`].
 pub type Indices = BTreeSet<usize>;
 
-/// What a pattern with wildcards is compared with.
+/// What a pattern with wildcards is compared with. A word without wildcards may be a stack name in either case.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Wildcards {
     /// Only construct paths, as in the CDK CLI, so `*` does not select stacks inside stages.
@@ -39,11 +40,12 @@ pub fn is_exclusion(word: &str) -> bool {
     word.starts_with('!')
 }
 
+/// Whether a stack is deployed to `account`. That is also true for a stack whose `env` names no account.
 pub fn is_in_account(stack: &AssemblyStack, account: &str) -> bool {
     stack.artifact.environment.account.as_ref().is_none_or(|stack_account| stack_account == account)
 }
 
-/// Returns the stacks that are in no stage.
+/// Returns the stacks that are in no stage, which are those in the root folder of the assembly.
 pub fn top_level(assembly: &Assembly) -> Indices {
     indices(assembly, |stack| stack.folder.is_empty())
 }
@@ -63,7 +65,7 @@ fn indices(assembly: &Assembly, is_selected: impl Fn(&AssemblyStack) -> bool) ->
         .collect()
 }
 
-/// Compiles a pattern. Returns `None` if it has syntax that the CDK CLI might interpret differently.
+/// Compiles a pattern. Returns `None` if it has syntax that the CDK CLI might interpret differently from `globset`.
 pub fn glob(word: &str) -> Option<GlobMatcher> {
     // Only plain characters, `*`, `?` and lists such as `{a,b}` are accepted.
     let has_only_supported_characters =
@@ -100,7 +102,8 @@ fn find(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
     by_path
 }
 
-/// Returns the stacks that the words select. If there are no words, or only exclusions, the selection starts from all stacks.
+/// Returns the stacks that the words select. If there are no words, or only exclusions, the selection starts from all
+/// stacks. If any word is an exclusion, `wildcards` is ignored and all patterns are compared only with paths.
 pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Matches> {
     let (exclusions, inclusions): (Vec<_>, Vec<_>) = words.iter().partition(|word| is_exclusion(word));
     let wildcards = if exclusions.is_empty() { wildcards } else { Wildcards::OnlyPaths };

@@ -22,7 +22,8 @@ use crate::screen::terminal::Terminal;
 /// How long to wait for more output after the child has exited. A daemon that the build has started can keep the pipe open.
 const WAIT_FOR_LAST_OUTPUT: Duration = Duration::from_secs(2);
 
-/// Which output streams of the child are relayed: none, only its standard error, or both.
+/// Which output streams of the child are relayed: none, only its standard error, or both. A standard output that is
+/// not relayed goes wherever the caller has directed it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Relayed {
     Nothing,
@@ -40,7 +41,8 @@ pub enum Route {
 }
 
 impl Route {
-    /// `--markdown` always uses a pipe, because its comment needs the errors, and some CI systems give a job a terminal.
+    /// Returns `Direct` if the standard error is a terminal. The exception is `--markdown`: its comment on the pull
+    /// request needs the compiler errors, which only a pipe collects, and some CI systems give a job a terminal.
     pub fn for_command(config: &Config) -> Self {
         let writes_comment = config.origin("markdown").is_some();
         if io::stderr().is_terminal() && !writes_comment { Self::Direct } else { Self::Piped }
@@ -132,7 +134,7 @@ fn wait_for(
     Ok((status?, errors))
 }
 
-/// A thread that passes on the lines of a pipe.
+/// A thread that reads the output of a child from a pipe, and prints each line to the standard error.
 pub struct Messages {
     /// The lines that the thread has printed.
     printed: mpsc::Receiver<String>,
@@ -144,6 +146,7 @@ impl Messages {
         thread::spawn(move || {
             let log = Terminal::default();
             for line in BufReader::new(reader).split(b'\n').map_while(io::Result::ok) {
+                // A progress bar redraws itself with `\r`. In a log, each of its states becomes a line of its own.
                 let line = String::from_utf8_lossy(&line).trim_end_matches('\r').replace('\r', "\n");
                 let line = console::strip_ansi_codes(&line);
                 if line.starts_with(CDK_SYNTH_TIP) {

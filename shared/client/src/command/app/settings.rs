@@ -26,9 +26,10 @@ impl Settings {
     /// Reads both files. An unreadable file is an error, because it may select another account than the environment does.
     pub fn read_folder(folder: &Path) -> Result<Self> {
         let user_file = std::env::home_dir().map(|home| home.join(".cdk.json"));
-        // In containers, the home directory is often missing, or belongs to another user.
         let candidates = [folder.join(CDK_JSON)].into_iter().chain(user_file);
         let mut files = Vec::new();
+        // A file that cannot even be looked up is skipped, because in containers the home directory is often missing
+        // or belongs to another user. A broken link is found by `symlink_metadata`, and so is an error.
         for file in candidates.filter(|file| file.symlink_metadata().is_ok()) {
             let content = read_json(&file)?;
             files.push((file, content));

@@ -21,7 +21,8 @@ pub enum Use {
     Ignored,
     /// The CDK command line tool gets it when it runs the app.
     PassedOn,
-    /// It would change the result, so it is an error, unless its value is one of the words in `unless`.
+    /// It would change the result, so it is an error, unless its value is one of the words in `unless`. A switch has
+    /// the value `true` or `false`. With an empty `unless`, the flag is always refused.
     Refused { unless: &'static str, instead: Advice },
 }
 
@@ -64,7 +65,8 @@ const COMMAND_RULES: &[CommandRule] = &[
         commands: "plan list synth publish-assets gc doctor",
         treatment: Use::Ignored,
     },
-    // An asset is skipped only if its `ETag` proves that it has the right content.
+    // In CDK, `--force` publishes assets that exist already. cdkd needs no such flag, because it skips an asset only
+    // if its `ETag` proves that it has the right content.
     CommandRule { flags: "--concurrency --force", commands: "publish-assets", treatment: Use::Ignored },
     CommandRule {
         flags: "--strict --ignore-errors",
@@ -161,9 +163,10 @@ const RELEASE_RESOURCE: Advice = WithCommand(|| {
 
 struct Refusal {
     flags: &'static str,
-    /// The values with which the flags are harmless.
+    /// The values with which the flags are harmless. If it is empty, they are always refused.
     unless: &'static str,
-    /// The keys of `cdk.json` that do the same as the flags.
+    /// The keys of `cdk.json` that get the same advice. This table refuses no key, and only adds a note for it
+    /// (`unused_settings`).
     keys: &'static str,
     instead: Advice,
 }

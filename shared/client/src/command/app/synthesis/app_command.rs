@@ -6,7 +6,7 @@
 /// A command such as `npx tsc && npx tsx bin/shop.ts`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct AppCommand {
-    /// The arguments of `tsc`, if the command runs that first.
+    /// The arguments of `tsc`, which may be empty. It is `None` if the command does not run `tsc` first.
     pub tsc: Option<Vec<String>>,
     /// The part that starts Node.js, such as `npx ts-node --prefer-ts-exts`.
     runner: String,

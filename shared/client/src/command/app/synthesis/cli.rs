@@ -13,8 +13,10 @@ use crate::app::settings::unusable;
 use crate::app::{App, on_path};
 use crate::config::{Config, variables};
 
-/// Without this flag, `cdk synth` also fails for errors in the stages of a pipeline. `--no-validation` would prevent that as well,
-/// but it turns off checks of the chosen stacks, too.
+/// Makes `cdk synth` succeed despite errors that annotations and validation plugins report. Without it, the CLI also
+/// fails for errors in the stages of a pipeline, which the user has not selected. `Synthesis::validate` checks the
+/// selected stacks afterwards. `--no-validation` would avoid that failure as well, but it turns off checks of the
+/// selected stacks, too.
 pub const IGNORE_ERRORS: &str = "--ignore-errors";
 
 /// A command of the CDK CLI. Both commands overwrite the assembly.
@@ -29,15 +31,16 @@ pub enum CliCommand {
 impl CliCommand {
     pub fn arguments(&self) -> Vec<&str> {
         let mut arguments = match self {
-            // With `CI` set, CDK prints its messages to the standard output, where otherwise only the list is.
+            // With `CI` set, CDK would print its messages to the standard output, which is discarded with the list.
             Self::List(_) => vec!["ls", "--ci=false"],
             Self::Synth(further_arguments) => {
                 ["synth", "--quiet"].into_iter().chain(further_arguments.iter().map(String::as_str)).collect()
             }
         };
 
-        // A variable such as `CDK_ALL` is meant for the user's command, so a flag cancels it here. The variable itself stays set, because
-        // the app may read it.
+        // The CLI reads a variable such as `CDK_ALL` as the flag `--all`. The user has set it for their own command,
+        // and not for this helper call, so the negated flag cancels it. The variable stays set, because the app may
+        // read it.
         for (flag, negation) in
             [("--all", "--no-all"), ("--watch", "--no-watch"), ("--strict", "--no-strict")]
         {
@@ -98,11 +101,13 @@ pub fn command(app: &App, arguments: &[&str], app_command: Option<&str>, config:
     cdk.args(arguments);
     set_environment(&mut cdk, folder, config);
 
-    // The CLI reads the profile from variables and settings by itself, so only a flag is passed on. An empty profile disables those
-    // sources.
+    // The CLI reads the profile from variables and settings by itself, so only a flag is passed on. `config.profile`
+    // is `None` after `--profile ''`. The empty value is passed on too, because it overrides the variables and
+    // settings.
     if config.is_on_command_line("profile") {
         cdk.args(["--profile", config.profile.as_deref().unwrap_or_default()]);
     }
+    // Likewise, `only_region` is the region only if `--region` is on the command line.
     if let Some(region) = config.only_region() {
         cdk.args(["--region", region]);
     }

@@ -14,7 +14,8 @@ const CONTEXT: &str = "CDK_CONTEXT_JSON";
 /// The shell or the system sets these for each process.
 const PER_PROCESS_VARIABLES: [&str; 5] = ["_", "OLDPWD", "PWD", "SHLVL", "__CF_USER_TEXT_ENCODING"];
 
-/// Whether a variable is one that the CLI or its launcher is known to set. Any other may be a credential, or name a temporary file.
+/// Whether a variable may be written to the cache, because the CLI or its launcher is known to set it. Any other may
+/// be a credential, or name a temporary file.
 pub fn is_recordable(name: &str) -> bool {
     name.starts_with("CDK_")
         || name.starts_with("JSII_")
@@ -68,7 +69,8 @@ impl Environment {
         is_reproducible.then_some(recorded)
     }
 
-    /// Returns the variables that the CLI would add.
+    /// Returns the variables that the CLI would add for the output folder `assembly`. The values that are stored as
+    /// null are filled in from `context_flags`, which are the arguments of `--context`.
     pub fn restore(&self, assembly: &str, context_flags: &[String]) -> Variables {
         let mut context = self.context.clone();
         for (key, value) in context_assignments(context_flags) {

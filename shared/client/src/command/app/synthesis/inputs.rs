@@ -39,7 +39,8 @@ const PATH_VARIABLES: [&str; 2] = ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FI
 /// The suffixes of other variables that influence the CLI, such as `AWS_DEFAULT_REGION`.
 const VARIABLE_SUFFIXES: [&str; 3] = ["_PROFILE", "_REGION", "NODE_OPTIONS"];
 
-/// Returns a digest of the files and the variables, and of the CLI itself.
+/// Returns a digest of the app's command, the files, the variables and the version of the CLI. Returns `None` if
+/// there is no app to run, or if the CLI is not installed.
 pub fn digest(app: &App) -> Option<Digest> {
     let folder = app.source.as_ref()?.canonicalize().ok()?;
     let command = app.command()?;
@@ -90,7 +91,8 @@ pub fn cli_version(folder: &Path) -> Option<String> {
     let program = cli::program(folder).ok()?.canonicalize().ok()?;
     let enclosing_package = program.parent()?.parent()?.to_owned();
 
-    // The `cdk` of pnpm is a script beside the package.
+    // With npm, `cdk` is a link to `aws-cdk/bin/cdk`, so the package is two levels above it. With pnpm, it is a
+    // script outside of the package, which is then found in `node_modules`.
     let packages = [enclosing_package].into_iter().chain(find_in_node_modules(&program, "aws-cdk"));
     for package in packages {
         if let Ok(manifest) = read_json(&package.join("package.json"))

@@ -3,6 +3,11 @@
 //! CDK has to be told what to bundle before it runs the app, but only the resulting assembly shows which stacks the arguments select and
 //! what those depend on. So [`Synthesis::begin`] runs the app with a guess, and [`Synthesis::complete`] runs it again if the guess missed a
 //! stack.
+//!
+//! For example, the first `deploy Api` guesses `Api`. The assembly then shows that `Api` depends on `Data`, so the app
+//! runs again and bundles both. The next `deploy Api` guesses both from that assembly, and runs the app only once.
+//!
+//! This file decides what to bundle. Each single run of the app is left to `runner`, or in `watch` to `standby`.
 
 mod app_command;
 pub mod cli;
@@ -46,6 +51,7 @@ pub struct Synthesis<'a> {
     pub runner: Runner<'a>,
     /// Whether `--all` selects all stacks outside of stages, instead of the stacks named in `runner.app`.
     pub all: bool,
+    /// Whether `--exclusively` leaves out the stacks that the selected ones depend on.
     pub exclusively: bool,
     pub standby: &'a Standby,
     pub terminal: &'a Terminal,
@@ -55,8 +61,9 @@ pub struct Synthesis<'a> {
 
 /// The stacks that CDK has bundled.
 pub enum Bundled {
-    /// CDK has validated them, too.
+    /// Nothing is left to bundle or to validate: a plain `cdk synth` has done both, or the assembly existed already.
     All,
+    /// At least these stacks are bundled, and none is validated yet. The set is empty after `cdk ls`.
     Only(Paths),
 }
 
@@ -76,19 +83,22 @@ impl Synthesis<'_> {
         }
 
         let guess = self.guess_selected_stacks();
+        // Without a guess, `cdk ls` writes an assembly from which `complete` can tell what to bundle.
         if guess.is_empty() {
             self.list(Relayed::Errors)?;
             return Ok(Bundled::Only(Paths::new()));
         }
         match self.bundle(&guess) {
             Ok(()) => Ok(Bundled::Only(guess)),
-            // A stack that is not selected may have caused the failure. `complete` then bundles the right ones.
+            // A wrongly guessed stack may have caused the failure. `has_unselected_stack` has left the assembly of
+            // `cdk ls` on disk, from which `complete` then bundles the right stacks.
             Err(_) if self.has_unselected_stack(&guess) => Ok(Bundled::Only(Paths::new())),
             Err(error) => Err(error),
         }
     }
 
-    /// Guesses the stacks from the assembly of the last synthesis. Without one, a name is most likely a construct path.
+    /// Guesses the stacks from the assembly of the last synthesis. Without one, the arguments are taken for construct
+    /// paths, and the guess is empty if any of them is a pattern.
     fn guess_selected_stacks(&self) -> Paths {
         if let Ok(selected) = self.selected_on_disk() {
             return selected;
@@ -109,8 +119,9 @@ impl Synthesis<'_> {
     /// Runs the app again until all stacks of the request are bundled, and validates them. Returns the paths of their asset manifests.
     /// Returns `None` if the assembly is a zip, or is unreadable, which the run in AWS then reports.
     pub fn complete(&self, bundled: Bundled, request: &Request) -> Result<Option<BTreeSet<String>>> {
-        // A stack joins the run if it has an export that is needed and missing. Only the run knows which exports exist, so every stack that
-        // might join is bundled.
+        // The run in AWS adds a stack that was not selected if a selected one imports its export, and that export is
+        // not deployed yet. Only the run knows which exports are deployed, so every stack that it might add is
+        // bundled.
         let with_all_exporters = &Request { exporters: Exporters::All, ..request.clone() };
 
         if let Bundled::Only(bundled_paths) = bundled {
@@ -120,7 +131,8 @@ impl Synthesis<'_> {
         Ok(self.asset_manifests(with_all_exporters))
     }
 
-    /// Fails if an annotation or a validation plugin reports an error for the selected stacks. CDK was told to ignore such errors.
+    /// Fails if an annotation or a validation plugin reports an error for the selected stacks. The CLI has not
+    /// checked that, because `bundle` passes `--ignore-errors`, and `cdk ls` validates nothing.
     fn validate(&self, request: &Request) -> Result<()> {
         let read_assembly_file = |path: &str| self.runner.app.file(path);
         if let Err(error) = AssemblyReader::read(request.clone(), read_assembly_file)

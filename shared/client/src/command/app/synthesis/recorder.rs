@@ -53,7 +53,8 @@ impl Recorder {
         let folder = socket_folder()?;
         let socket = folder.path().join("s");
         let program = quoted(env::current_exe().ok()?.to_str()?);
-        // In parentheses, the CLI does not take the first word for a file whose interpreter it has to guess.
+        // If a command begins with the path of a file, the CLI may put an interpreter in front of it. The parentheses
+        // prevent that.
         let app_command = format!("({program} {REPORT} {}); {app_command}", quoted(socket.to_str()?));
 
         Some(Self { app_command, receiving: receive(&socket).ok()?, socket, _folder: folder })
@@ -61,7 +62,8 @@ impl Recorder {
 
     /// Returns the variables of the first run of the app, once the CLI has ended.
     pub fn finish(self) -> Option<Variables> {
-        // If the CLI never started the app, this empty message unblocks the listening thread.
+        // If the CLI never started the app, the thread still waits for a connection, and this empty message ends it.
+        // If the send fails and the thread still runs, `join` could block forever.
         let is_unblocked = send(&self.socket, &Variables::new()).is_ok();
         if !is_unblocked && !self.receiving.is_finished() {
             return None;

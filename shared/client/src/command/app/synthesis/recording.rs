@@ -29,7 +29,9 @@ const MAX_RECORDING_AGE: Duration = Duration::from_hours(30 * 24);
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Recording {
+    /// The result of `inputs::digest` when the recording was made.
     inputs: Digest,
+    /// The account and the region that the CLI gave to the app as `CDK_DEFAULT_ACCOUNT` and `CDK_DEFAULT_REGION`.
     account: String,
     region: String,
     pub environment: Environment,
@@ -44,7 +46,10 @@ impl Recording {
     }
 }
 
-/// The cache file for one app and one set of arguments.
+/// The cache file for one app and one set of arguments. It need not exist yet.
+///
+/// The validity of a recording is checked in three places: the arguments decide the name of the file, `read` compares
+/// the inputs, and the caller compares the account and the region with `Recording::is_for`.
 pub struct CacheEntry {
     file: PathBuf,
     /// The digest of the inputs at the time of [`Self::find`].
@@ -103,6 +108,7 @@ impl CacheEntry {
             return None;
         }
 
+        // The CLI has inherited the variables of this process, and got `AWS_REGION` from `cli::set_environment`.
         let mut cli_variables = own_variables();
         if let Some(region) = config.only_region() {
             cli_variables.insert("AWS_REGION".to_owned(), region.to_owned());
@@ -152,7 +158,8 @@ pub fn version_if_complete(app: &App, command: &CliCommand) -> Option<Value> {
 
 /// Whether the options of this command rule out a recording.
 fn needs_cli(app: &App, config: &Config) -> bool {
-    // With a role, the account of this command says nothing about the one that the CLI would find.
+    // `--role-arn` is not passed to the CLI. So the account of this command may differ from the one that the CLI
+    // finds, and the account of a recording could not be checked.
     let assumes_role = config.role_arn.is_some();
     config.verbose || assumes_role || inputs::runs_user_code_early(app, config)
 }

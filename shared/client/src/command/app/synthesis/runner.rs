@@ -35,12 +35,13 @@ impl Runner<'_> {
         };
 
         if let Some(recording) = cache_entry.read()
-            && self.has_account_of(&recording)
+            && self.has_account_and_region_of(&recording)
         {
             let run_app = || self.run_directly(&recording, cli_command);
             if let Some(outcome) = self.run_in_place_of_cli(&recording, cli_command, run_app) {
                 return outcome;
             }
+            // The direct run was not possible or not enough, so the CLI runs and makes a new recording if it can.
             cache_entry.remove();
         }
         self.run_cli_and_record(cli_command, &cache_entry)
@@ -68,13 +69,16 @@ impl Runner<'_> {
         relay::run(cli_process, cli_command.relayed(), Route::for_command(self.config))
     }
 
-    /// Whether a recording was made for the account and the region of this command. This may wait for the sign-in.
-    pub(super) fn has_account_of(&self, recording: &Recording) -> bool {
+    /// Whether a recording was made for the account and the region of this command. This may wait for the sign-in,
+    /// and is false without one.
+    pub(super) fn has_account_and_region_of(&self, recording: &Recording) -> bool {
         (self.client)().is_some_and(|client| recording.is_for(&client, self.config))
     }
 
-    /// Calls `run_app` under the write lock of the assembly, as the CLI would. Returns `None` if the CLI has to run after all, for example
-    /// to look up context or to report errors.
+    /// Calls `run_app` under the write lock of the assembly, as the CLI would.
+    ///
+    /// `Some` is the final outcome of the synthesis. `None`, from `run_app` or from this function, means that the CLI
+    /// has to run after all, for example to look up context or to report errors.
     pub(super) fn run_in_place_of_cli(
         &self,
         recording: &Recording,
@@ -95,6 +99,7 @@ impl Runner<'_> {
             return Some(outcome);
         }
 
+        // The app has succeeded without writing a manifest into the expected folder, which is left to the CLI.
         if !has_written_assembly {
             return None;
         }

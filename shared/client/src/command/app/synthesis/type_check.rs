@@ -35,7 +35,8 @@ impl TypeCheck {
         let configuration: Value = serde_json::from_slice(&shown.stdout).unwrap_or_default();
         let is_on = |option: &str| configuration["compilerOptions"][option] == true;
 
-        // The cache may lie in the folder of an asset.
+        // With these options, `tsc` writes a `.tsbuildinfo` file despite `noEmit`, and that may lie in the folder of
+        // an asset.
         let writes_cache = is_on("incremental") || is_on("composite");
         writes_cache || !is_on("noEmit")
     }

@@ -3,6 +3,9 @@
 //! The app's command is started with a preload script, which loads the CDK libraries and then pauses before the user's entry module. When a
 //! file is saved, only the user's own code is left to run. `docs/contributing/decisions/startup.md#watch-starts-the-app-before-the-save`
 //! has the reasons.
+//!
+//! `watch` calls `Standby::prepare` between two deploys. Every `cdk synth` of a `Synthesis` first asks
+//! `Standby::synthesize`, and runs the app in the usual way if that returns `None`.
 
 mod process;
 
@@ -29,8 +32,10 @@ pub struct Standby {
 
 #[derive(Default)]
 struct State {
-    /// The next synthesis will most likely have the same arguments as the last one, and load the same modules of CDK.
+    /// The arguments of the last synthesis, which the next one will most likely have too. Nothing can be prepared
+    /// while it is `None`.
     last_command: Option<CliCommand>,
+    /// The files of CDK that the last successful resumed synthesis has used. The next process loads them in advance.
     last_modules: Vec<PathBuf>,
     prepared: Option<Prepared>,
 }
@@ -53,7 +58,9 @@ impl Standby {
         state.prepared = state.start(runner);
     }
 
-    /// Resumes the paused synthesis, and waits for it. Returns `None` if there is none, or if it is outdated.
+    /// Resumes the paused synthesis, and waits for it. Returns `None` if the caller has to synthesize afresh: nothing
+    /// was prepared, it was prepared with other arguments or inputs, or its result cannot be used. In every case,
+    /// `command` is remembered for the next `prepare`.
     pub fn synthesize(&self, runner: &Runner<'_>, command: &CliCommand) -> Option<Result<()>> {
         let mut state = self.state.borrow_mut();
         let is_same_command = state.last_command.as_ref() == Some(command);
@@ -67,8 +74,9 @@ impl Standby {
         let outcome = match prepared.recording.take() {
             Some(recording) => {
                 let outcome = runner.run_in_place_of_cli(&recording, command, || prepared.finish())?;
-                // The account is checked only now, so that the sign-in overlaps with the app.
-                if !runner.has_account_of(&recording) {
+                // `prepare` has checked the recording against the previous sign-in. The current one is awaited only
+                // now, so that it overlaps with the app.
+                if !runner.has_account_and_region_of(&recording) {
                     return None;
                 }
                 outcome
@@ -105,7 +113,7 @@ impl State {
             None => None,
         };
         let recording = CacheEntry::find(app, cli_command, config).and_then(|cache_entry| cache_entry.read());
-        let recording = recording.filter(|recording| runner.has_account_of(recording));
+        let recording = recording.filter(|recording| runner.has_account_and_region_of(recording));
 
         let preload = Preload {
             parent: std::process::id(),

@@ -29,18 +29,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Preload<'p> {
-    /// The process id of `cdkdctl`.
+    /// The process id of `cdkdctl`. The paused app ends itself when that process is gone.
     pub parent: u32,
     pub entry: &'p Path,
     /// The modules that the app loads while it is paused.
     pub modules: &'p [PathBuf],
-    /// Whether the CDK CLI starts the app, and not a shell of `cdkdctl`.
+    /// Whether the CDK CLI starts the app, and not a shell of `cdkdctl`. The CLI locks the output folder, so the
+    /// script then releases that lock for the time of the pause.
     pub has_cli: bool,
 }
 
 pub struct PausedSynthesis {
     /// The CLI, or the shell of the app.
     process: Child,
+    /// The output of the process. It stays in the pipe during the pause, and is `None` once it is relayed or dropped.
     messages: Option<PipeReader>,
     /// The app ends by itself when this folder is removed.
     folder: TempDir,
@@ -88,8 +90,8 @@ impl PausedSynthesis {
         Some(relay::check(status))
     }
 
-    /// Returns `None` if the process is outdated, or exits first. An exit means that CDK failed before the save, which may have fixed the
-    /// cause.
+    /// Waits until the user's code has begun to run. Returns `None` if the process is outdated, or exits first. Such
+    /// an exit is not reported: the failure came before the save, which may have fixed its cause.
     fn wait_for_user_code(&mut self) -> Option<()> {
         while !self.control_file("started").exists() {
             if self.is_outdated() {
