@@ -118,8 +118,14 @@ enum Command {
 }
 
 impl Command {
-    /// Returns the positional arguments that name an app or stacks. `config` resolves them, and commands read the result from their
-    /// [`Config`].
+    /// Returns the positional arguments that name an app or stacks. `config` resolves them, and commands read the
+    /// result from their [`Config`]. That is why `run` ignores the arguments of some commands, such as `status`.
+    ///
+    /// The variant says whether the first argument may be the path of an app:
+    ///
+    /// - With `AppOrStacks` it may.
+    /// - With `Deployed` it may too, but the command needs no app, and prefers to read the argument as a stack.
+    /// - With `OnlyStacks` it never is.
     fn names(&self) -> Names<'_> {
         match self {
             Self::Deploy(deploy::Deploy { planning, .. })
@@ -183,12 +189,15 @@ async fn main() -> ExitCode {
 
 async fn run(command: Command, config: &Config, terminal: &Terminal) -> Result<ExitCode> {
     if !config.quiet {
+        // These sentences say which variables and settings have chosen the account or the region, and which settings
+        // have no effect.
         for sentence in config.choices().iter().chain(&config.notes) {
             terminal.keeping_results_apart().announce(sentence);
         }
     }
 
     let outcome = match command {
+        // These two commands choose their own exit code.
         Command::Local(arguments) => return Box::pin(arguments.run(config, terminal)).await,
         Command::Verify(arguments) => return Box::pin(arguments.run(config, terminal)).await,
         Command::Deploy(arguments) => Box::pin(arguments.run(config, terminal)).await,

@@ -19,9 +19,11 @@ const NOTICE: &str = "only by a saved plan";
 pub fn reason(planned: &Ended) -> Option<String> {
     let is_concerned =
         |plan: &&StackView| plan.needs_saved_plan && (plan.changes || !plan.resources.is_empty());
-    let concerned = planned.shown().iter().filter(is_concerned);
+    let stack_plans = planned.shown();
+    let concerned = stack_plans.iter().filter(is_concerned);
     let stacks: Vec<String> = concerned.map(|plan| format!("{} ({})", plan.stack, plan.region)).collect();
     if stacks.is_empty() {
+        // An earlier version of cdkd marks no stack, so its notice serves as the sentence.
         return planned.view.notices.iter().find(|notice| is_notice(notice)).cloned();
     }
     Some(saved_plan_rule_in_words(&stacks))

@@ -40,16 +40,19 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
     let standby = Standby::default();
     let mut last_client = None;
     loop {
-        // The deploy whose functions are added to the logs.
-        let mut deploy_to_follow = None;
+        // After a successful deploy, this has its client and its result, so that the logs of its functions can be
+        // shown.
+        let mut deploy_for_logs = None;
         match Box::pin(deploy.once(&standby, last_client.as_ref(), config, terminal)).await {
             Ok(Some((client, result))) => {
                 last_client = Some(client.clone());
                 if !deploy.no_logs {
-                    deploy_to_follow = Some((client, result));
+                    deploy_for_logs = Some((client, result));
                 }
             }
+            // No run was started, because the app has no stacks and `--ignore-no-stacks` is given.
             Ok(None) => {}
+            // The command has stopped waiting for the run, as after Ctrl-C. The run continues in AWS, and `watch` ends.
             Err(error) if error.is(Code::StillRunning) => return Err(error),
             Err(error) => terminal.show_error(&error),
         }
@@ -64,7 +67,7 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
         }
         let next_changed_file = async {
             // The functions are looked up while the next synthesis is being prepared.
-            if let Some((client, result)) = deploy_to_follow {
+            if let Some((client, result)) = deploy_for_logs {
                 logs.add(client, &result, terminal).await;
             }
             next_change(&mut changes, idle_since, &mut logs, terminal).await
@@ -72,7 +75,8 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
         tokio::select! {
             file = Box::pin(next_changed_file) => terminal.announce(&format!("{} has changed", file?)),
             () = interrupts.pressed() => {
-                // This ends the prepared synthesis, and removes its folder.
+                // `end_command` ends the process by the signal, which runs no destructors. So `standby` is dropped
+                // first, which ends the prepared synthesis and removes its folder.
                 drop(standby);
                 interrupts.end_command();
                 return Ok(());
@@ -81,7 +85,8 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
     }
 }
 
-/// Waits until files have changed and stay as they are, and shows the logs until then.
+/// Waits until there is something to deploy, and returns the name of a changed file. It shows the logs until then.
+/// `idle_since` is when the last deploy ended.
 async fn next_change(
     changes: &mut FileChanges,
     idle_since: SystemTime,
@@ -99,6 +104,7 @@ async fn next_change(
 /// Follows the logs of the deployed functions. A failure to read them does not end the command.
 struct Logs {
     functions: FunctionLogs,
+    /// The client of the last deploy that was added, or `None` before the first one and with `--no-logs`.
     client: Option<Client>,
     /// The code of the last failure, so that a lasting failure is shown only once.
     last_failure_code: Option<String>,

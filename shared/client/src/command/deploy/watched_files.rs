@@ -76,12 +76,16 @@ impl Pattern {
         Ok(Self { base: normalized(&app_folder.join(base)), glob: Some(glob.compile_matcher()) })
     }
 
-    /// Parses a pattern of `exclude`. One like `**/node_modules` also applies to included folders outside of the app.
+    /// Parses a pattern of `exclude`.
+    ///
+    /// A pattern is normally relative to the app's folder. One for a single name at any depth, such as
+    /// `**/node_modules`, is made relative to the root of the file system, so that it also applies to included folders
+    /// outside of the app.
     fn parse_exclusion(text: &str, app_folder: &Path) -> Result<Self> {
         let pattern = Self::parse(text, app_folder)?;
         let Some(file_system_root) = app_folder.ancestors().last() else { return Ok(pattern) };
 
-        // Only a pattern for a single name is anchored at the root. A longer one could match the folders above the app.
+        // A longer pattern, such as `**/src/*`, stays relative to the app, because it could match the folders above it.
         let is_single_name =
             text.strip_prefix("**/").is_some_and(|rest| !rest.trim_end_matches("/**").contains('/'));
         if is_single_name { Self::parse(text.trim_end_matches("/**"), file_system_root) } else { Ok(pattern) }
@@ -118,7 +122,8 @@ pub struct FileState {
 }
 
 impl FileState {
-    /// Returns the state of a file. The checksum is reused from `earlier` if the time and the size are unchanged.
+    /// Returns the state of a file, or `None` if the path is not a readable file. The checksum is reused from `earlier`
+    /// if the time and the size are unchanged.
     fn read(path: &Path, earlier: Option<&Self>) -> Option<Self> {
         let metadata = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
         let modified = metadata.modified().ok();

@@ -34,9 +34,12 @@ pub enum Stacks {
 
 /// The result of resolving the arguments.
 pub enum Existing {
-    /// No app knows the names, so they are passed to the run as names in AWS.
+    /// The arguments are taken as names in AWS, and are passed to the run. Either there is no app, or the app has none
+    /// of these names and all its own stacks are deployed.
     Named(NamedStacks),
-    /// Like `Named`, but the app failed to synthesize or differs from the deployed one. It might mean other stacks by these names.
+    /// The arguments are taken as names in AWS too, but the app might mean other stacks by them. It has failed to
+    /// synthesize, or it has none of these names and not all of its own stacks are known to be deployed. `destroy` is
+    /// then more careful.
     Guessed(NamedStacks),
     /// The app knows at least one of the names.
     Found {
@@ -50,7 +53,8 @@ pub enum Existing {
 }
 
 impl Existing {
-    /// Returns the runs that destroy the stacks. There is more than one only if a name exists in several regions.
+    /// Returns the runs that destroy the stacks. There is more than one only if a name exists in several regions, and
+    /// there is none if no selected stack of the app exists.
     pub fn runs(self) -> Vec<NamedStacks> {
         let (stacks, on_record) = match self {
             Self::Named(named) | Self::Guessed(named) => return vec![named],
@@ -77,7 +81,8 @@ impl Deployed<'_> {
         let has_all_flag = false;
         match Box::pin(self.existing(has_all_flag, Stacks::OnRecord)).await? {
             Existing::Named(named) | Existing::Guessed(named) => Ok(named),
-            // A missing stack that the user has named exactly stays in the list, so that the command reports it as missing.
+            // If all arguments are exact names, the missing stacks stay in the list, so that the command reports them
+            // as missing.
             Existing::Found { mut stacks, missing, on_record } => {
                 if self.config.stacks.iter().all(|word| is_exact_name(word)) {
                     stacks.extend(missing.into_iter().map(|key| (key, BTreeSet::new())));
@@ -96,15 +101,20 @@ impl Deployed<'_> {
     }
 
     /// Finds the stacks that the arguments select, or with `has_all_flag` every stack outside of stages.
+    ///
+    /// For example, the app has `Dev/Api` and `Dev/Web`, and only the first is deployed. `Old` is deployed, but is no
+    /// longer in the app. The arguments `'Dev/*' Old` give `Found`, with `Dev-Api` and `Old` in `stacks`, and `Dev-Web`
+    /// in `missing`.
     pub async fn existing(&self, has_all_flag: bool, among: Stacks) -> Result<Existing> {
         let (app, assembly) = match self.app()? {
             Ok(listed) => listed,
             Err(error) if has_all_flag => return Err(with_hint_to_use_names(error)),
             Err(error) => {
                 self.refuse_paths_of_other_stacks(&error).await?;
-                let has_app = !error.is(Code::AppNotFound);
-                let named = self.without_app(among).await.ok_or_else(|| with_hint_to_use_names(error))?;
-                return Ok(if has_app { Existing::Guessed(named) } else { Existing::Named(named) });
+                let is_app_broken = !error.is(Code::AppNotFound);
+                let named =
+                    self.find_without_app(among).await.ok_or_else(|| with_hint_to_use_names(error))?;
+                return Ok(if is_app_broken { Existing::Guessed(named) } else { Existing::Named(named) });
             }
         };
 
@@ -113,24 +123,26 @@ impl Deployed<'_> {
         } else {
             named_stacks_or_only_stack(&app, &assembly, self.config)?
         };
-        let Lookup { in_app: mut stacks, others } = self.look_up(&assembly, &words, Wildcards::OnlyPaths)?;
-        if let Some(word) = others.iter().find(|word| !is_exact_name(word)) {
+        let Lookup { in_app: mut stacks, not_in_app } =
+            self.look_up(&assembly, &words, Wildcards::OnlyPaths)?;
+        if let Some(word) = not_in_app.iter().find(|word| !is_exact_name(word)) {
             return Err(Box::pin(self.not_in_app_error(&assembly, word)).await);
         }
         if stacks.is_empty() {
             // No word matches the app. If the app's own stacks are all deployed, the named stack has simply been removed from the app.
             // Otherwise the app may be running with other stack names, as in a preview, and the name is only a guess.
-            let named = self.as_names_in_aws(&others);
+            let named = self.as_names_in_aws(&not_in_app);
             let is_whole_app_deployed = Box::pin(self.is_whole_app_deployed(&assembly)).await;
             return Ok(if is_whole_app_deployed { Existing::Named(named) } else { Existing::Guessed(named) });
         }
 
-        // The queue is read before the records, because a run leaves the queue only after it has locked its stacks.
+        // The queue is read before the records. A run leaves the queue only after it has locked its stacks, so a stack
+        // whose deploy starts between the two reads is found by at least one of them.
         let awaited = match among {
             Stacks::OnRecord | Stacks::AlsoReleased => BTreeSet::new(),
             Stacks::AlsoAwaited => self.client.awaited_stacks().await?,
         };
-        let on_record = self.on_record(&stacks).await?;
+        let on_record = self.all_stacks_on_record(&stacks).await?;
         self.warn_of_namesakes(&stacks, &on_record);
 
         let unlisted = stacks.keys().filter(|key| !on_record.contains(key) && !awaited.contains(key));
@@ -139,15 +151,16 @@ impl Deployed<'_> {
         stacks.retain(|key, _| !missing.contains(key));
 
         // The words that the app does not know are looked up as stack names in AWS.
-        for name in &others {
+        for name in &not_in_app {
             let found = self.client.find_stack(name, self.config.region.as_deref()).await;
             if found.as_ref().is_err_and(|error| error.is(Code::StackNotFound))
-                && let Some(key) = self.released(name, among).await?
+                && let Some(key) = self.find_if_released(name, among).await?
             {
                 missing.push(key);
                 continue;
             }
             match found {
+                // An unknown name is only a warning if another selected stack exists. Otherwise `key?` below fails.
                 Err(error) if error.is(Code::StackNotFound) && !stacks.is_empty() => {
                     self.terminal.warn(&error.message);
                 }
@@ -183,12 +196,15 @@ impl Deployed<'_> {
     /// Whether all stacks that the app has in this account are deployed.
     async fn is_whole_app_deployed(&self, assembly: &Assembly) -> bool {
         let app_stacks = self.keys(assembly, &(0..assembly.stacks.len()).collect());
-        let on_record = self.on_record(&app_stacks).await;
+        let on_record = self.all_stacks_on_record(&app_stacks).await;
         on_record.is_ok_and(|on_record| app_stacks.keys().all(|key| on_record.contains(key)))
     }
 }
 
 /// Returns the stack arguments. As in the CDK CLI, none is needed if the app has exactly one stack outside of stages.
+///
+/// `is_whole_stage` means that the user has given the assembly of a stage and no stack. `app.stacks` then lists the
+/// stacks of that stage, which the user has not named, so the function fails.
 fn named_stacks_or_only_stack(app: &App, assembly: &Assembly, config: &Config) -> Result<Vec<String>> {
     if !app.stacks.is_empty() && !app.is_whole_stage {
         return Ok(app.stacks.clone());

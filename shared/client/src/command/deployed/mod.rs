@@ -52,11 +52,14 @@ struct Lookup {
     /// The matching stacks of the app, deployed or not.
     in_app: Dependencies,
     /// The words that the app does not know.
-    others: Vec<String>,
+    not_in_app: Vec<String>,
 }
 
 impl Deployed<'_> {
-    /// Synthesizes the app to list its stacks. The inner error means that the command can go on without the app. The outer error is fatal.
+    /// Synthesizes the app to list its stacks.
+    ///
+    /// If the app is missing (`AppNotFound`) or broken, the result is `Ok(Err(error))`, and the command may go on
+    /// without it. The outer error means that the arguments make no sense without the app.
     pub fn app(&self) -> Result<Result<(App, Assembly)>> {
         let config = self.config;
         let listed = config.app().and_then(|mut app| {
@@ -95,12 +98,12 @@ impl Deployed<'_> {
                 return Ok(self.as_names_in_aws(words));
             }
         };
-        let Lookup { mut in_app, others } = self.look_up(&assembly, words, Wildcards::AlsoNames)?;
+        let Lookup { mut in_app, not_in_app } = self.look_up(&assembly, words, Wildcards::AlsoNames)?;
         if in_app.is_empty() {
-            return Ok(self.as_names_in_aws(&others));
+            return Ok(self.as_names_in_aws(&not_in_app));
         }
 
-        let on_record = self.on_record(&in_app).await?;
+        let on_record = self.all_stacks_on_record(&in_app).await?;
         self.warn_of_namesakes(&in_app, &on_record);
         // Patterns select only the deployed stacks, unless none of their matches is deployed.
         let are_all_patterns = words.iter().all(|word| is_pattern(word));
@@ -111,7 +114,7 @@ impl Deployed<'_> {
 
         // Add the words that the app does not know. The result has a region only if all stacks share it.
         let mut named = NamedStacks::from_keys(in_app.keys());
-        let unknown_to_app = self.as_names_in_aws(&others);
+        let unknown_to_app = self.as_names_in_aws(&not_in_app);
         if !unknown_to_app.stacks.is_empty() && unknown_to_app.region != named.region {
             named.region = None;
         }
@@ -143,8 +146,10 @@ impl Deployed<'_> {
         }
     }
 
-    /// Looks words up in the app. Stacks in another account, or outside of `--region`, are left out with a warning. Fails if nothing is
-    /// left of the selection, or of a word that has matched a stack of another account.
+    /// Looks words up in the app. Stacks in another account, or outside of `--region`, are left out with a warning.
+    ///
+    /// Fails if that leaves nothing, neither a stack nor a word that the app does not know. Also fails if all stacks of
+    /// one word are left out, and one of them is in another account.
     fn look_up(&self, assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Lookup> {
         for word in words.iter().filter(|word| !patterns::is_exclusion(word)) {
             let found = patterns::matches(assembly, std::slice::from_ref(word), wildcards)?.stacks;
@@ -163,7 +168,7 @@ impl Deployed<'_> {
         for obstacle in obstacles {
             self.terminal.warn(&format!("{}, so it is left out", obstacle.message));
         }
-        Ok(Lookup { in_app, others: found.unknown })
+        Ok(Lookup { in_app, not_in_app: found.unknown })
     }
 
     /// Fails if none of the stacks is [reachable](Self::reachable_key), and at least one of them is in another account.
@@ -229,9 +234,11 @@ impl Deployed<'_> {
         dependencies
     }
 
-    /// Lists all stacks that have a state record, selected or not. If the caller may not list them, the selected stacks are assumed to
-    /// exist, and the run checks that. This needs a common region, because namesakes cannot be detected then.
-    async fn on_record(&self, selected: &Dependencies) -> Result<BTreeSet<RecordKey>> {
+    /// Lists all stacks that have a state record, selected or not.
+    ///
+    /// If the caller may not list them, this returns the `selected` stacks as if they existed, and the run checks that.
+    /// Namesakes cannot be detected then, so the fallback applies only if all selected stacks are in one region.
+    async fn all_stacks_on_record(&self, selected: &Dependencies) -> Result<BTreeSet<RecordKey>> {
         match self.client.stacks().await {
             Err(error)
                 if error.is(Code::AccessDenied)
@@ -269,9 +276,9 @@ impl Deployed<'_> {
             listed => listed?,
         };
 
-        let Lookup { in_app: mut stacks, others } =
+        let Lookup { in_app: mut stacks, not_in_app } =
             self.look_up(&assembly, &app.stacks, Wildcards::AlsoNames)?;
-        for name in &others {
+        for name in &not_in_app {
             if !is_exact_name(name) {
                 return Err(stack_not_found(&assembly, name).into());
             }

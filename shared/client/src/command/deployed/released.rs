@@ -21,10 +21,11 @@ impl Deployed<'_> {
             Existing::Found { stacks, missing, .. } => (stacks, missing),
         };
 
-        // A missing stack is kept if it was named exactly, or was released earlier. A pattern may also match stacks that cdkd never had.
-        let are_named = self.config.stacks.iter().all(|word| is_exact_name(word));
+        // A stack without a record is kept if all arguments are exact names, or if it was released earlier. Any other
+        // is dropped, because a pattern may also match stacks of the app that cdkd never had.
+        let are_exact_names = self.config.stacks.iter().all(|word| is_exact_name(word));
         for key in missing {
-            if are_named
+            if are_exact_names
                 || self.client.find_released(key.stack.as_str(), Some(key.region.as_str())).await?.is_some()
             {
                 stacks.insert(key, BTreeSet::new());
@@ -58,8 +59,9 @@ impl Deployed<'_> {
         Ok(stacks)
     }
 
-    /// Looks for a stack without a record among the released stacks, if `among` includes them.
-    pub(super) async fn released(&self, name: &str, among: Stacks) -> Result<Option<RecordKey>> {
+    /// Looks for a stack without a record among the released stacks. Returns `None` without a lookup unless `among` is
+    /// `AlsoReleased`.
+    pub(super) async fn find_if_released(&self, name: &str, among: Stacks) -> Result<Option<RecordKey>> {
         match among {
             Stacks::AlsoReleased => self.client.find_released(name, self.config.region.as_deref()).await,
             Stacks::OnRecord | Stacks::AlsoAwaited => Ok(None),

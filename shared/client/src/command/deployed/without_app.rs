@@ -16,7 +16,7 @@ use crate::deploy::region_runs::NamedStacks;
 impl Deployed<'_> {
     /// Finds the stacks by their default names. Returns `None` unless the deployed resources confirm each construct path, because the
     /// command may destroy the stack.
-    pub(super) async fn without_app(&self, among: Stacks) -> Option<NamedStacks> {
+    pub(super) async fn find_without_app(&self, among: Stacks) -> Option<NamedStacks> {
         let words = &self.config.stacks;
         if !words.is_empty() && words.iter().all(|word| is_exact_name(word)) {
             return Some(self.as_names_in_aws(words));
@@ -28,7 +28,7 @@ impl Deployed<'_> {
             let name_in_aws: StackName = word.replace('/', "-").parse().ok()?;
             let found = self.resources_and_key(name_in_aws.as_str()).await;
             if found.as_ref().is_err_and(|error| error.is(Code::StackNotFound))
-                && let Some(key) = self.released(name_in_aws.as_str(), among).await.ok()?
+                && let Some(key) = self.find_if_released(name_in_aws.as_str(), among).await.ok()?
             {
                 keys.insert(key);
                 continue;
@@ -50,8 +50,8 @@ impl Deployed<'_> {
         if keys.is_empty() { None } else { Some(NamedStacks::from_keys(&keys)) }
     }
 
-    /// Returns the first argument that may also be a construct path. The app could map it to a stack of another name, such as `Api` to the
-    /// preview `Api-pr7`.
+    /// Returns the first argument that may also be a construct path. The app could map it to a stack of another name,
+    /// such as `Api` to the preview `Api-pr7`. `destroy` asks this after a result of `Existing::Guessed`.
     ///
     /// An argument is ruled out only if no such stack is deployed, or if the stack's resources have construct paths that begin otherwise.
     pub async fn possible_construct_path(&self) -> Option<&str> {

@@ -54,10 +54,11 @@ impl History {
         let is_wanted = |key: &RecordKey| filter.has(key);
         let items = client.history(is_wanted, self.number).await?;
         if items.is_empty() && !filter.words().is_empty() && self.number > 0 {
+            // A destroy or a release removes the history of a stack, but its runs stay in the log of all deploys.
             let former_deploys = client.former_deploys(is_wanted, self.number).await?;
             if !former_deploys.is_empty() {
                 terminal.note("The stack is not deployed any more. These are its earlier deploys.");
-                print_former(&former_deploys, config, terminal);
+                print_former_deploys(&former_deploys, config, terminal);
                 return Ok(());
             }
 
@@ -90,7 +91,7 @@ async fn read_resources(client: &Client, items: &[HistoryItem]) -> Vec<DeployedR
 }
 
 /// Prints the deploys of stacks that were destroyed or released since.
-fn print_former(deploys: &[FormerDeploy], config: &Config, terminal: &Terminal) {
+fn print_former_deploys(deploys: &[FormerDeploy], config: &Config, terminal: &Terminal) {
     if config.json {
         let as_json = |FormerDeploy { stack, run, at, kind, app, claims, .. }: &FormerDeploy| {
             json!({
@@ -115,7 +116,8 @@ fn print_former(deploys: &[FormerDeploy], config: &Config, terminal: &Terminal) 
     terminal.print_table(&[COLUMNS.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>());
 }
 
-/// The entry's `key` has the time in milliseconds, the run, and the kind of run (`occasion`).
+/// Returns an entry as a row of `--json`. Its `key` has the time in milliseconds, the run, and the kind of run
+/// (`occasion`).
 fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Value {
     json!({
         "stack": stack.stack, "region": stack.region, "time": key.at / 1000, "run": key.run, "execution": entry.execution,
@@ -139,6 +141,7 @@ fn row(
     let status_suffix = match status {
         EntryStatus::Current => ", current",
         EntryStatus::Earlier => "",
+        // The run has failed before the stack got this revision, was rolled back, or is still in progress.
         EntryStatus::Unpublished => ", not finished",
     };
     vec![

@@ -20,7 +20,7 @@ use crate::screen::show::{output_lines, plain};
 use crate::screen::terminal::Terminal;
 
 /// Variables on which shells and their programs rely, so `--env` must not set them. A name that ends with `_` is a prefix.
-const RESERVED: &str = "BASH BASH_ CDPATH DYLD_ EDITOR ENV EUID HISTCMD HOME HOSTNAME IFS LANG LC_ LD_ LINENO LOGNAME MAILCHECK MAILPATH \
+const RESERVED_VARIABLES: &str = "BASH BASH_ CDPATH DYLD_ EDITOR ENV EUID HISTCMD HOME HOSTNAME IFS LANG LC_ LD_ LINENO LOGNAME MAILCHECK MAILPATH \
     NODE_OPTIONS NODE_PATH OLDPWD OPTIND PAGER PATH PPID PROMPT_COMMAND PS0 PS1 PS2 PS4 PWD RANDOM SECONDS SHELL SHELLOPTS SRANDOM TERM \
     TMPDIR TZ UID USER ZDOTDIR";
 
@@ -74,7 +74,9 @@ impl Outputs {
     }
 }
 
-/// Fills in the values that are hidden only as a precaution: when it adopted the stack, cdkd could not tell whether they are secrets.
+/// Fills in the values that are hidden only as a precaution: when it adopted the stack, cdkd could not tell whether
+/// they are secrets. It keeps such a value in Secrets Manager, and the output has a dynamic reference (`token`) in its
+/// place. All other references stay as they are.
 async fn reveal_suspected_secrets(
     outputs: impl Iterator<Item = &mut Value>,
     region: &Region,
@@ -133,7 +135,7 @@ fn is_valid_variable_name(name: &str) -> bool {
 }
 
 fn is_reserved(variable: &str) -> bool {
-    RESERVED.split_whitespace().any(|reserved| {
+    RESERVED_VARIABLES.split_whitespace().any(|reserved| {
         let is_prefix = reserved.ends_with('_');
         if is_prefix { variable.starts_with(reserved) } else { variable == reserved }
     })

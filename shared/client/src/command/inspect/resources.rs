@@ -43,6 +43,7 @@ impl Resources {
         resources.retain(|resource| {
             only_region.is_none_or(|region| resource.stack.region.as_str().eq_ignore_ascii_case(region))
         });
+        // A single stack that was found may have no resources. An empty result of any wider search is an error.
         if spans_stacks && resources.is_empty() {
             let message = format!(
                 "`{name}` is neither a deployed stack nor the physical id or the ARN of a resource in one"
@@ -66,7 +67,8 @@ impl Resources {
 /// The resources that the argument selects.
 struct Found {
     resources: Vec<DeployedResource>,
-    /// Whether the resources may be from several stacks, so that each is printed with its stack.
+    /// Whether the resources may be from several stacks, as after a pattern or a search for a physical id. Each is then
+    /// printed with its stack.
     spans_stacks: bool,
 }
 

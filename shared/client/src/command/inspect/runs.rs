@@ -72,7 +72,7 @@ async fn read_row(client: &Client, execution: &Execution) -> Result<RunRow> {
     let outcome = described.output["outcome"].as_str().unwrap_or("at work");
     Ok(RunRow {
         name: execution.name().to_owned(),
-        machine: if is_plan(execution) { "cdkd-plan" } else { execution.machine.name() },
+        machine: if is_of_plan_machine(execution) { "cdkd-plan" } else { execution.machine.name() },
         started: execution.started,
         ended: execution.ended,
         result: described.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
@@ -116,6 +116,7 @@ impl RunArgument {
             return Ok(());
         }
         let ended = match client.poll(&execution).await? {
+            // The run has already ended.
             Some(outcome) => {
                 let folder = folder_of(&execution);
                 let ended = read_result(&client, &folder, &outcome).await;
@@ -185,7 +186,7 @@ async fn latest_run(client: &Client, with_plans: bool) -> Result<String> {
     // If plans are skipped, any number of them may be newer than the wanted run.
     let number = if with_plans { 1 } else { MAX_RUNS };
     for execution in newest_executions(client, number).await? {
-        if with_plans || !is_plan(&execution) {
+        if with_plans || !is_of_plan_machine(&execution) {
             return Ok(execution.arn);
         }
     }
@@ -198,7 +199,7 @@ async fn latest_run(client: &Client, with_plans: bool) -> Result<String> {
 async fn last_run_of(client: &Client, runs: &[Execution], filter: &StackFilter) -> Result<Option<String>> {
     const RUNS_AT_A_TIME: usize = 8;
 
-    let runs = runs.iter().filter(|run| !is_plan(run));
+    let runs = runs.iter().filter(|run| !is_of_plan_machine(run));
     let check_run =
         |run| async move { is_real_run_of_stack(client, run, filter).await.map(|is_match| (run, is_match)) };
     let mut answers = stream::iter(runs).map(check_run).buffered(RUNS_AT_A_TIME);
@@ -212,6 +213,7 @@ async fn last_run_of(client: &Client, runs: &[Execution], filter: &StackFilter) 
 
 /// Whether a run includes a stack of the filter, and is not a dry run.
 async fn is_real_run_of_stack(client: &Client, run: &Execution, filter: &StackFilter) -> Result<bool> {
+    // This is `None` if the run has not got as far as selecting its stacks.
     let selected = stacks_of_run(client, &folder_of(&run.arn)).await?;
     let mut keys = Vec::new();
     for stack in selected.iter().flatten() {
@@ -234,8 +236,9 @@ async fn is_real_run_of_stack(client: &Client, run: &Execution, filter: &StackFi
     Ok(selected.is_some() || show::items(&input["stacks"]).any(is_wanted))
 }
 
-/// Whether the run belongs to the state machine `cdkd-plan`. A dry run of `cdkd-deploy` or `cdkd-destroy` shows only in its input.
-fn is_plan(execution: &Execution) -> bool {
+/// Whether the run belongs to the state machine `cdkd-plan`, which is what "a plan" means in this file. This is false
+/// for a dry run of `cdkd-deploy` or `cdkd-destroy`, which only its input tells from a real run.
+fn is_of_plan_machine(execution: &Execution) -> bool {
     execution.arn.contains(":cdkd-plan:")
 }
 

@@ -30,6 +30,7 @@ fn payload_for_stack(stack: &str, region: Option<&str>, client: &Client) -> Valu
     json!({ "stack": stack, "region": region.unwrap_or(client.region.as_str()) })
 }
 
+/// Runs the command `uses`. Its stack argument is in `config.stacks`.
 pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
     let client = connect(config, terminal).await?;
     let deployed = Deployed { client: &client, config, terminal };
@@ -133,6 +134,7 @@ async fn print_consumers_and_readers(
     }
 }
 
+/// Runs the command `unlock`. Its stack argument is in `config.stacks`.
 pub async fn unlock(config: &Config, terminal: &Terminal) -> Result<()> {
     let client = connect(config, terminal).await?;
     let (stack, region) = Deployed { client: &client, config, terminal }.name().await?;

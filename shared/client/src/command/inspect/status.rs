@@ -88,6 +88,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
 struct Details {
     /// The references between stacks. It tells which exports are *retired*: removed from the app, but kept for their importers.
     graph: PictureView,
+    /// The outputs that stacks read with `Fn::GetStackOutput`.
     reads: OutputReads,
     /// The incomplete destroys, the pending deletes and the expiry dates.
     endings: Endings,
@@ -95,8 +96,10 @@ struct Details {
     deploys: LiveDeploys,
     /// The stacks that still exist after their expiry, with the reasons.
     expired: Vec<ExpiredStack>,
+    /// The lost records of root stacks and of nested stacks. `keep_only` removes those that the filter excludes.
     lost: Vec<LossReport>,
-    /// The root stacks that have a lost record, including those that the filter excludes.
+    /// The root stacks that have a lost record, or a nested stack with one. Unlike `lost`, this is never filtered,
+    /// because a listed stack may read the outputs of a stack that the filter excludes.
     roots_with_lost_record: BTreeSet<RecordKey>,
 }
 
@@ -159,7 +162,8 @@ impl Details {
             .retain(|deploy| deploy.finished.union(&deploy.unfinished).any(|key| filter.has(key)));
     }
 
-    /// Returns one sentence for each root stack with a lost record, because one command also restores the records of its nested stacks.
+    /// Returns one sentence for each root stack with a lost record, because one command also restores the records of
+    /// its nested stacks. With `--verbose`, each lost record gets a sentence.
     fn describe_losses(&self, terminal: &Terminal) -> Vec<String> {
         let mut described_roots = BTreeSet::new();
         let mut sentences = Vec::new();
@@ -304,7 +308,7 @@ impl Details {
     fn describe_outdated_reads(&self, key: &RecordKey) -> Vec<String> {
         let mut remarks = Vec::new();
         for read in self.reads.outdated_in(key) {
-            // Without its record, a producer seems to have no outputs.
+            // A producer whose record is lost seems to have no outputs, so the read is not reported as outdated.
             let producer = RecordKey::parse(&read.stack, &read.region).map(|key| root_stack_of(&key));
             if producer.is_ok_and(|producer| self.roots_with_lost_record.contains(&producer)) {
                 continue;

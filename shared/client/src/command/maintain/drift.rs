@@ -1,7 +1,11 @@
 //! `drift` finds resources that were changed outside of cdkd, by running the state machine `cdkd-drift`.
 //!
-//! With `--accept`, the live values are saved in the state record. `--revert` does that too, and then deploys the last deployed templates
-//! again, which changes the resources back. Start with `Drift::run`.
+//! With `--accept`, the live values are saved in the state record. `--revert` does that too, and then deploys the last
+//! deployed templates again, which changes the resources back. Start with `Drift::run`.
+//!
+//! For example, a template sets a timeout of 30, and somebody has changed it to 60 in the console. A deploy compares
+//! the template with the state record, finds 30 in both, and changes nothing. Once 60 is saved in the record, the next
+//! deploy sets 30 again.
 
 use std::collections::BTreeMap;
 
@@ -170,7 +174,8 @@ impl Drift {
     ) -> Result<()> {
         let checked = checked_stacks(client, response).await?;
         let mut stacks_by_region: BTreeMap<&Region, Vec<&str>> = BTreeMap::new();
-        // An earlier revert may have saved the drift, and ended before its deploy.
+        // `accepted_earlier` means that the record already has drift that no deploy has reverted yet. That is so after
+        // `--accept`, or after a revert that ended before its deploy.
         for stack in checked.iter().filter(|stack| stack.has_drifted() || stack.accepted_earlier) {
             stacks_by_region.entry(&stack.key.region).or_default().push(stack.key.stack.as_str());
         }
@@ -221,6 +226,8 @@ impl Drift {
             terminal.status("recording the drift in cdkd's state, so that the deploy can revert it");
             run_check(client, Machine::Drift, &json!(input_that_saves_drift), config, terminal).await?;
 
+            // The revert is already confirmed, so `run_confirmed` makes a plan only if the installation requires a
+            // saved one. If that plan only reverts `confirmed_drift`, the user is not asked again.
             let confirmation = Confirmation {
                 question: "Reverting the drift also makes the other changes that are shown above. Deploy them?",
                 has_yes_flag: self.yes,
