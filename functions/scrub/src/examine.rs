@@ -56,7 +56,7 @@ pub(crate) struct Examiner<'e> {
     pub values: SecretValues,
     /// The number of the batch.
     batch: usize,
-    /// The position of the first unit of this invocation.
+    /// The position in the batch of the first unit that had no result when this invocation began.
     first_position: usize,
     /// One permit for each kilobyte that may be in memory.
     memory: Semaphore,
@@ -91,22 +91,23 @@ impl<'e> Examiner<'e> {
         !self.invocation.time_left(TIME_MARGIN).is_zero()
     }
 
-    /// Whether an earlier try has begun to remove secrets from a unit. `part` is the unit's name in the scrub's
-    /// documents.
+    /// Whether an earlier invocation has saved its findings for a unit, which it does just before it removes the
+    /// secrets. `part` is the unit's name in the scrub's documents.
     pub fn has_removed_before(&self, part: &str) -> bool {
         self.findings_of_earlier_tries
             .contains(&self.run.document(&format!("{}-{part}.json", BeforeRemoval::NAME)))
     }
 
-    /// Each invocation works on at least one unit, so that the batch finishes even with a short time limit.
+    /// Whether the unit at this position may be started now. The first one always may, so that the batch finishes even
+    /// with a short time limit.
     fn may_begin(&self, position: usize) -> bool {
         position == self.first_position || self.has_time()
     }
 
     /// Adds the results of as many further units as the time allows.
     async fn examine_rest(&self, units: &[Unit], result: &mut BatchResult) -> Result<()> {
-        // Two passes: first the stacks, then the runs. A run's documents repeat what has leaked into its stacks, so
-        // they need the stacks' results.
+        // A batch has its stacks before its runs, and they are examined in two passes. A run's documents repeat what
+        // has leaked into its stacks, so the second pass needs the results of the first.
         let stack_count = units.iter().take_while(|unit| matches!(unit.owner, Owner::Stack(_))).count();
 
         for end_of_pass in [stack_count, units.len()] {
@@ -122,11 +123,14 @@ impl<'e> Examiner<'e> {
             for (position, outcome) in positions.into_iter().zip(outcomes) {
                 match outcome {
                     Ok(Some(examined)) => result.add(position, examined),
+                    // The time has run out, and the next invocation continues with this unit.
                     Ok(None) => {}
                     Err(error) => errors.push(error),
                 }
             }
 
+            // `result.examined` has the results only up to the first gap. If a unit is missing because the time has run
+            // out, `errors` may be empty. This then returns `Ok`, and the response is `more`.
             let is_pass_complete = result.examined.len() >= end_of_pass;
             if !is_pass_complete {
                 return Error::first(errors);
@@ -135,8 +139,8 @@ impl<'e> Examiner<'e> {
         Ok(())
     }
 
-    /// Examines the unit at a position in the batch. Returns `None` if the time has run out. A failure is a part of
-    /// the result, because the other units are examined all the same (requirement S12).
+    /// Examines the unit at a position in the batch. Returns `None` if the time has run out. An error becomes a part of
+    /// the unit's result, because the other units are examined all the same (requirement S12).
     ///
     /// Fails only with `EarlierInvocationAlive`. Then Step Functions repeats the call, and the unit is examined
     /// again.
@@ -148,6 +152,7 @@ impl<'e> Examiner<'e> {
     ) -> Result<Option<Examined>> {
         let kilobytes = u32::try_from(Division::new(unit).bytes_at_once() / 1000).unwrap_or(u32::MAX);
         let _memory_permits = self.memory.acquire_many(kilobytes.clamp(1, KILOBYTES_AT_ONCE)).await;
+        // The wait for memory may have used up the time.
         if !self.may_begin(position) {
             return Ok(None);
         }

@@ -41,7 +41,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
         remember_clean_stacks(invocation, &plan, &examined, &uncorrected).await?;
     }
 
-    // Remove the fields that only the scrub itself needs from the report.
+    // The results have fields that only the scrub itself needs. They are cleared for the report.
     examined.iter_mut().for_each(Examined::drop_notes);
     let report = Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings };
     log_metrics(&report);
@@ -69,7 +69,8 @@ fn log_metrics(report: &Report) {
     }
 }
 
-/// Returns the results of a batch. A stack or run that no invocation reached is reported as not examined.
+/// Returns the results of a batch. The first unit without a result, and all units after it, are reported as not
+/// examined.
 async fn read_batch_results(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<Examined>> {
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
@@ -110,7 +111,8 @@ async fn correct_indexes(
     uncorrected
 }
 
-/// Returns the regions whose indexes `list` found changed, and those with a stack in which a secret was found.
+/// Returns the regions whose indexes `list` found changed, and those with a stack in which a secret was found, whether
+/// it was removed (`Cleaned`) or had to stay (`Left`).
 fn regions_to_correct<'r>(plan: &'r SearchPlan, examined: &'r [Examined]) -> BTreeSet<&'r Region> {
     let mut regions: BTreeSet<&Region> = plan.indexes.iter().collect();
     for result in examined {
@@ -122,7 +124,7 @@ fn regions_to_correct<'r>(plan: &'r SearchPlan, examined: &'r [Examined]) -> BTr
     regions
 }
 
-/// Remembers which stacks were clean, so that the next run reads only what has changed.
+/// Remembers which stacks were clean, so that the next scrub reads only what has changed.
 ///
 /// `uncorrected` are the regions whose export indexes may still contain secrets.
 async fn remember_clean_stacks(
@@ -161,6 +163,8 @@ async fn remember_clean_stacks(
         invocation
             .state
             .change_derived(&object_key, async |body| {
+                // This closure gets the stored document, and is called again if another writer was faster. It returns
+                // the new document, or `None` to write nothing.
                 let stored = body.and_then(|body| CleanStacks::parse(body, region));
                 let mut clean_stacks = stored.clone().unwrap_or_default();
                 record_results(&mut clean_stacks, &examined);
@@ -195,7 +199,7 @@ fn record_results(clean_stacks: &mut CleanStacks, results: &[&Examined]) {
     }
 }
 
-/// Returns the versions of the documents that are derived from the records of a region.
+/// Returns the ids of all S3 versions of the index documents of a region, such as its export index.
 async fn index_versions(invocation: &Invocation, region: &Region) -> Result<BTreeSet<String>> {
     let settings = &invocation.settings;
     let mut versions = BTreeSet::new();

@@ -54,8 +54,9 @@ impl Knowledge {
         let mut secrets = mentions.secrets.clone();
         let mut wanted = BTreeMap::new();
 
-        // Up to three rounds are needed. Only evaluating a template reveals the references that it assembles from
-        // parts, and only reading an `ssm` reference reveals whether it is a secret.
+        // Evaluating and reading depend on each other, so they alternate for up to three rounds. Only evaluating a
+        // template reveals the references that it assembles from parts. Only reading an `ssm` reference reveals whether
+        // it is a secret, and the next evaluation gets that answer.
         for _ in 0..3 {
             wanted.clear();
             for (key, RecordWithTemplate { record, template }) in &records {
@@ -74,7 +75,8 @@ impl Knowledge {
                 }
             }
 
-            // The evaluation has noted the lookups that it could not answer. A `Token` among them is a dynamic reference to `ssm`.
+            // `template::wanted` cannot call AWS, so it has noted in `lookups` what it could not answer. A `Token`
+            // among these is a dynamic reference to `ssm`, which is read like a secret.
             let unanswered_lookups = lookups.take_asked();
             for lookup in &unanswered_lookups {
                 if let Lookup::Token(token) = lookup {
@@ -114,6 +116,7 @@ impl Knowledge {
         let SearchedSecrets { redactor, lost, .. } = &self.secrets;
         let record_key = match kind {
             Kind::Record(key) => Some(key),
+            // This is a record in a location that only other tools have used. No template is known for it.
             Kind::OldRecord(_) => None,
             _ => {
                 let (findings, new_body) = document::clean(body, redactor, lost, &self.evidence);
@@ -148,7 +151,8 @@ struct CurrentObject<'b> {
     body: &'b [u8],
 }
 
-/// Returns the current records that may refer to secrets, themselves or in their templates.
+/// Returns the current records that may refer to secrets, themselves or in their templates. A record is left out if it
+/// cannot be parsed, or if its deployed template is not among `bodies`.
 fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, RecordWithTemplate> {
     let objects = current_objects(bodies, prefix);
     if !objects.iter().any(|object| template::may_have_secrets(object.body)) {

@@ -31,6 +31,8 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     input.selection.check_names(inventory.stacks())?;
     let clean_by_region = read_clean_stacks(invocation, inventory.regions()).await?;
     let rotated = rotated_secrets(invocation, &clean_by_region).await;
+    // `indexes` are the regions whose export index `finish` has to rebuild. `units` have to be examined, and
+    // `unchanged` counts the stacks that are skipped.
     let indexes = inventory.changed_indexes(&input.selection, &clean_by_region);
     let (units, unchanged) =
         inventory.changed(&input.selection, &clean_by_region, |secret| rotated.contains(secret));

@@ -34,8 +34,9 @@ pub(crate) async fn find_matches(
         return Ok(Matches::default());
     }
 
-    // Usually there is no match, or only a chance match in a document that cdkd itself wrote. Then no evidence has to
-    // be read. But if another tool has written a record (a *foreign* one), a seeming chance match may be a leak.
+    // The first search does without the current documents. Its result stands if it finds no leak (`is_empty`), which is
+    // the usual case. The exception is a seeming chance match while another tool has written one of the records (a
+    // *foreign* one), because that may be a leak after all.
     let matches = search(bodies, prefix, region, knowledge)?;
     let may_have_leaked =
         matches.findings.has_matches_by_chance() && knowledge.evidence.has_foreign_records();
@@ -43,13 +44,15 @@ pub(crate) async fn find_matches(
         return Ok(matches);
     }
 
+    // There may be a leak, so the evidence is read, and the second search decides.
     for key in stacks {
         knowledge.evidence.add_stack(&current_documents(invocation, key).await?, prefix);
     }
     search(bodies, prefix, region, knowledge)
 }
 
-/// Searches each object, and adds those with any match to the evidence.
+/// Searches each object. A record or revision with any match is also added to the evidence. No object is changed,
+/// because `clean` works on a copy.
 fn search(bodies: &[Body], prefix: &str, region: &Region, knowledge: &mut Knowledge) -> Result<Matches> {
     let mut matches = Matches::default();
 

@@ -73,8 +73,9 @@ async fn rewrite_run_document(
 
 /// Deletes versions from the state bucket, each given by its key and its version id. Returns how many it has deleted.
 ///
-/// A version that is current is never deleted. If the bucket's versioning is suspended, a new version has the same id as
-/// the one that it replaced.
+/// A version that is current is never deleted, so the versions are listed again first. That matters if the bucket's
+/// versioning is suspended: a rewritten object then has the same version id as the one that it replaced, and deleting
+/// that id would delete the new content.
 async fn delete_old_versions(
     invocation: &Invocation,
     versions: &BTreeSet<(String, String)>,
@@ -103,7 +104,8 @@ fn key_and_version(object: &StoredObject) -> Option<(String, String)> {
     Some((object.key.clone(), object.version.clone()?))
 }
 
-/// Writes the current objects of a stack anew, under its lock. Returns the versions that were replaced.
+/// Writes the current objects of a stack anew, under its lock. Returns the versions that the caller has to delete
+/// unless they are still current. A revision is never rewritten, and goes to `remove_revision` instead.
 async fn rewrite_locked(
     invocation: &Invocation,
     run: &Run,
@@ -131,8 +133,8 @@ async fn rewrite_locked(
     .await
 }
 
-/// Writes an object anew, if it still has secrets that can be replaced. Returns the id of the version that was replaced, if
-/// there was one.
+/// Reads an object again, and writes it anew if it still has secrets that can be replaced. Returns the id of the
+/// version that was replaced. Returns `None` if nothing was written, or if the bucket keeps no versions.
 async fn rewrite(
     invocation: &Invocation,
     bucket: &str,
@@ -163,7 +165,8 @@ async fn remove_revision(
         return Ok(());
     }
 
-    // A run may have deployed it since it was examined.
+    // The deployed revision has to stay. The record is read again, because a run may have deployed this revision since
+    // it was examined.
     let record = invocation.state.records().read(key).await?;
     let deployed_revision = record.and_then(|found| found.record.deploy()?.revision);
     if deployed_revision == Some(Digest::compute(&revision.body)) {

@@ -28,6 +28,7 @@ use cdkd_core::value::Secret;
 use crate::documents::Body;
 
 /// Moves a stack's exposed credentials, and returns the references to them. `bodies` are the stack's documents.
+/// `documents.rs` calls this when it reads a stack, before the search. A dry run moves nothing.
 pub(crate) async fn repair_exposed_credentials(
     invocation: &Invocation,
     run: &Run,
@@ -70,7 +71,9 @@ async fn needs_repair(bodies: &[Body], prefix: &str, reader: &SecretReader) -> R
     Ok(any_is_exposed)
 }
 
-/// Describes which secrets can have reached a custom resource. Its handler may echo any credential of its stack.
+/// Describes which secrets can have reached a custom resource, and so are masked in its attributes. Its handler may
+/// read and echo any secret of its stack (`reads_secrets`). `shown` and `visible` are values that are public anyway,
+/// and can keep a match from being masked.
 fn secret_flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
     let mut flow =
         SecretFlow { reads_secrets: true, shown: declared_outputs(key, record), ..SecretFlow::default() };
@@ -123,6 +126,8 @@ async fn move_credentials_under_lock(session: &Session, reader: &SecretReader) -
         // A resource that has no attribute store yet gets a new one.
         let new_store_name =
             attribute_store::name(&format!("{key} {} {}", state.id(), state.response().unwrap_or(&address)));
+        // The recorded attributes are treated like a new response of the handler. No call has produced it, so the
+        // client token `call` is empty.
         let response = Response {
             state: &state,
             used: &uses_of_exposed(&records.record, &state),

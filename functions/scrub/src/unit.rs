@@ -2,9 +2,12 @@
 //! recent objects and a [backlog](cdkd_core::scrub::backlog) of old ones. The backlog is searched first, in slices, and
 //! its progress is saved so that another invocation can continue.
 //!
-//! One object may have the reference to a secret whose value has leaked into another. So new backlog objects are read
-//! twice: first for the secrets that they *mention*, and then to search them. Objects that an earlier scrub found clean
-//! are *known*. Their mentions are stored, so after a secret's rotation they are read only once.
+//! One object may have the reference to a secret whose value has leaked into another. For example, only an old template
+//! refers to a password, while an old version of the record has its value. So new backlog objects are read twice:
+//! `read_backlog` collects the secrets that they *mention*, and `search_backlog` then searches them for the values.
+//!
+//! Objects that an earlier scrub found clean are *known*. Their mentions are stored, so they skip the first pass. They
+//! are searched again only if a secret was rotated, or a new one is mentioned.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +41,8 @@ pub(crate) struct UnitSearch<'s> {
     /// The unit's objects, divided into recent ones and the backlog.
     division: Division<'s>,
     region: Region,
-    /// The name of the unit in the documents of the search.
+    /// The name of the unit in the documents of the scrub: the number of its batch and its position there, such as
+    /// `2-17`.
     part: String,
     /// What the search of the stacks has found. It is evidence for the documents of a run.
     stack_verdicts: &'s StackVerdicts,
@@ -166,9 +170,9 @@ impl<'s> UnitSearch<'s> {
         documents.add_secrets_of_producers(&mut self.mentions).await
     }
 
-    /// Collects the secrets that the new backlog objects mention. An object that is the first to mention a secret is
-    /// *informative*, and is added to `bodies`. It is thus deleted last, and every invocation can learn the secret from
-    /// it.
+    /// Collects the secrets that the new backlog objects mention. An object that is the first to mention a secret or a
+    /// producer is *informative*, and is added to `bodies`. It is thus searched last, together with the recent objects.
+    /// If it were deleted with its slice, a later invocation could no longer learn the secret from it.
     async fn read_backlog(&mut self, bodies: &mut Vec<Body>) -> Result<Status> {
         let documents = &self.examiner.documents;
         let prefix = &self.examiner.invocation.settings.prefix;
@@ -249,6 +253,8 @@ impl<'s> UnitSearch<'s> {
         let Examiner { invocation, run, .. } = self.examiner;
         let mut own_and_producer_stacks: BTreeSet<RecordKey> = self.mentions.producers.clone();
 
+        // Each search starts with fresh evidence, to which `find_matches` adds. A run also gets the verdicts on the
+        // stacks of its batch.
         knowledge.evidence = Evidence::new(&invocation.settings.account, &self.region);
         match &self.unit.owner {
             Owner::Stack(key) => {
@@ -265,8 +271,9 @@ impl<'s> UnitSearch<'s> {
         examined.add(&findings, run.dry_run);
         examined.warnings.extend(uploads::warnings(invocation, &with_secrets, run.dry_run).await?);
 
-        // An earlier try may have removed secrets, and then died. So each try saves its findings as `BeforeRemoval` first, and the
-        // next one adds them to its own.
+        // An earlier try may have removed secrets and then died, so that this one no longer finds them. They still have
+        // to be reported. So each try saves its findings as `BeforeRemoval` before it removes anything, and the next
+        // one adds them to its own.
         let documents = invocation.runs.documents(run);
         if self.examiner.has_removed_before(&self.part)
             && let Some(earlier) = documents.read_own_part::<BeforeRemoval>(&self.part).await?

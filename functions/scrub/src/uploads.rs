@@ -73,8 +73,8 @@ async fn read_upload_address(invocation: &Invocation, run: &str) -> Result<Strin
     Ok(assembly["upload"]["address"].as_str().unwrap_or_default().to_owned())
 }
 
-/// Whether there may be an upload at an address. A failed listing counts as a yes, because this function's role may list only
-/// the installation's own buckets.
+/// Whether there may be an upload at an address. An empty address counts as a no. A failed listing counts as a yes,
+/// because this function's role may list only the installation's own buckets.
 async fn may_exist(invocation: &Invocation, address: &str) -> bool {
     let Some((bucket, key)) = address.trim_start_matches("s3://").split_once('/') else { return false };
     match invocation.aws.store.list(bucket, key).await {

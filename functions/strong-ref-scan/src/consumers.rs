@@ -36,6 +36,7 @@ pub(crate) async fn scan(
 
     check_importers(invocation, producer, exports, &importers, &records).await?;
     let mut warnings = warnings_of_unknown_names(producer, exports, &records);
+    // This warning names the stacks whose records do not say what they import.
     warnings.extend(importers.warning(producer));
 
     let is_whole_stack = exports.is_none();
@@ -79,7 +80,8 @@ async fn check_importers(
     combine_errors(errors)
 }
 
-/// Fails if another stack still uses a resource that a destroy would delete, also through a chain of imports.
+/// Fails if another stack still uses a resource that a destroy would delete, also through a chain of imports. Whereas
+/// `check_importers` goes by the names of exports, this goes by the resources behind their values.
 async fn check_holders(
     view: &View<'_>,
     producer: &RecordKey,

@@ -36,6 +36,8 @@ pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Va
     match check(invocation, &run, &stack).await {
         Ok(()) => Ok(json!({ "stack": stack })),
         Err(error) if run.operation == RunOperation::Destroy => Err(error),
+        // A deploy has already made its creates and updates. This detail tells `abort` that the stack is deployed, and
+        // that its deletes stay on record for the next run.
         Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
     }
 }
@@ -46,6 +48,7 @@ async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<(
     let documents = invocation.runs.documents(run);
     let key = stack.key();
     let plan = documents.read_of::<PlanDocument>(stack).await?.into_plan();
+    // Only tests switch a safeguard off.
     if !Safeguard::ScanBeforeCleanUp.is_on() {
         return Ok(());
     }
@@ -120,12 +123,14 @@ async fn check_imports(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
         return Ok(());
     }
 
-    // This lets the scan skip the locks that the step `prepare` has already read.
+    // The scan reads the locks of other tools, because such a tool may be about to record an import. This lets it skip
+    // the locks that the step `prepare` has found to be cdkd's own.
     documents.recall_locks().await;
     let mut holders = View::new(invocation).dependents(key, &deleted).await?;
     if run.operation == RunOperation::Destroy && !holders.dependents.is_empty() {
-        // A consumer that this run destroys too is normally gone by now. It still exists only if the stacks hold each other's
-        // resources in a cycle. That must not block the destroy, so `take` removes such consumers.
+        // A consumer that this run destroys too is normally gone by now. It still exists only if the stacks hold each
+        // other's resources in a cycle. That must not block the destroy, so `take` removes such consumers from
+        // `holders`.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         holders.take(|dependent| destroyed.contains(&root_stack_of(&dependent.consumer.key)));
     }

@@ -41,7 +41,8 @@ impl StackPath {
         self.0.is_empty()
     }
 
-    /// Returns the path of a nested stack below `root`, or `None` if `key` is not nested in it.
+    /// Returns the path of a nested stack below `root`, such as `Child` for `Web~Child` below `Web`. Returns `None` if
+    /// `key` is not nested in it, and so also for `root` itself.
     pub fn below(root: &RecordKey, key: &RecordKey) -> Option<Self> {
         let path = key.stack.as_str().strip_prefix(root.stack.as_str())?.strip_prefix(SEPARATOR)?;
         if key.region == root.region { Some(path.into()) } else { None }
@@ -138,7 +139,8 @@ impl ResourceAddress {
         self.0.match_indices(SEPARATOR).filter_map(|(end, _)| self.0.get(..end)).map(Self::from)
     }
 
-    /// Whether the resource is in the nested stack at another address, at any depth.
+    /// Whether the resource is in the nested stack at another address, at any depth. Unlike `StackPath::is_within`,
+    /// this is false if both are equal.
     pub fn is_inside(&self, nested_stack: &Self) -> bool {
         is_below(self, nested_stack)
     }
@@ -184,7 +186,8 @@ impl From<LogicalId> for ResourceAddress {
 }
 
 impl StackName {
-    /// Returns the name as templates and names of resources have it, which may not contain `~` (requirement T11).
+    /// Returns the name with `-` in place of `~`, such as `Web-Child`. Templates and the names of resources use this
+    /// form, because they may not contain `~` (requirement T11).
     pub fn flattened(&self) -> String {
         flatten(self.as_str())
     }

@@ -149,7 +149,7 @@ impl StackDescription {
         }
     }
 
-    /// Adds the stack and its nested stacks under their full names.
+    /// Adds the stack and its nested stacks to `stacks_by_name`, under names such as `Web` and `Web~Child`.
     fn index_by_name<'s>(&'s self, name: String, stacks_by_name: &mut BTreeMap<String, &'s Self>) {
         for (logical_id, nested) in &self.nested {
             nested.index_by_name(nested_name(&name, logical_id), stacks_by_name);
@@ -196,7 +196,8 @@ fn is_managed(resource: &Value) -> bool {
     facts(type_name).plan.is_passed_over.is_none()
 }
 
-/// Returns the logical ids of the handles at which wait conditions have waited.
+/// Returns the logical ids of the `AWS::CloudFormation::WaitConditionHandle` resources to which the wait conditions of
+/// a template refer.
 fn handles_in_use(template: &Value) -> impl Iterator<Item = &str> {
     let wait_conditions = template_resources(template).filter(|resource| resource["Type"] == WAIT_CONDITION);
     wait_conditions.filter_map(|condition| condition["Properties"]["Handle"]["Ref"].as_str())
@@ -220,12 +221,15 @@ pub fn note_name_sources(
         stacks_by_name.get(name).is_some_and(|stack| stack.resources.contains_key(logical_id))
     };
 
+    // A `DrawnName` is a value of a custom resource on which a credential or a create-only property, such as a name,
+    // depends. Its `source` says which custom resource that is.
     let foreign_reads = reads_of_kept_outputs(adopted);
     let mut name_sources = Vec::new();
     for DrawnName { source, .. } in drawn_names::find(&templates, &foreign_reads, &is_deployed) {
         name_sources.push(source);
     }
-    // A custom resource that stays in CloudFormation can get a hidden value only from another one that stays there.
+    // The custom resources whose values go to another handler count too. A custom resource that stays in CloudFormation
+    // can get a hidden value only from another one that stays there.
     name_sources.extend(drawn_names::inputs_of_handlers(&templates));
 
     for source in name_sources {

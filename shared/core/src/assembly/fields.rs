@@ -14,6 +14,7 @@ use crate::json::{self, Fault};
 #[derive(Clone, Debug)]
 pub(crate) struct Fields<'a> {
     map: &'a Map<String, Value>,
+    /// The code of the errors about this document, such as `InvalidAssembly`.
     code: Code,
     /// How messages call the document, such as ``the manifest `manifest.json` ``.
     document: &'a str,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Code, Error, Result};
 use crate::format::{self, Format};
 
-/// The name of the list in a zip.
+/// The name of the file in the main zip that lists the parts.
 pub const LIST: &str = "cdkd.parts.json";
 
 /// How many bytes of assets stay in the main zip. For such small assets, separate parts would cost more than they save.
@@ -50,7 +50,7 @@ impl Parts {
         })
     }
 
-    /// Returns the part that contains this path.
+    /// Returns the part that contains this path, or `None` if no part has it.
     pub fn containing(&self, path: &str) -> Option<&ZipObject> {
         self.parts.iter().find(|(asset, _)| is_within(path, asset)).map(|(_, part)| part)
     }

@@ -13,12 +13,15 @@ pub fn canonical(raw: &[u8]) -> Result<String> {
     let text =
         std::str::from_utf8(raw).map_err(|_| unsafe_path(&String::from_utf8_lossy(raw), "is not UTF-8"))?;
 
-    // The strict rules of `resolve` apply only up to the folder of an asset. `""` is the root of the assembly.
+    // `resolve` refuses backslashes and control characters, which the files inside an asset may have. So it gets the
+    // path only up to the folder of an asset, and the rest is checked just for NUL and `..`. `""` is the root of the
+    // assembly.
     let (up_to_asset, inside_asset) = split_at_asset(text);
     if inside_asset.contains('\0') {
         return Err(unsafe_path(text, "has a control character"));
     }
     let resolved_up_to_asset = resolve("", up_to_asset)?;
+    // `resolve` follows `..` as long as it stays in the assembly, but a path from an archive may have none at all.
     if text.split(['/', '\\']).any(|segment| segment == "..") {
         return Err(unsafe_path(text, "has a segment `..`"));
     }
@@ -58,7 +61,8 @@ fn join(folder: &str, relative: &str) -> Option<String> {
     Some(segments.join("/"))
 }
 
-/// Splits a path after the folder into which CDK has copied an asset, such as `asset.4f6eb0fd/`.
+/// Splits a path after the folder into which CDK has copied an asset, such as `asset.4f6eb0fd/`. The second half is
+/// empty if the path has no such folder.
 fn split_at_asset(path: &str) -> (&str, &str) {
     let mut end = 0;
     for segment in path.split_inclusive('/') {

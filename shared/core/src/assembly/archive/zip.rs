@@ -1,5 +1,6 @@
-//! This module reads a zip of which only ranges have been fetched. Every function takes the bytes that the
-//! caller has fetched:
+//! This module reads a zip of which only ranges have been fetched. A zip has each file behind a *local header*. After
+//! all files come the *central directory*, which lists them with their offsets, and the *end record*, which says where
+//! that directory begins. Every function takes the bytes that the caller has fetched:
 //!
 //! 1. Fetch the last [`TAIL`] bytes of the object, or all of it if it is smaller, and pass them to
 //!    [`locate_end`].
@@ -108,8 +109,9 @@ impl ZipIndex {
         &self.folders
     }
 
-    /// Returns the entry of a document, which the caller may then fetch. Fails with `UnsafeAssemblyPath` if
-    /// the entry is a link, and with `AssemblyTooLarge` if it is too large.
+    /// Returns the entry of a document (a template or a manifest), which the caller may then fetch, or `None` if the
+    /// zip has no such file. Fails with `UnsafeAssemblyPath` if the entry is a link, and with `AssemblyTooLarge` if it
+    /// is too large.
     pub fn document(&self, path: &str) -> Result<Option<&ZipEntry>> {
         let Some(entry) = self.get(path) else { return Ok(None) };
         if entry.link {
