@@ -63,7 +63,7 @@ use crate::value::Node;
 /// A parsed template. A section that the document lacks is empty. Expressions are kept as they are written.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Template {
-    /// The name of the stack, which errors mention.
+    /// The name of the stack as its record has it, such as `Parent~Child` for a nested stack. Errors mention it.
     pub stack: String,
     pub description: Option<String>,
     pub metadata: Value,
@@ -94,7 +94,7 @@ impl Template {
             .filter(|(_, resource)| is_condition_met(resource.condition.as_deref(), conditions))
     }
 
-    /// Whether the template refers to a parameter outside of the section `Rules`.
+    /// Whether properties, outputs or conditions may refer to a parameter. A use in `Rules` does not count.
     pub fn uses_parameter(&self, parameter: &str) -> bool {
         let mut expressions = Vec::new();
         for resource in self.resources.values() {
@@ -109,7 +109,7 @@ impl Template {
         expressions.into_iter().any(|expression| may_refer_to(expression, parameter))
     }
 
-    /// Whether a condition refers to a parameter.
+    /// Whether a condition may refer to a parameter.
     pub fn has_condition_with(&self, parameter: &str) -> bool {
         self.conditions.values().any(|condition| may_refer_to(condition, parameter))
     }
@@ -140,7 +140,8 @@ fn has_sub_variable(text: &str, name: &str) -> bool {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Resource {
     pub type_name: ResourceType,
-    /// An object as it is written. The object itself is never a function call, only values in it are.
+    /// An object as it is written, plus what `cloudformation_only` adds and edits, such as a copy of `UpdatePolicy`.
+    /// The object itself is never a function call, only values in it are.
     pub properties: Value,
     pub depends_on: Vec<String>,
     pub condition: Option<String>,
@@ -235,7 +236,7 @@ pub struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    /// Creates a scope in which every resource is unknown and no other stack can be read.
+    /// Creates a scope in which every resource is unknown, and in which a read from another stack is an error.
     fn before_deploy(
         template: &'a Template,
         parameters: &'a BoundParameters,

@@ -81,7 +81,8 @@ impl<'a> Parent<'a> {
         reads(&template, &self.parameters, &self.conditions, &self.pseudo)
     }
 
-    /// Returns the `TemplateURL` of a nested stack, unless it depends on a resource or has a secret.
+    /// Returns the `TemplateURL` of a nested stack, or `None` if it is not a known text without secrets. That is the
+    /// case, for example, if it depends on a resource.
     ///
     /// # Errors
     /// Returns the errors of the evaluation.

@@ -16,7 +16,7 @@ pub fn unknown() -> Node {
     Node::Unknown(Reason::Other("known after the deploy".to_owned()))
 }
 
-/// Binds the parameters that have a value. The others evaluate to unknown values.
+/// Binds the parameters that have a valid value and no SSM type. The others evaluate to unknown values.
 pub(crate) fn known_parameters(template: &Template, sources: &ParameterSources) -> BoundParameters {
     let mut bound = BoundParameters::default();
     for (name, parameter) in &template.parameters {

@@ -41,18 +41,19 @@ fn parameter_name(number: usize) -> String {
 }
 
 impl HiddenExpressions {
-    /// Hides the expressions that need the real values of the `unknown_parameters`.
-    pub fn hide(document: &mut Document, unknown_parameters: &[String]) -> Self {
+    /// Hides the expressions that need the real value of one of the `unavailable_names`. These are the parameters that
+    /// get placeholders, and the pseudo parameters that describe the stack, such as `AWS::StackId`.
+    pub fn hide(document: &mut Document, unavailable_names: &[String]) -> Self {
         let mut hidden = Self::default();
         for (_, section) in document.iter_mut().filter(|(name, _)| *name != "Parameters") {
-            hidden.hide_in(section, unknown_parameters, &[]);
+            hidden.hide_in(section, unavailable_names, &[]);
         }
         hidden
     }
 
     /// Hides the expressions in one value. `loop_identifiers` are those of the enclosing `Fn::ForEach` loops.
-    fn hide_in(&mut self, value: &mut Value, unknown_parameters: &[String], loop_identifiers: &[String]) {
-        if fails_on_placeholder(value, unknown_parameters) && can_be_hidden(value, loop_identifiers) {
+    fn hide_in(&mut self, value: &mut Value, unavailable_names: &[String], loop_identifiers: &[String]) {
+        if fails_on_placeholder(value, unavailable_names) && can_be_hidden(value, loop_identifiers) {
             let number = self.add(value);
             *value = json!({ "Ref": parameter_name(number) });
             return;
@@ -60,7 +61,7 @@ impl HiddenExpressions {
         match value {
             Value::Array(items) => {
                 for item in items {
-                    self.hide_in(item, unknown_parameters, loop_identifiers);
+                    self.hide_in(item, unavailable_names, loop_identifiers);
                 }
             }
             Value::Object(members) => {
@@ -70,7 +71,7 @@ impl HiddenExpressions {
                         // The first argument of a loop is its identifier.
                         loop_identifiers.extend(member[0].as_str().map(str::to_owned));
                     }
-                    self.hide_in(member, unknown_parameters, &loop_identifiers);
+                    self.hide_in(member, unavailable_names, &loop_identifiers);
                 }
             }
             _ => {}
@@ -107,20 +108,21 @@ impl HiddenExpressions {
     }
 }
 
-/// Whether a value still has an expression that needs the real value of one of the `unknown_parameters`.
-pub(super) fn has_expression_to_hide(value: &Value, unknown_parameters: &[String]) -> bool {
+/// Whether a value still has an expression that needs the real value of one of the `unavailable_names`. After `hide`,
+/// only those are left that `can_be_hidden` has refused.
+pub(super) fn has_expression_to_hide(value: &Value, unavailable_names: &[String]) -> bool {
     match value {
-        _ if needs_real_values(value) => mentions_any(value, unknown_parameters),
-        Value::Array(items) => items.iter().any(|item| has_expression_to_hide(item, unknown_parameters)),
+        _ if needs_real_values(value) => mentions_any(value, unavailable_names),
+        Value::Array(items) => items.iter().any(|item| has_expression_to_hide(item, unavailable_names)),
         Value::Object(members) => {
-            members.values().any(|member| has_expression_to_hide(member, unknown_parameters))
+            members.values().any(|member| has_expression_to_hide(member, unavailable_names))
         }
         _ => false,
     }
 }
 
-fn fails_on_placeholder(expression: &Value, unknown_parameters: &[String]) -> bool {
-    needs_real_values(expression) && mentions_any(expression, unknown_parameters)
+fn fails_on_placeholder(expression: &Value, unavailable_names: &[String]) -> bool {
+    needs_real_values(expression) && mentions_any(expression, unavailable_names)
 }
 
 /// An expression that uses the identifier of a loop must stay in that loop, and one with an `Fn::Transform` must stay for its macro.
@@ -128,6 +130,7 @@ fn can_be_hidden(expression: &Value, loop_identifiers: &[String]) -> bool {
     !mentions_any(expression, loop_identifiers) && !expression.to_string().contains(FN_TRANSFORM)
 }
 
+/// Whether an expression is a call that needs the real values of its arguments, whatever those refer to.
 fn needs_real_values(expression: &Value) -> bool {
     // If `Fn::FindInMap` yields the list of an `Fn::Join`, the whole join is hidden, because the new parameter would be a string.
     FUNCTIONS_NEEDING_REAL_VALUES.iter().any(|function| expression.get(function).is_some())

@@ -1,11 +1,12 @@
 //! Macros that only CloudFormation can run: the Serverless Application Model (SAM), and those of the user.
 //!
-//! An [`Expansion`] has the request for a change set that is never executed, and turns the processed template of that change set
-//! into one that cdkd deploys:
+//! CloudFormation runs the macros of a template when it creates a change set, and calls the result the *processed*
+//! template. So cdkd creates a change set in a temporary stack, and never executes it. An [`Expansion`] has the request
+//! for that change set, and turns the processed template into one that cdkd deploys:
 //!
 //! 1. [`Expansion::new`] builds the request. A parameter whose value is secret or not known yet gets a *placeholder*, a text such as
 //!    `cdkdvalue0x` (`placeholders`). An expression that would fail on a placeholder becomes a parameter itself (`hidden`).
-//! 2. The caller creates the change set and reads its processed template.
+//! 2. The caller (`shared/aws/src/providers/macros.rs`) creates the change set and reads its processed template.
 //! 3. [`Expansion::finish`] turns each placeholder back into a `Ref`, and restores all else that step 1 has taken out.
 //!
 //! A macro of the user might compute something from a placeholder, which would be wrong for the real value. Two checks look for that.
@@ -74,13 +75,15 @@ pub fn needed(template: &[u8]) -> BTreeSet<String> {
         transform_calls(&Value::Object(document.clone())).into_iter().filter_map(name_of).map(str::to_owned),
     );
 
-    // Another macro may produce resources for SAM, but then the template goes to CloudFormation anyway.
+    // SAM is not needed if it has nothing to expand. Another macro may produce resources for SAM, but then the template
+    // goes to CloudFormation anyway.
     if !uses_sam(&document) {
         names.remove(SAM);
     }
     names.retain(|name| name == SAM || !is_handled_by_cdkd(name));
 
-    // The other macros of AWS do their work while CloudFormation deploys, so a change set cannot run them.
+    // The other macros of AWS do their work while CloudFormation deploys, so a change set cannot run them. The template
+    // then stays as it is, and `template::check` refuses it.
     let has_other_aws_macro = names.iter().any(|name| name != SAM && name.starts_with("AWS::"));
     if has_other_aws_macro { BTreeSet::new() } else { names }
 }
@@ -96,7 +99,8 @@ fn is_handled_by_cdkd(macro_name: &str) -> bool {
     macro_name == LANGUAGE_EXTENSIONS || is_supported_macro(macro_name)
 }
 
-/// Whether a macro of the user may read a parameter, although the template does not refer to it.
+/// Whether a macro of the user may read a parameter, although the template does not refer to it. `parameters` marks
+/// such a template in its `Metadata` before the macros run, and `Expansion::keep_in` marks the expanded one.
 pub(super) fn may_read(template: &Template, parameter: &str) -> bool {
     template.metadata[METADATA_KEY]["readsParameters"] == true && parameter != BOOTSTRAP_VERSION
 }
@@ -241,13 +245,15 @@ impl Expansion {
         })
     }
 
-    /// Expands the loops beforehand if an expression in one takes a placeholder apart. Such an expression can be hidden only once
-    /// it no longer has the identifier of its loop.
+    /// Builds the request anew with its `Fn::ForEach` loops expanded, if an expression in a loop takes a placeholder
+    /// apart. `new` cannot hide such an expression as long as it uses the identifier of its loop. In all other cases,
+    /// and if the loops cannot be expanded, this returns `self`.
     ///
     /// # Errors
     /// Returns the errors of [`Self::new`].
     pub fn with_loops_expanded(self, bound: &BoundParameters, pseudo: &PseudoParameters) -> Result<Self> {
-        // A macro that runs before the language extensions has to see the loops.
+        // The macro `AWS::LanguageExtensions` expands the loops. A macro that runs before it has to see them, so cdkd
+        // may expand them only if that macro comes first and the template has no `Fn::Transform`.
         let loops_come_first = declared_macros(&self.original).find_map(name_of) == Some(LANGUAGE_EXTENSIONS)
             && transform_calls(&self.template).is_empty();
         let unavailable_names = names_without_real_values(&self.unknown_parameters);
@@ -260,9 +266,10 @@ impl Expansion {
         }
     }
 
-    /// Returns the same expansion with other placeholders, if a macro of the user could compute something from them.
+    /// Returns the same expansion with other placeholders, so that the caller can compare the results of both. `None`
+    /// means that no comparison is needed, because there is no macro of the user or no placeholder to vary.
     pub fn counterpart(&self) -> Option<Self> {
-        // The macros of AWS never compute anything from a placeholder.
+        // Without a macro of the user there is only SAM, which never computes anything from a placeholder.
         if !self.has_user_macros() {
             return None;
         }
@@ -292,7 +299,7 @@ impl Expansion {
     }
 
     /// Returns a digest that identifies this expansion. A macro of the user may give another result each time, so with such a macro
-    /// the digest also covers `run`.
+    /// the digest also covers `run`, and so differs from run to run.
     pub fn digest(&self, run: &str) -> Digest {
         let run = if self.has_user_macros() { Some(run) } else { None };
         Digest::compute(json!([self.stack, self.template, self.parameters, run]).to_string().as_bytes())
@@ -513,9 +520,9 @@ fn leave_out_deploy_time_macros(request: &mut Document, original: &Document) {
 fn with_stack_name(document: Document, stack: &str) -> Document {
     // `flatten` gives a nested stack the name that it has in templates.
     let name = json!(flatten(stack));
-    let is_everywhere = has_user_macro_after_language_extensions(&document);
+    let is_needed_everywhere = has_user_macro_after_language_extensions(&document);
     let mut document = Value::Object(document);
-    if is_everywhere {
+    if is_needed_everywhere {
         substitute(&mut document, STACK_NAME, &name);
     } else {
         write_stack_name_into_calls(&mut document, &name);

@@ -6,7 +6,11 @@
 //! | a letter outside ASCII, such as `ü` | `cdkdLetter0000fc` |
 //! | a parameter whose value is secret or unknown | `cdkdvalue0x` |
 //!
-//! Each placeholder also has a second spelling. `comparison` runs the macros with both, to see whether the result depends on it.
+//! The first two kinds are called *hidden texts*. `hide_texts` and `reveal_texts` convert them, and need no state. For
+//! the third kind, `Placeholders` remembers which text stands for which parameter.
+//!
+//! Each placeholder also has a second spelling, such as `zqLetter0000fc`. The macros run with both, and `comparison`
+//! finds out whether the result depends on the spelling.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -68,6 +72,7 @@ pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
             .replace(HIDDEN_REFERENCE_START, REFERENCE_START)
     });
 
+    // Each exact copy has been replaced, so one that is still found without regard to case was changed by a macro.
     if value.to_string().to_lowercase().contains(&HIDDEN_REFERENCE_START.to_lowercase()) {
         return Err(Error::new(
             Code::UnsupportedIntrinsic,
@@ -166,7 +171,8 @@ impl Placeholders {
         Self(self.0.iter().cloned().chain(pseudo).collect())
     }
 
-    /// Replaces all placeholders by references. Fails if one is a part of a key, or if a macro has changed its case.
+    /// Replaces all placeholders by references, which gives the template to deploy. Fails if a placeholder is left
+    /// afterwards, as when it is a part of a key or a macro has changed its case.
     pub fn replace(&self, template: &mut Value) -> Result<()> {
         self.replace_in(template);
         let text = template.to_string().to_lowercase();
@@ -176,7 +182,8 @@ impl Placeholders {
         }
     }
 
-    /// Replaces placeholders by real values, which are given by the names of their parameters.
+    /// Replaces placeholders by real values, which are given by the names of their parameters. Unlike that of
+    /// `replace`, the result is only compared, and never deployed.
     pub(crate) fn fill_in(&self, template: &mut Value, values: &BTreeMap<String, String>) {
         for placeholder in &self.0 {
             let Some(value) = values.get(&placeholder.parameter) else { continue };

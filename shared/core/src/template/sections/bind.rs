@@ -31,8 +31,8 @@ pub struct ParameterSources {
     pub run: IndexMap<String, Value>,
     /// What the manifest of the cloud assembly says.
     pub manifest: IndexMap<String, Value>,
-    /// What the last deploy recorded, in stored form. A parameter that the template no longer declares is
-    /// skipped.
+    /// What the last deploy recorded, with dynamic references in the place of secrets. A parameter that the template
+    /// does not declare is skipped here, while it is an error in the other fields.
     pub previous: IndexMap<String, Value>,
 }
 
@@ -57,7 +57,8 @@ pub struct BoundParameters {
     pub values: IndexMap<String, Node>,
     /// Where each parameter has got its value from.
     pub sources: IndexMap<String, ParameterOrigin>,
-    /// The SSM parameters that the parameters of SSM types refer to: `/path/name` or `/path/name:version`.
+    /// For each parameter of an SSM type, the name of its SSM parameter: `/path/name` or `/path/name:version`. The
+    /// value of that SSM parameter goes into `values`.
     pub fetched: IndexMap<String, String>,
     /// The parameters that are declared `NoEcho`. Their values are dynamic references or empty.
     pub no_echo: Vec<String>,
@@ -77,7 +78,6 @@ impl BoundParameters {
         let section_location = TemplateLocation::stack(template.stack.as_str()).down("Parameters");
         let mut errors = Vec::new();
 
-        // `parameter` is the name in the template.
         for (parameter, ssm_name) in &self.fetched {
             let Some(declaration) = template.parameters.get(parameter) else { continue };
             let is_used = template.uses_parameter(parameter) || macros::may_read(template, parameter);
@@ -106,8 +106,8 @@ impl BoundParameters {
             }
         }
 
-        // For a parameter of an SSM type, the record keeps the name of the SSM parameter. A parameter that
-        // nothing uses was never looked up.
+        // For a parameter of an SSM type, the record keeps the name of the SSM parameter, but only if its value is
+        // known. So a parameter that nothing uses is left out, because `fill` has never looked it up.
         for (name, ssm_name) in &self.fetched {
             let has_known_value = self.values.get(name).is_some_and(|value| value.unknown().is_none());
             if has_known_value {
@@ -129,6 +129,7 @@ fn look_up_value(
 
     // If there is no result yet, `get` notes the lookup, so that the caller can make it and call `fill` again.
     let Some(result) = lookups.get(lookup.clone()) else {
+        // A missing SSM parameter does not exist yet, and an earlier stack of the run may create it.
         let reason = if lookups.is_missing(&lookup) {
             Reason::Unwritten { name: ssm_name.to_owned() }
         } else {
@@ -181,11 +182,13 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
         if parameter.no_echo {
             bound.no_echo.push(name.clone());
         }
-        if parameter.allowed_pattern.is_some() && parameter.pattern().is_none() {
+        let has_unsupported_pattern = parameter.allowed_pattern.is_some() && parameter.pattern().is_none();
+        if has_unsupported_pattern {
             bound.unmatched.push(name.clone());
         }
         match choose_value(name, parameter, sources) {
             Ok((origin, node)) => {
+                // The value of a parameter of an SSM type is only a name, which `fill` looks up later.
                 if let Some(plain) = node.as_plain()
                     && parameter.is_fetched()
                 {
@@ -424,6 +427,7 @@ fn check_constraints(name: &str, parameter: &Parameter, node: &Node) -> Result<(
     for item in items {
         // Unknown values and secrets cannot be checked.
         let Some(plain) = item.as_plain() else { continue };
+        // An empty string is parsed as a list with one empty item, which would fail the check for a number.
         let is_empty_list = items.len() == 1 && plain.is_empty();
         if is_empty_list && parameter.kind == ParameterType::NumberList {
             continue;

@@ -20,6 +20,7 @@ pub fn conditions(
     bound: &BoundParameters,
     pseudo: &PseudoParameters,
 ) -> Result<IndexMap<String, bool>> {
+    // `Template::expand` must have run first, because loops may produce conditions.
     if template.unexpanded.is_some() {
         let message = "the conditions of a template were evaluated before its loops were expanded";
         return Err(Error::new(Code::InternalError, message));

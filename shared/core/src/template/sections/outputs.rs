@@ -86,7 +86,8 @@ pub(crate) fn evaluate_output(
         return Ok(OutputValue { value: Node::Text(value), export_name: None, masked_export_name: None });
     };
 
-    if value == Text::default() {
+    let is_value_empty = value == Text::default();
+    if is_value_empty {
         return Err(invalid_template(format!(
             "output `{name}` is empty, and an empty value may not be exported; give it a value, or \
              remove its export"
@@ -102,8 +103,11 @@ pub(crate) fn evaluate_output(
     Ok(OutputValue { value: Node::Text(value), export_name: plain_name.map(Into::into), masked_export_name })
 }
 
-/// Evaluates the name of an export. It is unknown while a parameter of a nested stack waits for a resource of the parent. A literal
-/// name is used as it is, even if it looks like a dynamic reference.
+/// Evaluates the export name of the output `name`. A literal is used as it is, even if it looks like a dynamic
+/// reference.
+///
+/// A name that waits for an SSM parameter is an error. It may be unknown for other reasons, as while a parameter of a
+/// nested stack waits for a resource of the parent.
 pub(crate) fn evaluate_export_name(
     name: &str,
     expression: &Value,

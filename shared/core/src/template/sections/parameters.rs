@@ -89,6 +89,8 @@ impl ParameterType {
         matches!(self, Self::Fetched | Self::FetchedList)
     }
 
+    /// Whether the given value is a list. That is false for `FetchedList`, whose given value is one name, although
+    /// expressions get a list.
     pub const fn is_list(self) -> bool {
         matches!(self, Self::List | Self::NumberList)
     }
@@ -242,6 +244,8 @@ impl Parameter {
         Some(format!("must be one of {}", quoted.join(", ")))
     }
 
+    /// Checks `AllowedPattern`. A pattern with unsupported syntax allows every value, and `bind` lists it for a
+    /// warning.
     fn pattern_violation(&self, value: &str) -> Option<String> {
         let pattern = self.allowed_pattern.as_ref()?;
         if self.pattern()?.is_match(value) {

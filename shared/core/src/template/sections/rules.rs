@@ -48,8 +48,9 @@ const ASSERTION_KEYS: &[&str] = &["Assert", "AssertDescription"];
 /// Returns the errors in the rules of a template, and a [`Code::RuleViolation`] for each assertion that is
 /// false.
 ///
-/// A violation names the rule, its description and its parameters, but never a value. `lookups` remember
-/// which facts about the account the rules need, and an assertion that needs an unknown fact is skipped.
+/// A violation names the rule, its description and its parameters, but never a value. An assertion that needs an
+/// unknown fact about the account is skipped. `lookups` remember the question, so that the caller can ask AWS and check
+/// again.
 pub(crate) fn check(
     template: &Template,
     bound: &BoundParameters,
@@ -213,7 +214,7 @@ impl RuleChecker<'_> {
     fn evaluate_comparison(&mut self, function: &str, arguments: &[Value], at: &Path<'_>) -> Option<bool> {
         let [left, right] = arguments else { return None };
 
-        // Both sides are evaluated before either ends the function, so that the errors and lookups of both are noted.
+        // Both sides are evaluated before the first `?`, so that the errors and lookups of both are collected.
         let left = self.operand(left, &at.index(0));
         let right = self.operand(right, &at.index(1));
         if let Some(result) = compare(function, &left?, &right?) {
@@ -410,6 +411,7 @@ impl RuleChecker<'_> {
             self.used_parameters.insert(name.to_owned());
             return known_operand(value);
         }
+        // A declared parameter without a value has an SSM type and was not looked up, so its value is unknown.
         if self.template.parameters.contains_key(name) {
             return None;
         }

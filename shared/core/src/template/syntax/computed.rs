@@ -1,8 +1,8 @@
 //! Evaluates computed names and computed policies, such as `{"Ref": {"Fn::Sub": …}}` and
 //! `{"DeletionPolicy": {"Fn::If": …}}`.
 //!
-//! This happens when loops are expanded. Afterwards every `Ref` and `Fn::GetAtt` contains a literal name,
-//! from which the dependencies of resources can be read.
+//! `Template::expand` does this after it has expanded the loops. Afterwards every `Ref` and `Fn::GetAtt` contains a
+//! literal name, from which the dependencies of resources can be read.
 //!
 //! Source: AWS CloudFormation User Guide, "`Ref`", "`Fn::GetAtt`", "`DeletionPolicy`" (transform
 //! `AWS::LanguageExtensions`). Policies need no transform (cfn-lint pull request 2784).
@@ -67,7 +67,8 @@ fn take_computed_policies(document: &mut Map<String, Value>) -> Vec<ComputedPoli
 
 impl Template {
     /// Replaces computed names and policies in the document by their values. They may depend on parameters,
-    /// mappings and conditions.
+    /// mappings and conditions. `has_extensions` says whether the template declares `AWS::LanguageExtensions`, which
+    /// computed names need and computed policies do not.
     pub(super) fn compute_names_and_policies(
         &self,
         document: &mut Map<String, Value>,
@@ -82,7 +83,8 @@ impl Template {
         }
 
         let stack_location = TemplateLocation::stack(self.stack.as_str());
-        // `uncomputed` is the template in which the expressions are evaluated. Its names and policies are not computed yet.
+        // The expressions are evaluated in `uncomputed`, whose names and policies are not computed yet. Its field
+        // `unexpanded` is cleared, because `conditions` refuses a template that has one.
         let mut uncomputed = Self { unexpanded: None, ..self.parse_again(document)? };
         let lookups = Lookups::default();
 
@@ -95,6 +97,7 @@ impl Template {
         }
         Error::all(in_conditions.errors)?;
 
+        // Only the document has the computed names so far, so its conditions are copied into the template.
         if let Some(Value::Object(entries)) = document.get("Conditions") {
             for (name, expression) in entries {
                 uncomputed.conditions.insert(name.clone(), expression.clone());
