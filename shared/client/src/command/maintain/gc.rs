@@ -35,7 +35,8 @@ impl CollectGarbage {
             print::invoke(config, terminal, "cdkd-collect-garbage", &payload);
             return Ok(());
         }
-        // An invocation that runs out of time is continued by the next one.
+        // An invocation that runs out of time responds with `"done": false`, and the next one continues its work. Any
+        // other response ends the loop, even one without that field.
         let response = loop {
             terminal.status("looking for unused assets");
             let response = client.invoke("cdkd-collect-garbage", &payload).await?;

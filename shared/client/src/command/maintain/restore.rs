@@ -38,11 +38,12 @@ pub struct Restore {
     region: Option<String>,
 }
 
-/// The response of the function.
+/// The response of `cdkd-save-state` to the action `restore`.
 #[derive(Deserialize)]
 struct RestoreResponse {
     #[serde(flatten)]
     key: RecordKey,
+    /// What the restore does to each state record that needs it. The list is empty if there is nothing to restore.
     records: Vec<RestoreReport>,
 }
 
@@ -124,6 +125,7 @@ fn describe(
     terminal: &Terminal,
 ) -> Vec<String> {
     let mut heading = loss.problem.describe(&loss.key);
+    // With `--accept`, no version is brought back, so `written_at` is `None`.
     if let Some(time) = written_at {
         heading = format!(
             "{heading}; the restore brings back the state file that cdkd wrote at {}",

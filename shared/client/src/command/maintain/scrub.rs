@@ -33,6 +33,7 @@ impl Scrub {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
         let deployed = Deployed { client: &client, config, terminal };
+        // Outside of an app's folder, only a dry run lets a pattern select all deployed stacks that it matches.
         let NamedStacks { stacks, region } =
             if self.dry_run { deployed.names_to_read().await? } else { deployed.names().await? };
         let input = json!(StartScrub {
@@ -66,8 +67,9 @@ impl Scrub {
     }
 }
 
-/// Returns the short text of the report. Returns `None` with `--json` or `--verbose`, or if another version of cdkd wrote the report in a
-/// different format.
+/// Returns the short text of the report, or `None` if the caller has to print the result with `report` instead. That is
+/// the case with `--json` or `--verbose`, if the output names no report, and if the report is missing or has the format
+/// of another version of cdkd.
 async fn brief_scrub_report(client: &Client, response: &Value, config: &Config) -> Result<Option<String>> {
     if config.json || config.verbose {
         return Ok(None);

@@ -57,6 +57,8 @@ pub struct Adopt {
 impl Adopt {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
+        // Each entry of `runs` names the stacks of one region. `app` is `None` if all arguments are exact stack names
+        // and no app could be read.
         let (runs, app) =
             Box::pin(Deployed { client: &client, config, terminal }.in_cloudformation()).await?;
         // Each region has a run of its own. The parameters of all regions are checked before the first run starts.
@@ -106,6 +108,7 @@ impl Adopt {
         let mut parameters = self.parameters.clone();
         parameters.retain(|(name, _)| !belongs_to_other_run(name));
         let start = StartDeploy {
+            // This takes over whole stacks, whereas `import` takes over single resources with `Adoption::Resources`.
             adopt: Some(Adoption::Stacks(true)),
             stacks: region_run.stacks.clone(),
             region: region_run.region.clone(),
@@ -183,8 +186,8 @@ pub struct Confirmation<'q> {
     pub confirmed_drift: Option<&'q [CheckedStack]>,
 }
 
-/// Shows the plan of a deploy without an app, and starts the deploy once it is confirmed. A dry run fails if the real deploy would be
-/// refused.
+/// Shows the plan of a deploy without an app, and starts the deploy once it is confirmed. With `--yes`, the deploy
+/// starts at once, as in `run_confirmed`. A dry run only shows the plan, and fails if the real deploy would be refused.
 pub async fn plan_and_run(
     client: &Client,
     input: &DeployRequest,
@@ -202,7 +205,8 @@ pub async fn plan_and_run(
     Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
 }
 
-/// Starts a deploy that is already confirmed. Makes a plan first only if the installation requires a saved plan.
+/// Starts a deploy that is already confirmed, without showing a plan. If the installation refuses it for lack of a
+/// saved plan, nothing has changed yet, and `run_after_plan` takes over.
 pub async fn run_confirmed(
     client: &Client,
     input: &DeployRequest,
@@ -254,13 +258,14 @@ async fn run_after_plan(
         if confirmation.has_yes_flag {
             return deploy_and_print(client, input, config, terminal).await;
         }
-        let is_confirmed =
+        let is_within_confirmed_drift =
             confirmation.confirmed_drift.is_some_and(|report| consent::covers(report, planned.shown()));
-        if !is_confirmed && !terminal.confirm(confirmation.question)? {
+        if !is_within_confirmed_drift && !terminal.confirm(confirmation.question)? {
             return Ok(());
         }
 
-        // The plan of a deploy without an app has an id only if a rule of the installation requires saved plans.
+        // The plan of a deploy without an app has an id only if a rule of the installation requires saved plans. The
+        // deploy then names just that id, and needs none of the other input.
         if let Some(id) = planned.plan_id() {
             let saved_plan_input = StartDeploy {
                 plan_id: Some(id.to_owned()),
@@ -270,7 +275,8 @@ async fn run_after_plan(
             return deploy_and_print(client, &saved_plan_input.into(), config, terminal).await;
         }
 
-        // Somebody else may have deployed while the question was open.
+        // Without a saved plan, nothing ties the deploy to what the user has confirmed, and somebody else may have
+        // deployed while the question was open. So the plan is made again and compared.
         let latest_plan = make_plan(client, input, planning_terminal).await?;
         if latest_plan.shown() == planned.shown() {
             return deploy_and_print(client, input, config, terminal).await;

@@ -67,8 +67,9 @@ impl Import {
         Ok(())
     }
 
-    /// Deploys the request. Unlike `cdk import`, this also deploys the stack's other changes. Without a terminal, only those need an
-    /// approval.
+    /// Deploys the request. Unlike `cdk import`, this also deploys the stack's other changes, so every change needs an
+    /// approval. There is one exception: if nobody can be asked, a plan that only imports is deployed without `--yes`,
+    /// unless the installation's rule `SavedPlanStacks` applies to it.
     async fn deploy(&self, request: &mut Request, terminal: &Terminal) -> Result<Ended> {
         if !self.yes && !terminal.can_ask() {
             let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
@@ -83,13 +84,15 @@ impl Import {
         let approver = Approver {
             approval: Some(Approval::AnyChange),
             has_yes_flag: self.yes,
+            // Only `watch` sets this, after an earlier deploy has shown that the installed cdkd obeys its guards.
             is_installation_proven: false,
         };
         Box::pin(deploy(request, approver, terminal)).await
     }
 }
 
-/// Whether a plan only imports resources. It may add outputs and settings, but not change existing ones.
+/// Whether a plan only imports resources. It may add outputs, exports and stack settings, but it must not change or
+/// remove existing ones, which are those with a `before` value.
 fn only_imports(plan: &StackView) -> bool {
     plan.resources.iter().all(|resource| resource.is(Operation::Adopt))
         && plan.published().all(|output| output.before.is_none())

@@ -74,11 +74,12 @@ type Records = BTreeMap<StackPath, Record>;
 
 /// What a release would do, before it has changed anything.
 struct Draft {
-    /// How CloudFormation imports each stack and nested stack.
+    /// One plan for each stack and nested stack, which says how CloudFormation imports its resources.
     plans: Vec<HandBack>,
     /// The state records on which the plans are based. They are kept so that a deploy in the meantime is noticed.
     planned_records: BTreeMap<RecordKey, Records>,
-    /// The stacks that cdkd still has to forget.
+    /// The stacks that cdkd still has to forget, each with the stacks that it depends on. A stack that an earlier
+    /// attempt has already forgotten is left out.
     stacks_to_forget: Dependencies,
     /// The obstacles that were found while the plans were made.
     obstacles: Vec<Error>,
@@ -120,7 +121,7 @@ impl Release {
 
         // Collect all obstacles, so that one error lists them all.
         let plans: Vec<&HandBack> = plans.iter().collect();
-        let consumers = consumers(client, stacks_to_forget.keys(), &keys).await?;
+        let consumers = remaining_consumers(client, stacks_to_forget.keys(), &keys).await?;
         obstacles.extend(check_consumers(&consumers, self.alone, terminal).err());
         obstacles.extend(refuse_remaining_producers(client, plans.iter().copied(), &keys).await.err());
         obstacles.extend(client.obstacles_of_release(&plans, &self.recreate).await?);
@@ -138,7 +139,7 @@ impl Release {
         let destroy_runs =
             Box::pin(self.prepare_destroys(client, &stacks_to_forget, &destroy_input, terminal)).await?;
         if self.dry_run {
-            return Box::pin(rehearse(client, &plans, terminal)).await;
+            return Box::pin(check_imports_in_cloudformation(client, &plans, terminal)).await;
         }
         if !self.yes && !terminal.confirm(&summary::question(&self.stacks.join(", "), &summaries))? {
             return Ok(());
@@ -183,7 +184,8 @@ impl Release {
         for (key, dependencies) in stacks {
             let records = client.records(&key).await?;
             let stack_plans = Box::pin(client.draft_release(&key, &mut obstacles)).await?;
-            // A stack has no plans if an earlier attempt has emptied or deleted its state record, or if its adoption is unfinished.
+            // A stack has no plans if an earlier attempt has emptied or deleted its state record, or if its adoption is
+            // unfinished. cdkd still has to forget such a stack if any of its state records is left.
             if !stack_plans.is_empty() || !records.is_empty() {
                 stacks_to_forget.insert(key.clone(), dependencies);
             }
@@ -206,8 +208,8 @@ impl Release {
         Ok(Draft { plans, planned_records, stacks_to_forget, obstacles })
     }
 
-    /// Returns the inputs of the destroys that make cdkd forget the stacks, if the installation's rules allow them. There is more than one
-    /// only if a name exists in several regions.
+    /// Returns the inputs of the destroys that make cdkd forget the stacks, and fails if the installation's rules
+    /// forbid one. There is more than one destroy only if a stack name exists in several regions.
     async fn prepare_destroys(
         &self,
         client: &Client,
@@ -216,6 +218,8 @@ impl Release {
         terminal: &Terminal,
     ) -> Result<Vec<StartDestroy>> {
         let mut all_recorded_stacks = BTreeSet::new();
+        // `runs` splits the stacks by region if one of their names is also recorded in another region. Stacks that
+        // share a region form one run anyway, so the recorded stacks are listed only if they do not.
         if self.region.is_none() {
             all_recorded_stacks.extend(client.stacks().await?.into_iter().map(|stack| stack.key));
         }
@@ -310,6 +314,7 @@ async fn refuse_if_deployed_meanwhile(
 ) -> Result<()> {
     for (key, records_when_planned) in planned_records {
         let current_records = client.records(key).await?;
+        // A stack without records has been forgotten in the meantime, and not deployed.
         if !current_records.is_empty() && current_records != *records_when_planned {
             let message = format!(
                 "the release is not finished: somebody deployed {key} with cdkd while CloudFormation was importing its resources"
@@ -344,7 +349,11 @@ fn refuse_shared_logical_ids(named_paths: &[String], deployed_resources: &[Deplo
 }
 
 /// Ends a dry run with the checks that CloudFormation makes before an import.
-async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> Result<()> {
+async fn check_imports_in_cloudformation(
+    client: &Client,
+    plans: &[&HandBack],
+    terminal: &Terminal,
+) -> Result<()> {
     let mut obstacles = Vec::new();
     for plan in plans {
         match client.rehearse_import(plan).await {
@@ -363,7 +372,8 @@ async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> 
 
 /// Refuses a stack whose state record is lost, or of which CloudFormation already has a separate copy.
 async fn refuse_lost_records_and_copies(client: &Client, keys: &[RecordKey]) -> Result<()> {
-    // An earlier installation cannot report lost records. The run that forgets the stacks checks again.
+    // An older version of cdkd cannot report lost records, so a failure is ignored here. The destroy that makes cdkd
+    // forget the stacks checks again.
     let lost = client.lost_records().await.unwrap_or_default();
     if let Some(lost) = lost.iter().find(|lost| keys.contains(&root_stack_of(&lost.key))) {
         return Err(
@@ -398,6 +408,8 @@ async fn check_rules(
         .await?;
     let planned = follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()?;
 
+    // Only two refusals count here: that of a rule, and that of a plan id that no longer matches. All others are
+    // ignored.
     for refusal in &planned.view.destroy.refusals {
         if refusal.code == Code::RefusedByRule.name() || refusal.code == Code::PlanOutdated.name() {
             return Err(refusal.clone().into());
@@ -408,7 +420,7 @@ async fn check_rules(
 
 /// Returns the stacks that import from the released stacks, and that stay with cdkd. `all_released` are the stacks of the release, and
 /// `not_yet_forgotten` those among them that cdkd has not forgotten yet.
-async fn consumers(
+async fn remaining_consumers(
     client: &Client,
     not_yet_forgotten: impl Iterator<Item = &RecordKey>,
     all_released: &[RecordKey],

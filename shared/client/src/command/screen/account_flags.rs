@@ -13,14 +13,16 @@ use crate::config::{Config, definition};
 /// The settings that a suggested command would not find by itself. Those from variables or from this folder's `cdk.json` need no flag.
 #[derive(Clone, Debug, Default)]
 pub struct AccountFlags {
-    /// The profile for `cdkdctl`. An empty name cancels the profile in `cdk.json`.
+    /// The profile for `cdkdctl`, or `None` if it needs no flag. An empty name cancels the profile in `cdk.json`.
     profile: Option<String>,
     /// The profile for the AWS CLI, which needs the flag even if `cdkdctl` got the profile from `cdk.json`.
     profile_for_aws: Option<String>,
     role_arn: Option<String>,
+    /// The path of cdkd's roles in other accounts. Only `deploy` and `plan` get this flag.
     role_path: Option<String>,
-    /// The region of the installation, if the environment has none. It is written as `AWS_REGION=…`, because not every command has
-    /// `--region`, and that flag means the region of the stacks.
+    /// The region of the installation, if cdkd was found there only thanks to this command's arguments. The cell is
+    /// shared with `Config`, because it is filled at sign-in, after this value was made. The region is written as
+    /// `AWS_REGION=…`, because not every command has `--region`, and that flag means the region of the stacks.
     region: Arc<OnceLock<String>>,
 }
 
@@ -68,6 +70,7 @@ impl AccountFlags {
         let Some(profile) = &self.profile_for_aws else { return text.to_owned() };
 
         let with_profile = format!("`aws --profile {} ", quoted(profile));
+        // The flag is first removed where it is present, so that no command gets it twice.
         text.replace(&with_profile, "`aws ").replace("`aws ", &with_profile)
     }
 

@@ -40,7 +40,8 @@ impl Estimates {
         Self(durations.into_iter().map(|(work, times)| (work, median(times))).collect())
     }
 
-    /// Returns how long a step is expected to take. If no earlier run had such a step, the built-in typical time of the type is used.
+    /// Returns how long a step is expected to take. An unknown operation (`None`) counts as a create. If no earlier run
+    /// had such a step, the built-in typical time of the resource type is used.
     pub fn step(&self, type_name: Option<&str>, operation: Option<Work>) -> Duration {
         let type_name = type_name.unwrap_or_default();
         let known = self.0.get(&(type_name.to_owned(), operation.map_or(OperationKind::Create, kind)));
@@ -73,6 +74,7 @@ impl Estimates {
                 let dependency_ends =
                     step.waits_for.iter().filter_map(|dependency| ends.get(dependency.as_str()));
                 let start = dependency_ends.max().copied().unwrap_or_default();
+                // `progress.json` does not say which operation a waiting step will perform.
                 ends.insert(&step.address, start + self.step(step.type_name.as_deref(), None));
             }
             if still_waiting.len() == waiting.len() {

@@ -71,7 +71,7 @@ pub struct Ended {
     pub view: ResultView,
     /// The plan of a dry run as text.
     pub plan: Option<String>,
-    /// Why the run has failed.
+    /// Why the run has failed, or `None` if it has succeeded.
     pub error: Option<Error>,
     /// Whether the run is a destroy that leaves all resources in AWS.
     pub retains_all: bool,
@@ -197,7 +197,8 @@ pub async fn follow_with(
     Box::pin(follow_as(Follower::Starter, client, execution, construct_paths, terminal)).await
 }
 
-/// Like [`follow`], for a run that another command has started.
+/// Like [`follow`], for a run that another command has started. In a CI job, a signal therefore does not remove the run
+/// from the queue.
 pub async fn follow_as_onlooker(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
     Box::pin(follow_as(Follower::Onlooker, client, execution, Constructs::default(), terminal)).await
 }
@@ -293,17 +294,17 @@ async fn show_progress(
         // A failure to read the progress, such as a missing permission, is ignored.
         let progress_of_stacks = read_progress(client, folder, run_display).await.unwrap_or_default();
         if progress_of_stacks.is_empty() && began.elapsed() > USUAL_START_DELAY {
-            run_display.note_wait(client, folder).await;
+            run_display.add_wait_note_if_changed(client, folder).await;
         }
 
         if !progress_of_stacks.is_empty() || run_display.last_wait_notice.is_some() {
             run_display.print_heading(terminal);
         }
-        for note in run_display.notes.drain(..) {
+        for note in run_display.unprinted_notes.drain(..) {
             terminal.note(&note);
         }
         for (stack, progress) in progress_of_stacks {
-            run_display.update(&stack, progress, terminal);
+            run_display.print_and_keep_progress(&stack, progress, terminal);
         }
         if last_stack_check.elapsed() > ENDED_STACKS_INTERVAL {
             run_display.show_ended_stacks(client, folder, terminal).await;
@@ -329,7 +330,8 @@ async fn read_constructs(client: &Client, folder: &str) -> Constructs {
 
 /// Reads what a run has left in the runs bucket.
 pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::Outcome) -> Ended {
-    // `view` parses JSON into typed fields. Here, `plan` and `result` are the keys of documents, not their contents.
+    // The output of the execution does not contain the plan and the result. Its fields `plan` and `result` are their S3
+    // keys.
     let output: OutputView = view(&outcome.output);
     let read = async |key: &str| client.document(key).await.ok().flatten();
     let plan = match &output.plan {
@@ -406,7 +408,7 @@ pub async fn steps_of_ended(
     let mut run_display = RunDisplay::default();
     let progress = read_progress(client, folder, &mut run_display).await.unwrap_or_default();
     run_display.read_deleted_paths_of_result(client, folder, &ended.view.stacks).await;
-    // These lines are results, which have other colors than the progress.
+    // `logs` prints these lines as its result. Results and progress each have their own setting for colors.
     let terminal = &terminal.for_results();
     let mut lines = run_display.remaining_lines(&ended.view.stacks, terminal);
     if ended.error.is_some() {
@@ -425,10 +427,13 @@ async fn read_progress(
     folder: &str,
     run_display: &mut RunDisplay,
 ) -> Result<Vec<(String, Progress)>> {
-    let RunDisplay { stacks, constructs: construct_paths, notes, awaits_warnings, .. } = run_display;
+    let RunDisplay { stacks, constructs: construct_paths, unprinted_notes, awaits_warnings, .. } =
+        run_display;
     if stacks.is_none() {
+        // The run writes `run.json` only once it has selected its stacks. This function is called at each poll, so it
+        // tries again until `stacks` is known.
         let config = config_of_run(client, folder).await?;
-        notes.extend(config.as_ref().and_then(note_on_alarms));
+        unprinted_notes.extend(config.as_ref().and_then(note_on_alarms));
         *awaits_warnings = config.as_ref().and_then(watched_alarms).is_some();
         let selected_stacks = config.as_ref().and_then(stacks_in);
         if selected_stacks.is_some() {
@@ -438,7 +443,7 @@ async fn read_progress(
             .map(|listed| listed.iter().map(|stack| format!("{}/{}", stack.stack, stack.region)).collect());
     }
     if *awaits_warnings && let Some(warnings) = warnings_of_plan(client, folder).await? {
-        notes.extend(warnings);
+        unprinted_notes.extend(warnings);
         *awaits_warnings = false;
     }
 
@@ -475,7 +480,8 @@ struct StepKey {
     started: Timestamp,
 }
 
-/// Identifies the announcement of a slow step. A step is announced again when it starts or stops waiting for a service.
+/// Identifies the announcement of a slow step. A step can be announced twice: once while it waits for AWS to finish an
+/// earlier change, such as that of a cancelled deploy (`awaits_service`), and once while it does not.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SlowStepKey {
     step: StepKey,
@@ -498,7 +504,7 @@ struct RunDisplay {
     /// The stacks as `name/region`, which is also their subfolder, once they are known.
     stacks: Option<Vec<String>>,
     /// Notes about the whole run that are not printed yet.
-    notes: Vec<String>,
+    unprinted_notes: Vec<String>,
     /// Whether the run monitors alarms, and its warnings about them have not been read yet.
     awaits_warnings: bool,
     /// The latest `progress.json` of each stack.
@@ -506,7 +512,7 @@ struct RunDisplay {
     estimates: Estimates,
     /// The construct paths of the resources. Its method `name` returns the logical id if it knows no path.
     constructs: Constructs,
-    /// What was printed last about the run that this one waits for.
+    /// The latest reason why this run waits in line, or `None` if it was never seen waiting.
     last_wait_notice: Option<WaitNotice>,
     /// The stacks whose plans were read for the construct paths of deleted resources.
     stacks_with_read_plan: BTreeSet<String>,
@@ -528,19 +534,20 @@ impl RunDisplay {
     }
 
     /// Adds a note that says why the run is waiting in the queue, if the reason has changed.
-    async fn note_wait(&mut self, client: &Client, folder: &str) {
+    async fn add_wait_note_if_changed(&mut self, client: &Client, folder: &str) {
         let Ok(Some(document)) = client.document(&format!("{folder}/{}", WaitNotice::NAME)).await else {
             return;
         };
         let Ok(notice) = WaitNotice::decode(&document) else { return };
 
         if self.last_wait_notice.as_ref() != Some(&notice) {
-            self.notes.push(format!("waiting in line: {}", notice.reason));
+            self.unprinted_notes.push(format!("waiting in line: {}", notice.reason));
             self.last_wait_notice = Some(notice);
         }
     }
 
-    /// Prints the steps of stacks that were too quick to report progress, and announces each stack that has finished before the others.
+    /// Prints the steps of stacks that were too quick to report progress, and announces each stack that is deployed
+    /// before the others. It does nothing for a run of one stack.
     async fn show_ended_stacks(&mut self, client: &Client, folder: &str, terminal: &Terminal) {
         let stacks = self.stacks.clone().filter(|stacks| stacks.len() > 1).unwrap_or_default();
 
@@ -591,15 +598,18 @@ impl RunDisplay {
     /// Reads the construct paths of deleted resources from the plan of their stack. A plan is large, so it is read only if a path
     /// is missing, and only once.
     async fn read_deleted_paths(&mut self, client: &Client, folder: &str, stack: &str, ids: &[&str]) {
+        // `name` returns the logical id itself for a resource whose path is unknown.
         let lacks_path = ids.iter().any(|id| self.constructs.name(stack, id) == *id);
-        // Templates that CDK has not written have no paths to find.
+        // Nothing is read if all paths are known, or if the plan was read before. Nor is it read if the run has no
+        // construct paths at all, as with templates that CDK has not written.
         if !lacks_path || self.constructs.stacks.is_empty() || self.stacks_with_read_plan.contains(stack) {
             return;
         }
         let document = client.document(&format!("{folder}/{stack}/plan.json")).await.ok().flatten();
         let plan: PlanView = document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
         self.constructs.add_paths(stack, plan.deleted_paths);
-        // The end of the run may cancel the read above, so the plan is marked as read only now.
+        // `follow_as` drops this future when the run ends, possibly during the read above, and then asks for the paths
+        // again. So the plan is marked as read only now.
         self.stacks_with_read_plan.insert(stack.to_owned());
     }
 
@@ -612,8 +622,8 @@ impl RunDisplay {
         }
     }
 
-    /// Takes what `progress.json` of a stack says, and prints what is new.
-    fn update(&mut self, stack: &str, progress: Progress, terminal: &Terminal) {
+    /// Prints what is new in the `progress.json` of a stack, and keeps the document for the live display.
+    fn print_and_keep_progress(&mut self, stack: &str, progress: Progress, terminal: &Terminal) {
         for line in self.new_progress_lines(stack, &progress, now(), terminal) {
             terminal.row(&line);
         }
@@ -698,7 +708,7 @@ impl RunDisplay {
             if step.operation == Work::Replace {
                 self.replaced_resources.insert(resource_key);
             } else if step.operation == Work::Delete && self.replaced_resources.contains(&resource_key) {
-                // This is the old resource, or the new one in a rollback.
+                // A delete that follows a replacement removes the old resource, or the new one in a rollback.
                 resource.push_str(" (the unused copy)");
             }
 
@@ -803,6 +813,8 @@ fn reason_for_waiting(step: &RunningStep, run: &str) -> Option<String> {
             NextCommand::cancel(run)
         ));
     }
+    // `Recover` completes a call that an earlier run had sent. A step without a planned operation is described in the
+    // same way.
     matches!(step.operation, None | Some(Work::Recover))
         .then(|| "waits for AWS to finish an earlier request".to_owned())
 }

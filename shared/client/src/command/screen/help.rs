@@ -17,6 +17,7 @@ const COMMANDS_BY_HEADING: [(&str, SpacedNames); 5] = [
     ("Maintain", "scrub gc unlock state"),
     ("Set up", "install bootstrap doctor verify uninstall completions"),
 ];
+/// The commands that `-h` lists.
 const EVERYDAY_COMMANDS: SpacedNames =
     "deploy plan watch cancel rollback destroy list status outputs logs history drift adopt install doctor";
 
@@ -37,6 +38,7 @@ const OPTIONS_BY_HEADING: [(&str, SpacedNames); 7] = [
     ("Waiting and concurrency", "wait-in-line supersede settled no-early-creates stack-concurrency"),
 ];
 const COMMANDS_WITH_OPTION_HEADINGS: SpacedNames = "deploy watch plan rollback destroy import";
+/// The options under a heading that `-h` shows. It always shows the options that have no heading.
 const EVERYDAY_OPTIONS: SpacedNames = "context all exclusively parameter yes refuse-data-loss allow-data-loss plan dry-run moves prune \
     retain no-rollback wait-in-line profile json verbose";
 
@@ -114,6 +116,7 @@ fn arrange_options(command: Command) -> Command {
             option = option.help_heading(heading);
         }
 
+        // An option has a heading either from the table, or because `arrange` has put it under "Global options".
         let is_rare = option.get_help_heading().is_some()
             && !lists_name(EVERYDAY_OPTIONS, &option_name)
             && option_name != "help";

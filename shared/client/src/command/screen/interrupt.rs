@@ -14,7 +14,8 @@ use signal_hook::flag;
 /// A launcher such as `npx` forwards a Ctrl-C that the terminal has also sent directly. Two signals within this time are treated as one.
 const DUPLICATE_WINDOW: Duration = Duration::from_millis(200);
 
-/// Makes a second Ctrl-C end the command, once the first one has set `was_pressed`.
+/// Makes a second Ctrl-C end the command, once the first one has set `was_pressed`. This is for `verify`, which catches
+/// signals with handlers of its own instead of an `Interrupts` value.
 pub fn end_command_at_second(was_pressed: Arc<AtomicBool>) {
     std::thread::spawn(move || {
         while !was_pressed.load(Ordering::SeqCst) {
@@ -70,7 +71,7 @@ impl Interrupts {
         Self(flags)
     }
 
-    /// Whether the signal has come since the last call.
+    /// Returns whether the signal has arrived since the last call, and forgets it.
     pub fn take(&self) -> bool {
         self.0.has_arrived.swap(false, Ordering::SeqCst)
     }
@@ -82,7 +83,8 @@ impl Interrupts {
         }
     }
 
-    /// Lets the next signal end the command. Call this after the first one.
+    /// Lets the next signal end the command. Call this after the first one. A duplicate of the first signal that
+    /// arrives within `DUPLICATE_WINDOW` is discarded.
     pub fn let_next_end_command(&self) {
         // This blocks the whole thread on purpose, so that the command cannot see its run end and continue as if nothing had been pressed.
         std::thread::sleep(DUPLICATE_WINDOW);

@@ -72,6 +72,8 @@ pub async fn on_signal(
 async fn stop_if_queued(client: &Client, execution: &str, terminal: &Terminal) -> bool {
     let folder = folder_of(execution);
     let try_to_stop = async {
+        // A run without a wait notice has not waited in line. One with a notice may have got its turn since, which
+        // `has_begun` tells.
         if client.document(&format!("{folder}/{}", WaitNotice::NAME)).await?.is_none() {
             return Ok(false);
         }
@@ -103,7 +105,9 @@ pub async fn has_begun(client: &Client, folder: &str, stacks: &[StackOfLevel]) -
     Ok(false)
 }
 
-/// Asks what to do with the run. Returns `Ok` if the command keeps following it.
+/// Asks what to do with the run. Returns `Ok` if the command keeps following it, which it also does after it has
+/// stopped or cancelled the run. Returns the error `StillRunning` if the person leaves the run alone, or if stdin is no
+/// terminal.
 async fn ask_what_to_do_with_run(
     client: &Client,
     execution: &str,

@@ -28,11 +28,13 @@ pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// Describes what a run has done, for people or as JSON.
+/// Describes what a run has done, for people or as JSON. Unlike `summary`, it knows whether the run was stopped or has
+/// retained all resources, and words the outcomes accordingly.
 pub fn result(ended: &Ended, as_json: bool, terminal: &Terminal) -> String {
     if as_json {
         return format!("{:#}", ended.result);
     }
+    // Step Functions gives a stopped execution the status `ABORTED`.
     let was_stopped = ended.error.as_ref().is_some_and(|error| error.code == "ABORTED");
     summary_of(&ended.view, RunFacts { was_stopped, retains_all: ended.retains_all }, terminal)
 }
@@ -220,6 +222,7 @@ pub struct RunRow {
     pub result: String,
 }
 
+/// Returns the runs as `runs --json` prints them.
 pub fn runs_as_json(rows: &[RunRow]) -> String {
     let rows = rows.iter().map(|row| {
         json!({

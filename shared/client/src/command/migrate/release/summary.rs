@@ -13,7 +13,7 @@ use cdkd_core::resource_types::{SecondCreate, second_create};
 use cdkd_core::schema::{is_custom, is_expanded};
 use cdkd_core::text::{one_line, several};
 
-/// The release of one stack or nested stack.
+/// The side effects of releasing one stack or nested stack.
 pub struct Summary<'p> {
     /// Which resources CloudFormation imports, with which template, and which it creates again (`anew`).
     plan: &'p HandBack,
@@ -52,17 +52,20 @@ impl<'p> Summary<'p> {
                 lines.extend(items.iter().map(|item| format!("  {item}")));
             }
         };
-        add_section("and creates these again", self.created_again());
-        add_section("It changes these", self.changed(&deployed));
+        add_section("and creates these again", self.created_again_lines());
+        add_section("It changes these", self.changed_resource_lines(&deployed));
 
-        let (kept, reset): (Vec<_>, Vec<_>) =
+        let (reset_later, reset_now): (Vec<_>, Vec<_>) =
             effects.live_settings.iter().partition(|setting| setting.is_kept);
         for (heading, settings) in [
-            ("These settings differ in AWS, and CloudFormation resets them to the values in the app", reset),
+            (
+                "These settings differ in AWS, and CloudFormation resets them to the values in the app",
+                reset_now,
+            ),
             (
                 "These settings differ in AWS. CloudFormation keeps them for now, but the next `cdk \
                  deploy` resets them unless you add them to the app",
-                kept,
+                reset_later,
             ),
         ] {
             add_section(
@@ -85,8 +88,10 @@ impl<'p> Summary<'p> {
     }
 
     /// Returns a line for each change that the release makes to an imported resource.
-    fn changed(&self, deployed: &Deployed) -> Vec<String> {
+    fn changed_resource_lines(&self, deployed: &Deployed) -> Vec<String> {
         let mut changed = Vec::new();
+        // The "recreated servers" are the EC2 resources whose user data the release changes. They are imported, and AWS
+        // may then replace or restart their instances.
         for server in self.plan.recreated_servers() {
             changed.push(format!(
                 "~ {}  gets other user data  ! may replace or restart its servers",
@@ -106,7 +111,7 @@ impl<'p> Summary<'p> {
     }
 
     /// Returns a line for each resource that CloudFormation cannot import, and therefore creates again.
-    fn created_again(&self) -> Vec<String> {
+    fn created_again_lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for (id, type_name) in &self.plan.anew {
             let risky_resource =
@@ -135,12 +140,12 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
     let mut recreated_servers = Vec::new();
     let mut reset_now = Vec::new();
     let mut reset_later = Vec::new();
-    let mut unread_resources = Vec::new();
+    let mut unreadable_resources = Vec::new();
     for summary in summaries {
         risky_custom_resources
             .extend(summary.risky_custom_resources.iter().map(|resource| resource.name.clone()));
         recreated_servers.extend(summary.plan.recreated_servers().into_iter().map(|resource| resource.name));
-        unread_resources.extend(summary.effects.unread.iter().map(String::as_str));
+        unreadable_resources.extend(summary.effects.unread.iter().map(String::as_str));
         for setting in &summary.effects.live_settings {
             let list = if setting.is_kept { &mut reset_later } else { &mut reset_now };
             list.push(setting.place.clone());
@@ -162,8 +167,8 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
     if !reset_later.is_empty() {
         sentences.push(format!("The next `cdk deploy` resets {}.", reset_later.join(", ")));
     }
-    if !unread_resources.is_empty() {
-        sentences.push(format!("The import may undo manual changes to {}.", unread_resources.join(", ")));
+    if !unreadable_resources.is_empty() {
+        sentences.push(format!("The import may undo manual changes to {}.", unreadable_resources.join(", ")));
     }
     sentences.push(format!("Give {stacks} back to CloudFormation?"));
     sentences.join(" ")
