@@ -49,7 +49,8 @@ impl Error {
         diagnosis_of(self)
     }
 
-    /// Adds the errors of the run's other failed stacks, which this error does not mention.
+    /// Adds the errors of the run's other failed stacks, which this error does not mention. `self` is the error of the
+    /// run, and `stacks` are the results of its stacks. `other_failures` returns the added lines.
     #[must_use]
     pub fn with_errors_of(mut self, stacks: &[StackResult]) -> Self {
         let mut failed_stacks = Vec::new();
@@ -61,7 +62,8 @@ impl Error {
             }
         }
 
-        // A single failed stack is the one that this error reports, unless an alarm or a cancellation has ended the run.
+        // There is nothing to add for a single failed stack, because the error of the run already reports it. The
+        // exception is a run that an alarm or a cancellation has ended, since its error reports that instead.
         if failed_stacks.len() <= 1 && !is_alarm_or_cancellation(&self.0) {
             return self;
         }
@@ -101,7 +103,7 @@ impl Error {
             .filter_map(Value::as_str)
     }
 
-    /// Describes a failed call of AWS. `doing` completes the sentence "could not …".
+    /// Like `from_failure`, for the error of an SDK client. It also recognizes that no credentials could be loaded.
     pub(crate) fn from_sdk<E>(error: &SdkError<E, HttpResponse>, doing: &str) -> Self
     where
         E: std::error::Error + ProvideErrorMetadata + 'static,
@@ -114,7 +116,8 @@ impl Error {
         Self::from_failure(Failure::from_sdk(error), doing)
     }
 
-    /// Describes a failed call of AWS. `doing` completes the sentence "could not …".
+    /// Describes a failed call of AWS. `doing` completes the sentence "could not …". `Client::explain` does the same,
+    /// but reports a missing function, state machine or bucket of cdkd as `NotInstalled`.
     pub(crate) fn from_failure(failure: Failure, doing: &str) -> Self {
         let is_denied = failure.denied();
         let Failure { code, message, .. } = failure;

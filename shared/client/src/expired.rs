@@ -62,7 +62,7 @@ impl Client {
         for (key, record, since) in expired {
             let reason = match obstacle(&key, &record, &all_references) {
                 Some(reason) => reason,
-                None => self.progress_of_schedule(&key, since, now).await?,
+                None => self.progress_of_scheduled_destroy(&key, since, now).await?,
             };
             stacks.push(ExpiredStack { key, since: since.as_millis(), reason });
         }
@@ -70,13 +70,14 @@ impl Client {
     }
 
     /// Says how far the scheduled destroy has got with an expired stack that nothing blocks.
-    async fn progress_of_schedule(
+    async fn progress_of_scheduled_destroy(
         &self,
         key: &RecordKey,
         expiry: Timestamp,
         now: Timestamp,
     ) -> Result<String> {
-        // The schedule derives the name of its run from the stack and the time, so the run can be looked up.
+        // The schedule derives the name of a destroy from its stacks, their expiry and the current day. So this looks
+        // up today's destroy of this stack alone, and does not find one that covers a group of stacks.
         let (run, _) = destroy_of(&[key.clone()].into(), expiry, now);
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
             return Ok(match outcome.error {
@@ -91,7 +92,8 @@ impl Client {
             });
         }
 
-        // No destroy has started. cdkd first sends a warning, and notes that with a marker object in the state bucket.
+        // No such destroy was found. Before it destroys a stack, cdkd sends a warning, and records that with a marker
+        // object in the state bucket.
         let storage = self.state_storage().await?;
         let markers = self.list_write_times(&storage, &warning_marker(key, &storage.prefix, expiry)).await?;
         Ok(if markers.is_empty() {

@@ -47,8 +47,8 @@ impl Client {
         self.definition(PLAN).await.is_ok_and(|definition| definition.contains(READS_PARTS))
     }
 
-    /// Whether the installation is known to ignore a cancellation. Returns false if the caller may not read the definition, so that the
-    /// caller can still try.
+    /// Whether the installation is known to ignore a cancellation. This asks for the lack of a feature, unlike the
+    /// methods above, so that a user who may not read the definition gets `false` and can still try to cancel.
     pub(crate) async fn ignores_cancellations(&self) -> bool {
         self.definition(Machine::Deploy.name()).await.is_ok_and(|definition| !definition.contains(CANCELS))
     }

@@ -16,6 +16,7 @@ const MAX_DELAY: i64 = 30_000;
 /// The logs of functions from a point in time on. Each event is returned once.
 #[derive(Debug)]
 pub struct FunctionLogs {
+    /// The time from which the events of each log group are read.
     began: i64,
     /// The log groups, by region and name.
     groups: BTreeMap<(Region, String), Group>,
@@ -32,7 +33,8 @@ struct Group {
 }
 
 impl FunctionLogs {
-    /// `began` is in milliseconds since 1970, as are all times here.
+    /// Creates a reader for the events from `began` on, without any functions yet. All times here are in milliseconds
+    /// since 1970.
     pub const fn since(began: i64) -> Self {
         Self { began, groups: BTreeMap::new() }
     }
@@ -48,7 +50,8 @@ impl FunctionLogs {
         Ok(())
     }
 
-    /// Adds a resource under this name if it is a function.
+    /// Adds a resource under this name if it is a function that is not waiting to be deleted. If several functions
+    /// share a log group, all of its messages appear under the name that was added first.
     pub fn add(&mut self, resource: &DeployedResource, name: &str) {
         let state = &resource.state;
         if let Some(group_name) = log_group_of_function(state.type_name(), state.id(), state.properties())

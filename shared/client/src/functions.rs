@@ -38,8 +38,9 @@ struct FunctionError {
 }
 
 impl Client {
-    /// Like [`Client::invoke`], for a payload that changes nothing. Such a call is rarely slow, so it is first tried with the short time
-    /// limit of ordinary requests.
+    /// Like [`Client::invoke`], for a payload that changes nothing, and so may be sent twice. Such a call is rarely
+    /// slow, so it is first tried with the short time limit of ordinary requests, and only then with the long one of an
+    /// invocation.
     ///
     /// # Errors
     /// Fails as [`Client::invoke`].
@@ -77,7 +78,8 @@ impl Client {
     fn response_of(&self, function: &str, sent: InvocationResult) -> Result<Value> {
         let doing = format!("invoke `{function}`");
         let response = sent.map_err(|mut failure| {
-            // Lambda names the kind of an error only in a header.
+            // Lambda names the kind of an error only in a header. The code is set here so that `explain` reports a
+            // missing function as `NotInstalled`.
             if failure.status == Some(404) {
                 "ResourceNotFoundException".clone_into(&mut failure.code);
             }
@@ -141,7 +143,7 @@ impl Client {
             .map_err(|_| Error::from_failure(Failure::unreadable(), "look for stacks whose state is lost"))
     }
 
-    /// Checks that a function consumes the SQS queue from which cdkd's indexes are rebuilt. Returns the reason if none does.
+    /// Returns why no function consumes the SQS queue from which cdkd's indexes are rebuilt, or `None` if all is well.
     ///
     /// # Errors
     /// Fails if Lambda refuses to tell.
@@ -149,6 +151,7 @@ impl Client {
         let mappings_path = format!("/2015-03-31/event-source-mappings/?FunctionName={INDEX_FUNCTION}");
         let listed = self.describe_index_function(mappings_path).await?;
         let mappings = listed["EventSourceMappings"].as_array().map(Vec::as_slice).unwrap_or_default();
+        // `all` is also true for an empty list, which means that the mapping was deleted.
         if mappings.iter().all(is_mapping_disabled) {
             return Ok(Some(match mappings.first().and_then(|mapping| mapping["UUID"].as_str()) {
                 Some(id) => format!(

@@ -34,6 +34,7 @@ pub struct HistoryItem {
     pub key: EntryKey,
     /// The content of the S3 object, such as the planned changes.
     pub entry: Entry,
+    /// Whether the stack has the revision of this run now, had it earlier, or never kept it.
     pub fate: EntryStatus,
 }
 
@@ -109,8 +110,11 @@ impl LogReader for StoredLog<'_> {
 }
 
 impl Client {
-    /// Returns the value of `rollbackTo` that undoes the last deploy of any of these stacks, together with any incomplete deploys directly
-    /// before it. `stacks` are names in AWS.
+    /// Returns the value of `rollbackTo` that undoes the last deploy of any of these stacks, together with any
+    /// incomplete deploys directly before it. `stacks` has names in AWS or globs, and means all stacks if it has none.
+    ///
+    /// This is for an app without a name, which only its stacks identify. An app with a name uses
+    /// `before_last_deploy_of_app`.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the log has no such deploy, or if the stacks have gone back further already.
@@ -136,7 +140,8 @@ impl Client {
         Ok(attempts.first().point(is_before_run).name())
     }
 
-    /// Returns a rollback that also includes the other stacks of the target deploy, if any of them has changed since.
+    /// Returns a rollback that covers `stacks` and the other stacks of the deploy that `rollback_to` names. Returns
+    /// `None` if none of those other stacks has changed since the point to which the rollback goes.
     ///
     /// # Errors
     /// Fails with `CannotRollBack` if the history has no such deploy.
@@ -164,7 +169,8 @@ impl Client {
         let Some(run) = log.runs.iter().find(|logged| logged.name == run) else { return Ok(None) };
 
         let reader = StoredLog { client: self, storage };
-        Box::pin(WayBack::from_run(run, &NamedStacks::default(), &log, &reader)).await
+        let all_stacks = NamedStacks::default();
+        Box::pin(WayBack::from_run(run, &all_stacks, &log, &reader)).await
     }
 
     /// Replaces a commit in a value of `rollbackTo` by the run that has deployed it to any of these stacks.
@@ -216,7 +222,8 @@ impl Client {
         })
     }
 
-    /// Returns the stacks that the input of a run has chosen. `rollback_to` names the run as `rollbackTo` does.
+    /// Returns the stacks that the input of a run has selected, without those that were only added as dependencies.
+    /// `rollback_to` names the run as `rollbackTo` does.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the log has no such run.
@@ -275,6 +282,7 @@ impl Client {
             && let Some((run, summary)) = summaries.next().await
         {
             let summary = match summary {
+                // The summary was deleted since the listing.
                 Err(error) if error.is(Code::PlanOutdated) => continue,
                 summary => summary?,
             };
@@ -328,7 +336,9 @@ impl Client {
         Ok(items)
     }
 
-    /// Reads an entry, and finds out what has become of its revision. Returns `None` if the entry was deleted since the listing.
+    /// Reads an entry, and finds out what has become of its revision. Returns `None` if the entry was deleted since the
+    /// listing. `Earlier` is provisional here: if all later runs are unpublished, `mark_current_items` corrects it to
+    /// `Current`.
     async fn read_history_item(
         &self,
         storage: &StateStorage,
@@ -356,7 +366,8 @@ impl Client {
         Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate: status }))
     }
 
-    /// Returns the revision that a stack has now, or `None` if its record names none or cannot be read.
+    /// Returns the revision that a stack has now, or `None` if its record names none or cannot be read. The type is
+    /// `Before`, because this is what the entry of a next run would have in its key.
     async fn revision_in_record(&self, stack: &RecordKey) -> Option<Before> {
         let record = self.record(stack).await.ok()?;
         record.deploy()?.revision.map(Before::Revision)

@@ -1,7 +1,12 @@
 //! Installs, upgrades and removes cdkd in an account, for `cdkdctl install` and `cdkdctl uninstall`.
 //!
-//! An installation is the CloudFormation stack `cdkd`. Its template and function code, the [`Package`], are uploaded to an artifacts bucket
-//! first. These are the same calls that `docs/reference/installation.md` describes for installing by hand.
+//! An installation is the CloudFormation stack `cdkd`. Its template and function code, the [`Package`], are uploaded to
+//! an artifacts bucket first. These are the same calls that `docs/reference/installation.md` describes for installing
+//! by hand.
+//!
+//! `Client::install` only deploys that stack. The command, in `command/set_up/installation.rs`, then calls
+//! `finish_installation`, which creates the state bucket. That also creates asset storage if the command has called
+//! `ask_for_asset_storage` before, as it does for a first installation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -84,7 +89,8 @@ impl InstallOptions {
         }
     }
 
-    /// Whether an installation already has these settings. One parameter has the fingerprint of the package, so it then has the same code.
+    /// Whether an installation already has these settings. The parameter `ArtifactPrefix` contains the fingerprint of
+    /// the package, so equal parameters also mean equal code.
     fn are_applied_to(&self, installation: &Installation) -> bool {
         self.parameters == installation.parameters
             && self.role == installation.role
@@ -111,7 +117,8 @@ impl Installation {
         }
     }
 
-    /// Whether the stack is idle, and has all of its resources.
+    /// Whether the stack is idle, and has all of its resources. Unlike `has_last_operation_succeeded`, this is also
+    /// true after an upgrade that failed and was rolled back.
     pub fn is_complete(&self) -> bool {
         ["CREATE_COMPLETE", "UPDATE_COMPLETE", "UPDATE_ROLLBACK_COMPLETE"].contains(&self.status.as_str())
     }
@@ -273,7 +280,7 @@ impl Client {
     async fn continue_rollback_of_upgrade(&self, stack_id: &str, log: &dyn Fn(&str)) -> Result<Installation> {
         log("CloudFormation is continuing the rollback of the last upgrade");
         let earlier_event_ids = self.event_ids(stack_id).await?;
-        let rollback = self.driver(stack_id).continue_rollback().await;
+        let rollback = self.home_region_driver(stack_id).continue_rollback().await;
         rollback.map_err(|failure| Error::from_failure(failure, "roll back the stack `cdkd`"))?;
 
         match self.wait_for_stack(stack_id, &earlier_event_ids, log).await? {
@@ -296,8 +303,9 @@ impl Client {
         Some((BUCKET_DEFAULTS_PARAMETER.to_owned(), "off".to_owned()))
     }
 
-    /// Notes that [`Client::finish_installation`] has to create asset storage. A first installation calls this before it creates the stack.
-    /// The note is an object in S3, so it still holds if the command is interrupted and run again.
+    /// Records that [`Client::finish_installation`] has to create asset storage. A first installation calls this before
+    /// it creates the stack. The request is a marker object in S3, so it still holds if the command is interrupted and
+    /// run again, when the stack already exists.
     ///
     /// # Errors
     /// Fails if S3 refuses the bucket of the artifacts.
@@ -309,8 +317,11 @@ impl Client {
         put.send().await.map(drop).map_err(|error| Error::from_sdk(&error, &format!("write to `{bucket}`")))
     }
 
-    /// Creates the state bucket, and asset storage if that was asked for and is not `declined` now. Returns the response of
+    /// Creates the state bucket, and asset storage if `ask_for_asset_storage` has asked for it. Returns the response of
     /// `cdkd-bootstrap`.
+    ///
+    /// `declined` means that the user wants no asset storage, and overrides that request. A region without asset
+    /// storage is then recorded as keeping the storage of `cdk bootstrap`.
     ///
     /// # Errors
     /// Returns the error of that function, or of S3.
@@ -440,6 +451,7 @@ impl Client {
         let existing_policy = existing_policy.and_then(|text| text.parse().ok()).unwrap_or_default();
 
         let bucket_arn = format!("arn:{}:s3:::{bucket}", self.region.partition().name);
+        // `None` means that the policy needs no change.
         let Some(policy) = with_tls_only(&existing_policy, &bucket_arn) else { return Ok(()) };
         let written = self.s3.put_bucket_policy().bucket(bucket).policy(policy.to_string()).send().await;
         written.map(drop).map_err(|error| Error::from_sdk(&error, &doing))
@@ -459,7 +471,7 @@ impl Client {
             .with_client_token(&format!("cdkd-{}", uuid::Uuid::new_v4()))
     }
 
-    fn driver(&self, stack: &str) -> StackDriver {
+    fn home_region_driver(&self, stack: &str) -> StackDriver {
         self.stack_driver(&self.region, stack)
     }
 
@@ -471,7 +483,7 @@ impl Client {
         InstallOptions { parameters, role, tags }: InstallOptions,
         log: &dyn Fn(&str),
     ) -> Result<Installation> {
-        let driver = self.driver(CDKD_STACK_NAME).with_role(role);
+        let driver = self.home_region_driver(CDKD_STACK_NAME).with_role(role);
         let template = TemplateSource::Url(self.object_url(bucket, &format!("{prefix}template.yaml")));
         let settings = StackSettings {
             parameters: parameters.into_iter().map(|(name, value)| (name, Some(value))).collect(),
@@ -499,7 +511,9 @@ impl Client {
         }
     }
 
-    /// Waits until CloudFormation has finished its work on a stack. `earlier_event_ids` has the ids of the events of previous operations.
+    /// Waits until CloudFormation has finished its work on a stack, and returns the stack whether or not that work has
+    /// succeeded. A deleted stack has the status `DELETE_COMPLETE`; `None` means that CloudFormation does not know the
+    /// id. `earlier_event_ids` has the ids of the events of previous operations, which do not count as progress.
     async fn wait_for_stack(
         &self,
         stack_id: &str,
@@ -585,7 +599,7 @@ impl Client {
     async fn delete_stack(&self, installation: &Installation, log: &dyn Fn(&str)) -> Result<()> {
         log("deleting the CloudFormation stack `cdkd`");
         let earlier_event_ids = self.event_ids(&installation.stack_id).await?;
-        let deleted = self.driver(&installation.stack_id).delete().await;
+        let deleted = self.home_region_driver(&installation.stack_id).delete().await;
         deleted.map_err(|failure| Error::from_failure(failure, "delete the stack `cdkd`"))?;
         match self.wait_for_stack(&installation.stack_id, &earlier_event_ids, log).await? {
             Some(remaining_stack) if !remaining_stack.is_deleted() => {

@@ -1,7 +1,7 @@
 //! The calls with which `cdkdctl release` returns stacks to CloudFormation. CloudFormation works with the caller's permissions, as with
 //! `cdk deploy`.
 //!
-//! A release has these steps:
+//! `command/migrate/release.rs` takes a release through these steps:
 //!
 //! 1. `draft_release` makes one plan, a [`HandBack`], for each stack or nested stack.
 //! 2. `obstacles_of_release` finds the remaining reasons to refuse the release.
@@ -12,8 +12,9 @@
 //! The import template carries the app's template and settings as metadata ([`Deployed`]), so that a repeated release can continue after
 //! step 3 or 4.
 //!
-//! [`release::draft`] decides what CloudFormation can import. Until cdkd has forgotten a stack, CloudFormation may not change
-//! its resources, and it would retain all of them if its stack were deleted.
+//! [`release::draft`] decides what CloudFormation can import. Between steps 3 and 4, both cdkd and CloudFormation have
+//! the resources. So CloudFormation may not change them yet, and would retain all of them if its stack were deleted.
+//! That makes it safe to undo an import.
 //!
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack" and "Nesting an existing stack",
 //! and API Reference.
@@ -107,8 +108,10 @@ fn name_in_stack_id(stack_id: &str) -> Option<&str> {
 }
 
 impl Client {
-    /// Plans how a stack goes back to CloudFormation, and before it each of its nested stacks. Returns nothing if cdkd has
-    /// forgotten its resources already, or if CloudFormation still has them because their adoption is unfinished.
+    /// Plans how a stack goes back to CloudFormation, and before it each of its nested stacks.
+    ///
+    /// An empty list means that there is nothing to import, and that only `finish_release` remains. Either cdkd has
+    /// forgotten the resources already, or CloudFormation still has them because their adoption is unfinished.
     ///
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation could not manage the stack, and with `StackNotFound` if nobody has it.
@@ -126,14 +129,16 @@ impl Client {
         let mut records = self.records(root).await?;
         let stack = self.released_stack(&root.region, root.stack.as_str());
         if stack.is_being_adopted().await? {
+            // CloudFormation still has the resources, so no plan is needed. `finish_release` undoes the adoption.
             return stack.check_adoption_rollback(root, &records).await.map(|()| Vec::new());
         }
         // The root stack has the empty path.
         if is_stack_forgotten(root, records.get(""), &stack).await? {
             return Ok(Vec::new());
         }
-        // A journal means that a run is unfinished. If CloudFormation has already imported the stack, that run may be a stopped release,
-        // which has to continue.
+        // A journal means that a run is unfinished, so the release is refused. The exception is a stack that
+        // CloudFormation has already imported: that run may then be the destroy of a stopped release, which has to
+        // continue.
         if self.has_journal(root).await? && !stack.has_import_template().await? {
             return Err(refused(format!(
                 "{root} cannot go back to CloudFormation, because its last deploy has not finished"
@@ -150,6 +155,8 @@ impl Client {
             self.reconcile_unadopted_resources(&root.region, record).await?;
             observed_by_path.insert(path.clone(), self.observe(&path.record_key(root), record).await?);
         }
+        // `AWS::StackId` changes unless CloudFormation still has a stack with the recorded id. A new id is an obstacle
+        // if the stack passes it to a nested stack.
         let keeps_stack_id = observed_by_path.get("").is_some_and(|of_root| of_root.keeps_stack_id);
         if !keeps_stack_id {
             core_obstacles.extend(release::check_new_stack_id(root, &revision).err());
@@ -163,7 +170,8 @@ impl Client {
             &mut core_obstacles,
         );
 
-        // Check the values that the stacks have imported against the current exports.
+        // CloudFormation would give each import the current value of its export, and so change resources without a
+        // plan. A stack that still uses an earlier value is therefore refused.
         for (path, record) in &records {
             let exports = self.exports_of_producers(record).await?;
             core_obstacles
@@ -173,8 +181,10 @@ impl Client {
         Ok(plans)
     }
 
-    /// An adoption may have had to leave resources in the stack's former CloudFormation stack. This corrects, in memory, the entries of the
-    /// record that expect a resource there that is gone. It fails if that stack has such a resource that the record no longer lists.
+    /// Compares a record with the *unadopted* resources, which an adoption had to leave in the stack's former
+    /// CloudFormation stack. If the record expects a resource there that is no longer in that stack, its entry loses
+    /// that location, in memory only. The reverse case fails: that stack has such a resource, but the record no longer
+    /// lists it.
     async fn reconcile_unadopted_resources(&self, region: &Region, record: &mut Record) -> Result<()> {
         let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
         let Some(name) = name_in_stack_id(&stack_id) else { return Ok(()) };
@@ -220,7 +230,8 @@ impl Client {
         self.import_stacks_recreating(plans, &[], before_import).await
     }
 
-    /// Like [`Client::import_stacks`]. `may_recreate` names custom resources that may be created a second time.
+    /// Like [`Client::import_stacks`]. `may_recreate` has the names from `--recreate`: custom resources that may be
+    /// created a second time, and resources whose servers may get other user data.
     ///
     /// # Errors
     /// Fails as [`Client::import_stacks`].
@@ -248,8 +259,8 @@ impl Client {
     /// forget the stack.
     async fn undo_stack_import(&self, plan: &HandBack) -> Result<()> {
         let stack = self.released_stack(&plan.key.region, &plan.name);
-        let is_on_record = self.record(&plan.key).await.is_ok();
-        if is_on_record && stack.has_import_template().await? {
+        let has_state_record = self.record(&plan.key).await.is_ok();
+        if has_state_record && stack.has_import_template().await? {
             stack.roll_back_import().await?;
         }
         Ok(())
@@ -335,6 +346,8 @@ impl Client {
     /// Checks with a change set that CloudFormation could update an imported stack to the app's template without replacing a resource.
     async fn refuse_replacements_by_app_template(&self, plan: &HandBack) -> Result<()> {
         let Some(deployed) = Deployed::from_template(&plan.template) else { return Ok(()) };
+        // `needs` lists the stacks from which this one imports. CloudFormation may not have their exports yet, so
+        // `preview` replaces each `Fn::ImportValue` with the value from cdkd's records.
         let exports = self.exports_of(&deployed.needs).await?;
         let stack = self.released_stack(&plan.key.region, &plan.name);
         let change_set = &change_set_name();
@@ -350,8 +363,12 @@ impl Client {
         self.refuse_replacements_by_app_template(plan).await
     }
 
-    /// Updates an imported stack with the template that cdkd had deployed. cdkd must have forgotten the stack already. If the stack imports
-    /// from stacks in `unfinished_stacks`, this does nothing and returns those stacks.
+    /// Updates an imported stack with the template that cdkd had deployed. cdkd must have forgotten the stack already.
+    /// For a stack whose adoption is unfinished, this undoes the adoption instead.
+    ///
+    /// An empty list means that the stack is finished. But an update needs the exports that the stack imports. So if it
+    /// imports from any of the `unfinished_stacks`, this does nothing and returns those, and the caller has to finish
+    /// them first.
     ///
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation cannot update the stack, or has not imported it.
@@ -381,7 +398,7 @@ impl Client {
         // The import template carries the app's template as metadata. A stack without that metadata is already updated.
         let deployed = template.as_ref().and_then(Deployed::from_template).unwrap_or_default();
         let awaited_producers: Vec<RecordKey> =
-            deployed.needs.iter().filter(|need| unfinished_stacks.contains(need)).cloned().collect();
+            deployed.needs.iter().filter(|producer| unfinished_stacks.contains(producer)).cloned().collect();
         if !awaited_producers.is_empty() {
             return Ok(awaited_producers);
         }
@@ -408,7 +425,8 @@ impl Client {
     }
 }
 
-/// A CloudFormation stack that a release works on: the one that receives the resources, or a helper stack that holds one of them.
+/// A handle for a CloudFormation stack, which need not exist or be released. It is usually the stack that receives the
+/// resources, a helper stack that holds one of them, or a stack whose adoption is unfinished.
 struct ReleasedStack<'c> {
     client: &'c Client,
     api: CloudFormation,

@@ -39,6 +39,7 @@ use crate::error::{Error, Result};
 pub enum InCloudFormation {
     /// It has no such stack, or only a proxy stack, with which cdkd mirrors exports and imports.
     Nothing,
+    /// It has an ordinary stack, which is neither a proxy stack nor being adopted.
     Deployed,
     /// An adoption has begun, and has neither ended nor been rolled back.
     BeingAdopted,
@@ -109,6 +110,7 @@ impl<'c> ReleasedStack<'c> {
         root: &RecordKey,
         records: &BTreeMap<StackPath, Record>,
     ) -> Result<()> {
+        // Without a record, or before its first successful deploy, there is no deploy of cdkd to compare with.
         if !records.get(StackPath::root()).is_some_and(Record::was_deployed) {
             return Ok(());
         }
@@ -124,15 +126,16 @@ impl<'c> ReleasedStack<'c> {
             ))
         };
 
-        // A revision is the templates and settings from which cdkd has deployed a stack. The last one has to match the parameters and the
-        // templates in CloudFormation.
+        // A revision is the templates and settings from which cdkd has deployed a stack. A deploy alone is no reason to
+        // refuse, as long as the last revision matches the parameters and the templates in CloudFormation.
         let revision = self.client.revision_of(root, records).await?.map_err(|_| refusal())?;
         check_releasable(root, records, &revision).map_err(|_| refusal())?;
         if self.wait_until_idle().await?.is_some_and(|found| has_other_parameters(&found, &revision)) {
             return Err(refusal());
         }
         for (path, stack) in self.tree().await? {
-            // This is the template without the changes that the adoption has made to it.
+            // `original` reverts the edits of the adoption, except for its pinned parameters (see
+            // `template_without_changes`), which `unpinned` removes.
             let template_before_adoption = unpinned(&original(&stack.template().await?.unwrap_or_default()));
             let Some(deployed_template) = revision.templates.get(&path) else { continue };
             if PropertySources::of(deployed_template) != PropertySources::of(&template_before_adoption) {
@@ -162,15 +165,19 @@ impl<'c> ReleasedStack<'c> {
         let template = self.template_without_changes(description, adoption_template).await?;
         let source = self.template_source(&template).await?;
         let owner_policy = self.policy_to_restore(adoption_template).await?;
-        let for_rollback = stack_policy::for_rollback(adoption_template);
+        // This policy lets the update modify resources, but replace none, and delete only the temporary secret that
+        // the adoption may have added.
+        let temporary_policy = stack_policy::for_rollback(adoption_template);
         let options = UpdateOptions {
-            policy_during_update: Some(&for_rollback),
+            policy_during_update: Some(&temporary_policy),
             policy: owner_policy.as_deref(),
             ..UpdateOptions::default()
         };
 
         let sent = self.driver().update(source, &previous_settings(description, &template), options).await;
         sent.map_err(|failure| Error::from_failure(failure, &format!("update the stack {self}")))?;
+        // `is_being_adopted` waits for the update. If the stack still has the adoption's template then, the update has
+        // failed.
         if self.is_being_adopted().await? {
             let message = format!(
                 "the release tried to undo an unfinished move to cdkd (`adopt`), but CloudFormation \
@@ -182,7 +189,9 @@ impl<'c> ReleasedStack<'c> {
         Ok(())
     }
 
-    /// Returns the owner's stack policy, or `None` if the stack already has it. The owner may have set a new one since the adoption began.
+    /// Returns the stack policy that the user had set, or `None` if the stack already has it. An adoption replaces that
+    /// policy with one that denies all updates, and saves it in its template. If the user has set another policy since,
+    /// that one stays.
     async fn policy_to_restore(&self, adoption_template: &Value) -> Result<Option<String>> {
         let response = self.api.get_stack_policy().stack_name(&self.name).send().await;
         let response =

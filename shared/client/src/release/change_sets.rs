@@ -67,7 +67,7 @@ impl ReleasedStack<'_> {
         // Unlike a Lambda function, the client has no deadline.
         let has_time_left = || true;
         let state = self.driver().wait_for_change_set(change_set, has_time_left).await;
-        let refusal = match state.map_err(|failure| Error::from_failure(failure, doing))? {
+        let why_not_executable = match state.map_err(|failure| Error::from_failure(failure, doing))? {
             ChangeSetState::Created(description) if description["ExecutionStatus"] == "AVAILABLE" => None,
             ChangeSetState::Created(description) => {
                 Some(description["StatusReason"].as_str().unwrap_or_default().to_owned())
@@ -75,7 +75,8 @@ impl ReleasedStack<'_> {
             ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => Some(reason),
             ChangeSetState::Pending => Some("the change set is not complete".to_owned()),
         };
-        if let Some(reason) = refusal {
+        if let Some(reason) = why_not_executable {
+            // `explain` adds the details of a failed validation, which the reason itself lacks.
             return Ok(Err(self.explain(Some(change_set), reason).await));
         }
         Ok(Ok(self.list_changes(change_set, doing).await?))
@@ -121,9 +122,9 @@ fn replaces_resource(detail: &ResourceChangeDetail) -> bool {
     let lacks_values = before.is_none() && detail.evaluation() == Some(&EvaluationType::Static);
     let differs = before != after || lacks_values;
     let requires_replacement = target.requires_recreation() == Some(&RequiresRecreation::Always);
-    let is_unknown = after.is_some_and(|after| after.contains("KNOWN_AFTER_APPLY"));
+    let is_known_only_after_update = after.is_some_and(|after| after.contains("KNOWN_AFTER_APPLY"));
 
-    requires_replacement && differs && !is_unknown
+    requires_replacement && differs && !is_known_only_after_update
 }
 
 /// Fails if an update would replace resources, because CloudFormation would delete the old ones.

@@ -83,11 +83,13 @@ impl Workbench<'_> {
     pub async fn deploy(&self, template: &Value) -> Result<Value> {
         let execution = self.start_deploy(template).await?;
         let outcome = self.client.follow(&execution).await?;
+        // The inventory remembers the resources, even of a failed deploy, so that `verify` can later look for any that
+        // were left behind.
         self.inventory.note(self.client, &self.name()).await;
         outcome.output()
     }
 
-    /// Notes the duration of work on the stack.
+    /// Awaits `work`, and records its measured and its modelled duration under the name `step`.
     pub async fn time<T>(&self, step: &'static str, work: Pin<Box<impl Future<Output = T>>>) -> T {
         self.timings.time(step, self.client, &[self.name()], work).await
     }
@@ -131,7 +133,7 @@ impl Workbench<'_> {
 
     /// Removes all stacks of the experiment. The other CloudFormation stacks go first, because they import from the experiment's stack.
     pub async fn clean_up(&self) -> Result<()> {
-        let (main_stack, consumers): (Vec<_>, Vec<_>) =
+        let (own_stack, consumers): (Vec<_>, Vec<_>) =
             self.cloudformation_stacks.iter().partition(|name| **name == self.name());
         for name in consumers {
             self.delete_in_cloudformation(name).await?;
@@ -141,7 +143,7 @@ impl Workbench<'_> {
             Err(error) if !error.is(Code::StackNotFound) => return Err(error),
             _ => {}
         }
-        for name in main_stack {
+        for name in own_stack {
             self.delete_in_cloudformation(name).await?;
         }
         Ok(())
