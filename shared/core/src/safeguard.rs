@@ -1,7 +1,11 @@
 //! Names the checks without which an invariant would break, so that tests can switch them off one at a time.
 //!
-//! The code guards such a check with `if Safeguard::ProveOwnership.is_on()`. The simulation runs [`without`] each safeguard, to show
-//! that it finds the fault which the safeguard prevents. In a real run, all safeguards are always on.
+//! The code guards such a check with `if Safeguard::ProveOwnership.is_on()`. The simulation runs [`without`] each
+//! safeguard, to show that it finds the fault which the safeguard prevents. In a real run, all safeguards are always
+//! on.
+//!
+//! The rules use the terms of `docs/contributing/architecture.md`. For example, if the stack `Api` imports the ARN of a
+//! queue of the stack `Data`, then `Data` is the *producer*, `Api` is a *consumer*, and `Api` *holds* the queue.
 
 use std::cell::Cell;
 
@@ -21,7 +25,8 @@ pub enum Safeguard {
     CheckBeforeCreate,
     /// A physical resource is not deleted while another resource state stands for it.
     KeepSharedResources,
-    /// A shared attachment that is not deleted gets the properties of the resource state that still stands for it.
+    /// If two resource states stand for one attachment, such as a bucket policy, and one of them is removed, the
+    /// attachment is not deleted, but gets the properties of the other.
     HandOver,
     /// Only one step at a time works on a physical resource.
     LockIdentities,
@@ -44,11 +49,12 @@ pub enum Safeguard {
     /// A delete that has failed is repeated only with the user's consent, unless the resource has no state to lose.
     SpareLeftovers,
 
-    /// An export whose value is imported from another stack has the provenance of that import.
+    /// An export that passes on an imported value also stands for the resources behind that import.
     TraceImports,
     /// A consumer holds the resources behind the value that it has imported, even after the export has got another value.
     ProtectEarlierValues,
-    /// A consumer stops holding those resources when none of its own has the earlier value any more.
+    /// A consumer stops holding the resources behind an earlier value when none of its own resources has that value any
+    /// more.
     ForgetEarlierValues,
     /// A resource that was moved from another stack counts as possibly held by the consumers of that stack.
     ProtectMovedResources,
@@ -129,7 +135,7 @@ impl Safeguard {
     }
 }
 
-/// Does some work on this thread without a safeguard.
+/// Does some work on this thread with one safeguard switched off. With `None`, all safeguards are on.
 pub fn without<T>(safeguard: Option<Safeguard>, work: impl FnOnce() -> T) -> T {
     let switched_off_before = SWITCHED_OFF.replace(safeguard);
     let result = work();

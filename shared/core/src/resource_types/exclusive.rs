@@ -8,9 +8,10 @@ use serde_json::Value;
 
 const TARGET_GROUP: &str = "AWS::ElasticLoadBalancingV2::TargetGroup";
 
-const ADDRESS: &str = "AWS::EC2::EIP";
+const ELASTIC_IP: &str = "AWS::EC2::EIP";
 
-/// A type whose resources attach an exclusive resource to its owner.
+/// A type whose resources attach an exclusive resource to its owner. For example, a listener (`type_name`) attaches a
+/// target group (`exclusive_type`) to the load balancer in its `LoadBalancerArn` (`owner_properties`).
 struct Link {
     exclusive_type: &'static str,
     type_name: &'static str,
@@ -21,12 +22,12 @@ struct Link {
 const LINKS: &[Link] = &[
     // These two links are the owners themselves. A change of one of the listed properties means another owner.
     Link {
-        exclusive_type: ADDRESS,
+        exclusive_type: ELASTIC_IP,
         type_name: "AWS::EC2::NatGateway",
         owner_properties: &["SubnetId", "ConnectivityType", "PrivateIpAddress"],
     },
     Link {
-        exclusive_type: ADDRESS,
+        exclusive_type: ELASTIC_IP,
         type_name: "AWS::ElasticLoadBalancingV2::LoadBalancer",
         owner_properties: &["Type", "Scheme", "Name"],
     },
@@ -57,8 +58,9 @@ pub(crate) fn is_exclusive(type_name: &str) -> bool {
     LINKS.iter().any(|link| link.exclusive_type == type_name)
 }
 
-/// Returns a key that identifies the owner of an exclusive resource. `link_type` and `properties` are those of the resource that
-/// attaches it. For a target group and its listener, the key is the id of the load balancer.
+/// Returns a key that identifies the owner of an exclusive resource. `link_type` and `properties` are those of the
+/// resource that attaches it. For a target group and its listener, the key is the id of the load balancer. Returns
+/// `None` if resources of `link_type` do not attach such a resource.
 pub(crate) fn owner_through(exclusive_type: &str, link_type: &str, properties: &Value) -> Option<String> {
     let link =
         LINKS.iter().find(|link| link.exclusive_type == exclusive_type && link.type_name == link_type)?;
@@ -81,7 +83,8 @@ mod tests {
 
     #[test]
     fn a_gateway_with_another_private_address_is_another_owner() {
-        let owner = |properties: Value| owner_through(ADDRESS, "AWS::EC2::NatGateway", &properties).unwrap();
+        let owner =
+            |properties: Value| owner_through(ELASTIC_IP, "AWS::EC2::NatGateway", &properties).unwrap();
         let first = owner(json!({ "SubnetId": "a", "AllocationId": "1" }));
         assert_eq!(first, owner(json!({ "SubnetId": "a", "AllocationId": "2" })));
         assert_ne!(first, owner(json!({ "SubnetId": "a", "PrivateIpAddress": "10.0.0.9" })));

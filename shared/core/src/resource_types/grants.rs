@@ -56,7 +56,8 @@ pub(crate) fn open_settings(type_name: &str) -> impl Iterator<Item = (&'static s
     OPENING.iter().filter(move |(name, ..)| *name == type_name).map(|(_, pointer, value)| (*pointer, *value))
 }
 
-/// Returns the properties in which each new item is a permission. The list is empty if the resource as a whole is one.
+/// Returns the properties in which each new item is a permission. An empty list means that the resource as a whole is
+/// one, and `None` means that the type is not in `GRANTING`.
 pub(crate) fn granting_properties(type_name: &str) -> Option<&'static [&'static str]> {
     GRANTING.iter().find(|(name, _)| *name == type_name).map(|(_, properties)| *properties)
 }

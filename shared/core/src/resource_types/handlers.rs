@@ -82,9 +82,9 @@ const RETURNED_CREDENTIALS: &[(&str, &str)] = &[
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecondCreate {
     Harmless,
-    /// It is one of CDK's, and may fail, overwrite or delete something.
+    /// The handler is one of CDK's, and may fail, overwrite or delete something.
     Harmful,
-    /// It is the user's own.
+    /// cdkd does not recognize the handler, which may be the user's own.
     Unknown,
 }
 
@@ -94,7 +94,8 @@ pub fn second_create(type_name: &str, properties: &Value) -> SecondCreate {
         return SecondCreate::Harmless;
     }
 
-    // An `AwsCustomResource` may have any type (`custom-resources/aws-custom-resource-handler`).
+    // An `AwsCustomResource` may have any type name, so it is also recognized by a property that CDK gives it
+    // (`custom-resources/aws-custom-resource-handler`). Without the property `Create`, its create makes no call.
     if type_name == "Custom::AWS" || properties.get("InstallLatestAwsSdk").is_some() {
         let only_reads = properties.get("Create").is_none_or(|call| SdkCall::parse(call).only_reads());
         return if only_reads { SecondCreate::Harmless } else { SecondCreate::Harmful };

@@ -37,7 +37,8 @@ pub(crate) fn import_writes_nothing(type_name: &str) -> bool {
     WRITE_NOTHING.contains(&type_name)
 }
 
-/// Whether an import is known not to write a property. A secret gets its description, but never a value (step 5.2).
+/// Whether an import is known not to write a property. The import of a secret writes its description, but never its
+/// value (step 5.2).
 pub(crate) fn import_ignores(type_name: &str, property: &str) -> bool {
     let is_value_of_secret = type_name == "AWS::SecretsManager::Secret" && property == "SecretString";
     is_value_of_secret || import_writes_nothing(type_name)

@@ -22,29 +22,33 @@ fn find<'v>(list: &'v Value, field: &str, name: &Value) -> Option<&'v Value> {
 }
 
 /// Returns the properties for the next update, which adds or removes one index. Returns `None` if at most one change is
-/// left. Indexes are added first, so that the old ones still exist after a failure.
+/// left, which the update to the `desired` properties can make. Indexes are added first, so that the old ones still
+/// exist after a failure.
+///
+/// `live` is what AWS returns for the table now, and `recorded` has its properties in the state record.
 fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
     // `indexes` becomes the list for the next update. It starts with the desired indexes that the table already has.
-    let (mut added, mut indexes): (Vec<&Value>, Vec<&Value>) =
+    let (mut to_add, mut indexes): (Vec<&Value>, Vec<&Value>) =
         listed(&desired[INDEXES]).iter().partition(|index| !has_index(live, index));
-    let mut removed: Vec<&Value> =
+    let mut to_remove: Vec<&Value> =
         listed(&live[INDEXES]).iter().filter(|index| !has_index(desired, index)).collect();
 
-    if added.len() + removed.len() < 2 {
+    if to_add.len() + to_remove.len() < 2 {
         return None;
     }
 
-    // Add one index if the quota allows it. Otherwise remove one, by dropping it from those that are kept below.
-    let has_room = indexes.len() + removed.len() < MOST_INDEXES;
-    if !added.is_empty() && (has_room || removed.is_empty()) {
-        indexes.push(added.remove(0));
+    // One index is added if the quota allows it, or if none can be removed to make room. Otherwise one is removed: it
+    // is taken out of `to_remove`, so the loop below does not keep it.
+    let has_room = indexes.len() + to_remove.len() < MOST_INDEXES;
+    if !to_add.is_empty() && (has_room || to_remove.is_empty()) {
+        indexes.push(to_add.remove(0));
     } else {
-        removed.pop();
+        to_remove.pop();
     }
 
     // The indexes that are removed later stay for now. They are taken from the record, because a read returns fields
     // that an update refuses.
-    for index in removed {
+    for index in to_remove {
         let recorded_index = find(&recorded[INDEXES], "IndexName", &Value::from(name_of(index)));
         indexes.push(recorded_index.unwrap_or(index));
     }

@@ -1,8 +1,9 @@
 //! Facts about resource types that CloudFormation's schemas do not give, such as how long a create takes, or whether a
 //! type holds data. Other modules look them up here instead of matching on type names.
 //!
-//! [`facts`] returns the [`TypeFacts`] of a type. These entries are in `by_service`. The other files each answer one
-//! question for many types. The requests that cdkd sends to services directly are in [`crate::direct_calls`].
+//! [`facts`] returns the [`TypeFacts`] of a type. These entries are in `by_service`, and `type_facts` and `values`
+//! define their fields. The other files each answer one question for many types. The requests that cdkd sends to
+//! services directly are in [`crate::direct_calls`].
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

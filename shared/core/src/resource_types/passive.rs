@@ -87,6 +87,8 @@ pub fn is_passive(type_name: &str, properties: &Value) -> bool {
 }
 
 /// Returns the roles to which a policy or an instance profile attaches itself, as the template writes them.
+/// `is_passive` does not look at these. Its caller has to check that they are roles of the same stack, because a policy
+/// would change what any other role may do.
 pub(crate) fn attached_roles(properties: &Value) -> &[Value] {
     match &properties["Roles"] {
         Value::Null => &[],

@@ -53,7 +53,7 @@ pub(super) const SNAPSHOTS: &[Snapshot] = &[
         ],
         ignored: &["BodyS3Location.Bucket", "Description", "Tags"],
         parent: Some("ApiId"),
-        // It depends on routes, which name their integrations and authorizers.
+        // A deployment depends only on the routes, which in turn name their integrations and authorizers.
         has_indirect_parts: true,
         code: None,
     },

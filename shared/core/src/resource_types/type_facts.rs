@@ -110,12 +110,13 @@ impl NameFacts {
 pub struct IdentifierFacts {
     /// The text that stands for an empty part of the identifier, such as `(none)` for an empty base path.
     pub empty_identifier_part: &'static str,
-    /// The reverse of [`AttributeFacts::reference_of_identifier`].
+    /// Computes the identifier from what `Ref` returns. This is the reverse of
+    /// [`AttributeFacts::reference_of_identifier`].
     pub identifier_of_reference: Option<fn(&Account, &Region, &str) -> String>,
     /// Returns the identifier of the resource with a name, if the identifier is an ARN or a URL.
     pub identifier_of_name: Option<fn(&Account, &Region, &str) -> String>,
-    /// Returns the identifier from the properties alone. Old stacks have generated physical ids for such a type, which say nothing
-    /// (go-to-k/cdkd issue 356).
+    /// Returns the identifier from the properties alone. In old CloudFormation stacks, the physical id of such a type
+    /// is a generated text from which the identifier cannot be derived (go-to-k/cdkd issue 356).
     pub identifier_of_properties: Option<fn(&Value) -> Option<String>>,
     /// Derives a part of the identifier that is neither a property in the template nor the whole physical id.
     pub missing_identifier_part: Option<IdentifierPart>,
@@ -225,11 +226,14 @@ pub struct RequestFacts {
     /// Removes from a model the values that the service returns in a read, but refuses in an update. Takes the model and the desired
     /// properties.
     pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
-    /// Write-only properties that an update contains only if they have changed.
+    /// Write-only properties that an update contains only if they have changed, such as the `Code` of a function. A
+    /// read does not return write-only properties, so an update usually sends them all again.
     pub not_sent_again: &'static [&'static str],
-    /// Write-only properties that take effect again each time they are sent, such as `GenerateSecretString`.
+    /// Write-only properties that take effect again each time they are sent, such as `GenerateSecretString`. Unlike
+    /// those in `not_sent_again`, they do harm if an update repeats them.
     pub carried_out_again: &'static [&'static str],
-    /// Whether an update also resends the write-only properties that the schema lists as conditionally create-only.
+    /// Whether an update also resends the write-only properties that the schema lists as conditionally create-only. For
+    /// other types, repeating them counts as harmful, because it may replace the resource.
     pub needs_write_only_again: bool,
     /// For a definition that has several forms: the prefix of their property names, and the property in which the model
     /// has it as text. For a state machine, they are `Definition` and `DefinitionString`.
@@ -258,7 +262,8 @@ pub struct TimingFacts {
     pub typical_seconds: u64,
     /// Whether a resource only stores the names or ARNs of the resources that it refers to, so that these need not be ready yet.
     pub only_stores_names: bool,
-    /// Whether a resource forwards live requests to its target as soon as it is updated, as an API route does.
+    /// Whether a resource forwards live requests to its target as soon as it is updated, as an API route does. All that
+    /// the target needs must then be done before that update, or the requests would fail.
     pub passes_on_requests: bool,
     /// `Some` if other resources can use a resource while AWS is still working on it. The listed types can do so, and so can all types
     /// with `only_stores_names` (requirement P30).
@@ -340,7 +345,8 @@ pub struct DeleteFacts {
     pub service_delete: Option<ServiceDelete>,
     /// Finds what the `service_delete` has to remove, if the physical id does not name it.
     pub deleted_identifiers: Option<Identifiers>,
-    /// Finds parameters of a delete that Cloud Control does not know, because they are write-only.
+    /// Finds parameters for the `service_delete` that Cloud Control would not send, such as those from write-only
+    /// properties.
     pub delete_options: Option<DeleteOptions>,
     /// If this property is set, only the handler can delete the resource, and the service's API cannot. The handler takes a final
     /// snapshot unless it gets another deletion policy from a template.
@@ -373,12 +379,15 @@ impl DeleteFacts {
 pub struct DriftFacts {
     /// The [shared lists](UpdateFacts::shared_lists) in which an item is drift even if the template does not set the list.
     pub empty_by_default: &'static [&'static str],
-    /// Lists to which services add items. [`UpdateFacts::shared_lists`] has those to which other resources add some.
+    /// Lists to which services add items, such as the `Volumes` of an instance. An added item is no drift, but a change
+    /// inside an item of the template is. [`UpdateFacts::shared_lists`] has the lists to which other resources add
+    /// items.
     pub extended_by_aws: &'static [&'static str],
-    /// Properties that AWS returns with more items than the template has.
+    /// Properties that AWS returns with more than the template has, such as the `LoadBalancerAttributes` of a load
+    /// balancer. Unlike in `extended_by_aws`, an addition is ignored at any depth, and not only as a whole item.
     pub filled_by_aws: &'static [&'static str],
-    /// Properties that services of AWS change by themselves, because they scale, upgrade or deploy to a
-    /// resource.
+    /// Properties that services of AWS change by themselves, because they scale, upgrade or deploy to a resource. An
+    /// example is the `DesiredCount` of an ECS service. Even a change of the template's value is no drift here.
     pub changed_by_aws: &'static [&'static str],
     /// Properties that a read always returns if they are set. If a read lacks such a property, somebody has removed it.
     pub always_returned: Properties,
@@ -427,7 +436,8 @@ pub struct CloudFormationFacts {
     pub has_user_data_of_group: bool,
     /// A property that works only with a macro, and the prefix of that macro's name, such as `AWS::SecretsManager-`.
     pub needed_macro: Option<(&'static str, &'static str)>,
-    /// Whether a resource that somebody has deleted would have another identifier if it were made again.
+    /// Whether a resource that somebody has deleted would have another identifier if it were made again. cdkd then
+    /// cannot plan its return as an update.
     pub is_made_again_with_new_id: bool,
 }
 
@@ -446,8 +456,9 @@ impl CloudFormationFacts {
 /// How does a resource come from another tool, or return to CloudFormation?
 #[derive(Debug)]
 pub struct MigrationFacts {
-    /// Whether the physical id is always the identifier. The command line tool may have changed the name that
-    /// the template gives.
+    /// Whether the physical id that the command line tool has recorded is always the identifier. For such a type, the
+    /// identifier must not be derived from the properties, because the tool may have changed the name that the template
+    /// gives.
     pub physical_id_is_identifier: bool,
     /// The form of the physical id that only the command line tool uses. Source: `src/provisioning/providers`
     /// and `src/deployment/intrinsic-function-resolver.ts` in go-to-k/cdkd.

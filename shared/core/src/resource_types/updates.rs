@@ -6,33 +6,33 @@
 
 use serde_json::Value;
 
-use self::Updates::{All, Changing, Harmful, With};
+use self::Updates::{AlwaysRefused, IgnoresChangeOf, RefusedWith, RepeatsEffects};
 
 /// The updates of a type that Cloud Control refuses or gets wrong.
 enum Updates {
     /// Every update is refused.
-    All,
+    AlwaysRefused,
     /// Every update succeeds, but repeats the effect of write-only properties.
-    Harmful,
+    RepeatsEffects,
     /// An update is refused if the resource has a value at this JSON pointer.
-    With(&'static str),
+    RefusedWith(&'static str),
     /// An update of this property succeeds without any effect.
-    Changing(&'static str),
+    IgnoresChangeOf(&'static str),
 }
 
 /// The known failures. A bare number is an issue of go-to-k/cdkd.
 const FAILING: &[(&str, Updates)] = &[
-    ("AWS::AmazonMQ::Broker", Harmful),                             // 6788
-    ("AWS::ApiGatewayV2::Api", With("/Body")),                      // 5260
-    ("AWS::ApiGatewayV2::Api", With("/BodyS3Location")),            // 5260
-    ("AWS::Batch::ComputeEnvironment", With("/UpdatePolicy")),      // 6822
-    ("AWS::DataSync::Task", All),                                   // 6676
-    ("AWS::EC2::NetworkInterface", Changing("PrivateIpAddresses")), // 7099
-    ("AWS::EKS::Cluster", Changing("KubernetesNetworkConfig")),     // 7099
-    ("AWS::GuardDuty::Detector", All),                              // 4910
-    ("AWS::ImageBuilder::InfrastructureConfiguration", All),        // 6569
-    ("AWS::Pipes::Pipe", With("/SourceParameters")), // 4423, and pulumi-aws-native issues 1696 and 1720
-    ("AWS::Synthetics::Canary", All),                // 6553, and pulumi-aws-native issue 941
+    ("AWS::AmazonMQ::Broker", RepeatsEffects),                  // 6788
+    ("AWS::ApiGatewayV2::Api", RefusedWith("/Body")),           // 5260
+    ("AWS::ApiGatewayV2::Api", RefusedWith("/BodyS3Location")), // 5260
+    ("AWS::Batch::ComputeEnvironment", RefusedWith("/UpdatePolicy")), // 6822
+    ("AWS::DataSync::Task", AlwaysRefused),                     // 6676
+    ("AWS::EC2::NetworkInterface", IgnoresChangeOf("PrivateIpAddresses")), // 7099
+    ("AWS::EKS::Cluster", IgnoresChangeOf("KubernetesNetworkConfig")), // 7099
+    ("AWS::GuardDuty::Detector", AlwaysRefused),                // 4910
+    ("AWS::ImageBuilder::InfrastructureConfiguration", AlwaysRefused), // 6569
+    ("AWS::Pipes::Pipe", RefusedWith("/SourceParameters")), // 4423, and pulumi-aws-native issues 1696 and 1720
+    ("AWS::Synthetics::Canary", AlwaysRefused),             // 6553, and pulumi-aws-native issue 941
 ];
 
 /// Updates of this type work: its handler passes the model to `PutParameter`, which accepts everything that a read
@@ -60,7 +60,9 @@ fn measured_types() -> impl Iterator<Item = &'static str> {
 /// How Cloud Control fails at an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PatchFailure {
+    /// The update fails with an error, so a try through Cloud Control does no harm.
     Refusal,
+    /// The update succeeds with a wrong result, so cdkd must use a temporary stack.
     WrongResult,
 }
 
@@ -69,14 +71,15 @@ pub(crate) fn known_failure(type_name: &str, before: &Value, desired: &Value) ->
     let mut entries = FAILING.iter().filter(|(name, _)| *name == type_name);
 
     entries.find_map(|(_, updates)| match updates {
-        All => Some(PatchFailure::Refusal),
-        With(pointer) => desired.pointer(pointer).map(|_| PatchFailure::Refusal),
-        Harmful => Some(PatchFailure::WrongResult),
-        Changing(name) => (before[name] != desired[name]).then_some(PatchFailure::WrongResult),
+        AlwaysRefused => Some(PatchFailure::Refusal),
+        RefusedWith(pointer) => desired.pointer(pointer).map(|_| PatchFailure::Refusal),
+        RepeatsEffects => Some(PatchFailure::WrongResult),
+        IgnoresChangeOf(name) => (before[name] != desired[name]).then_some(PatchFailure::WrongResult),
     })
 }
 
-/// Whether updates of a type are known to work through Cloud Control.
+/// Whether updates of a type are known to work through Cloud Control. `false` does not mean that they fail, which only
+/// `known_failure` tells.
 pub(crate) fn has_working_updates(type_name: &str) -> bool {
     type_name == PARAMETER || measured_types().any(|name| name == type_name)
 }

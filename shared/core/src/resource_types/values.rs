@@ -84,7 +84,8 @@ pub struct DeleteAction {
     pub identifier: &'static [&'static str],
     /// The parameter with the name of the last snapshot.
     pub snapshot: Option<&'static str>,
-    /// The parameter that declines a snapshot, if the service requires it. Cloud Control knows it for its types.
+    /// The parameter that is set to `true` if no snapshot is wanted, such as `SkipFinalSnapshot`. It is `None` if the
+    /// service needs no such parameter, or if the `delete_options` of the type set it.
     pub no_snapshot: Option<&'static str>,
     /// How to poll until the resource is gone: the action, its parameter for the id, and the JSON pointer to the status in the response.
     pub describe: Option<[&'static str; 3]>,
@@ -115,7 +116,9 @@ impl Properties {
     }
 }
 
-/// A list with items that are resources of their own.
+/// A list with items that are resources of their own. For example, AWS returns an `AWS::IAM::RolePolicy` (`item_type`)
+/// in the `Policies` (`list`) of the role that its `RoleName` (`owner`) names. Drift detection uses this to recognize
+/// such items, whereas `Embedded` says which physical resource an item stands for.
 #[derive(Debug)]
 pub struct ListedResources {
     pub list: &'static str,
@@ -142,12 +145,12 @@ pub enum ToolId {
     Whole(fn(&str) -> Option<String>),
     /// The id has this number of parts, joined by `|`. The function gets them and the properties.
     Parts(usize, fn(&[&str], Option<&Value>) -> Option<String>),
-    /// The id is of no use, so the identifier comes from the model.
+    /// The identifier cannot be derived from the id, so it comes from the recorded properties and attributes.
     Unrelated,
 }
 
 /// An attribute that exists only if a property has one of certain values: `(attribute, Some((property, values)))`.
-/// `None` stands for an attribute that is not a string.
+/// `(attribute, None)` stands for an attribute that is not a string, and that cdkd treats as one that never exists.
 pub type Conditional = (&'static str, Option<(&'static str, &'static [&'static str])>);
 
 /// Takes the physical id and the model, and returns the name and the value of a part of the identifier.
@@ -205,7 +208,7 @@ pub struct Suffix {
 pub struct IntermediateState {
     /// The property of which AWS accepts only some changes at once.
     pub property: &'static str,
-    /// Takes the model that AWS has, the properties on record and the desired ones. Returns the properties for the next update,
-    /// unless that may be the last one.
+    /// Takes the model that AWS has, the properties on record and the desired ones. Returns the properties for the next
+    /// update, or `None` if one update can reach the desired ones.
     pub next: fn(&Value, &Value, &Value) -> Option<Value>,
 }

@@ -2,9 +2,12 @@
 //! done, or their resources can be used, and those on the critical path start first. [`CallRate`] says when
 //! they may make their calls.
 //!
-//! A step is identified by the address of its resource. The caller calls [`Schedule::start`] to get each step that is ready, and
-//! [`Schedule::finish`] when it has ended. A *moment* is a counter and not a time: it records in which order steps became done or usable,
-//! so that [`Schedule::waited_for`] can say what has held a step up.
+//! A step is identified by the address of its resource. The caller calls [`Schedule::start`] to get each step that is
+//! ready, and [`Schedule::finish`] when it has ended. A resource is *usable* if others can refer to it while its step
+//! still runs. For example, a listener can be created while AWS is still provisioning its load balancer.
+//!
+//! A *moment* is a counter and not a time: it records in which order steps became done or usable, so that
+//! [`Schedule::waited_for`] can say what has held a step up.
 
 mod rate;
 
@@ -17,7 +20,8 @@ use std::collections::{HashMap, HashSet};
 #[derive(Clone, Debug, Default)]
 pub struct Schedule {
     steps: Vec<Step>,
-    /// The steps that are done, with the moment at which they became so.
+    /// The steps that are done, with the moment at which they became so. A step that has ended without being done, such
+    /// as a failed one, is missing. A needed id that belongs to no step is here from the start, with the moment 0.
     done: HashMap<ResourceAddress, usize>,
     /// The steps whose resources others can use already, also with the moment.
     usable: HashMap<ResourceAddress, usize>,
@@ -120,8 +124,8 @@ impl Schedule {
         self.usable.entry(address.to_owned()).or_insert(self.latest_moment);
     }
 
-    /// Puts a running step back, because it has started too early. It starts again once everything that it
-    /// needs is done.
+    /// Puts a running step back, because it needs an attribute that a usable resource does not have yet. From now on,
+    /// usable is not enough for this step: it starts again once everything that it needs is done.
     pub fn put_back(&mut self, address: &ResourceAddress) {
         self.running.remove(address);
         self.started.remove(address);
@@ -130,13 +134,15 @@ impl Schedule {
         }
     }
 
-    /// Notes that a step had nothing to do. [`waited_for`](Self::waited_for) then looks for a reason behind it.
+    /// Records that a step had nothing to do, so that [`waited_for`](Self::waited_for) names what that step has waited
+    /// for instead. This does not end the step, which only [`finish`](Self::finish) does.
     pub fn had_nothing_to_do(&mut self, address: &ResourceAddress) {
         self.idle.insert(address.to_owned());
     }
 
     /// Returns the step that has held another one up: of the steps that it needs, the one that became done or usable
-    /// last. If that step had nothing to do, the search goes on with what that step has waited for.
+    /// last. If that step had nothing to do, the search goes on with what that step has waited for. If it finds only
+    /// steps that had nothing to do, the first of them is returned.
     pub fn waited_for(&self, address: &ResourceAddress) -> Option<&ResourceAddress> {
         let direct_reason = self.last_fulfilled_need(address)?;
 

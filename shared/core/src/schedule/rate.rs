@@ -13,7 +13,7 @@ use std::time::Duration;
 /// finds its rate with the same function (RFC 9438, "CUBIC"), and so do the SDKs of AWS in their adaptive mode.
 #[derive(Clone, Debug, Default)]
 pub struct CallRate {
-    /// The most calls a second, if there is such a limit.
+    /// A fixed upper limit of calls a second, which applies even if no call is throttled.
     most: Option<f64>,
     last_throttling: Option<Throttling>,
     /// The calls that the service has accepted within a second before now, by the times of their responses.
@@ -25,15 +25,15 @@ pub struct CallRate {
 #[derive(Clone, Copy, Debug)]
 struct Throttling {
     at: Timestamp,
-    /// The calls a second that the service got then.
+    /// The calls a second that the service got then, before the rate fell.
     rate: f64,
 }
 
 /// The part by which the rate falls after a call that was throttled.
 const DECREASE: f64 = 0.3;
-/// How fast the rate grows.
+/// How fast the rate grows. This is the factor of the cubic curve in `limit`.
 const GROWTH: f64 = 0.4;
-/// The lowest rate.
+/// The lowest rate to which throttling can lead, in calls a second.
 const LOWEST: f64 = 0.5;
 
 impl CallRate {
@@ -42,7 +42,8 @@ impl CallRate {
         Self { most, ..Self::default() }
     }
 
-    /// Returns `None` if a call may be made now, and counts it. Otherwise returns how long to wait.
+    /// Returns `None` if a call may be made now, and counts it. Otherwise returns how long to wait. That reserves
+    /// nothing, so the caller has to ask again afterwards.
     pub fn take_turn(&mut self, now: Timestamp) -> Option<Duration> {
         if let Some(rate) = self.limit(now) {
             #[expect(
@@ -75,6 +76,7 @@ impl CallRate {
             return;
         }
 
+        // `accepted` has the calls of the last second, so their number is a rate. It can be lower than the allowed one.
         let accepted_rate = u32::try_from(self.accepted.len()).map_or(f64::MAX, f64::from);
         let allowed_rate = self.limit(now).unwrap_or(f64::MAX);
         let rate = allowed_rate.min(accepted_rate).max(LOWEST);

@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 use super::{PropertyPath, TypeSchema, ValueType};
 use crate::resource_types::facts;
 
-/// Returns the top-level properties that differ: first those in `desired`, in their order, then those that
-/// are removed. The type of a scalar counts unless CloudFormation converts it for this type of resource.
+/// Returns the top-level properties that differ: first those in `desired`, in their order, then those that are removed.
+/// `60` and `"60"` differ, unless CloudFormation converts both to the same type at that place.
 pub fn changed(type_name: &str, before: &Value, desired: &Value) -> Vec<String> {
     let value_type = ValueType::for_resource(type_name);
     let nothing = Map::new();
@@ -32,9 +32,11 @@ pub fn changed(type_name: &str, before: &Value, desired: &Value) -> Vec<String> 
 /// database would be replaced by one from its old snapshot.
 pub(crate) fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
     let request = &facts(&schema.type_name).request;
+    // Such a property takes effect each time it is sent. `GenerateSecretString`, for example, makes a new password.
     if request.carried_out_again.contains(&name) {
         return true;
     }
+    // The updates of such a type need the write-only properties again, even those that the rule below would hold back.
     if request.needs_write_only_again {
         return false;
     }

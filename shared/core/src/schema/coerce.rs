@@ -1,8 +1,11 @@
 //! This module converts scalars to the types that a schema wants.
 //!
-//! The types come from `Shapes`, a compact text with one entry for each kind of object in the schema. The functions here get these entries
-//! as `object_shapes`, and the `position` of the current one. Position 0 describes the properties of the resource, and the member `*`
-//! stands for all names that are not listed.
+//! The types come from `Shapes`, a compact text with one entry for each kind of object in the schema. For example,
+//! `Enabled?,Rules[:1;Id,Days#` has two entries. Position 0 always describes the properties of the resource, here a
+//! boolean and a list of objects. Position 1 describes these objects, which have a string and an integer. The member
+//! `*` stands for all names that are not listed.
+//!
+//! The functions here get the entries as `object_shapes`, and the `position` of the current one.
 
 use serde_json::{Map, Number, Value};
 
@@ -20,7 +23,7 @@ use crate::resource_types::facts;
 /// dynamic reference that has not been resolved, scalars in the place of a list or an object, JSON in a
 /// string, places where the schema allows several types, and properties that the schema does not know.
 pub fn coerce(schema: &TypeSchema, properties: &mut Value) {
-    // For a few types, names in the properties have to be corrected first.
+    // CloudFormation accepts a few names that the schema lacks, such as `name` for `Name` in the rules of a web ACL.
     if let Some(correct) = facts(&schema.type_name).request.correct_names {
         correct(properties);
     }
@@ -81,8 +84,11 @@ fn parse_number(text: &str) -> Option<Number> {
     text.parse::<i64>().ok().map(Number::from)
 }
 
-/// Returns the path of the first value that does not have the type that the schema names, such as a list in the place of a boolean. Code
-/// that reads it as that type would take it for false, or for absent.
+/// Returns the path of the first value that does not have the type that the schema names, such as a list in the place
+/// of a boolean. Code that reads it as that type would take it for false, or for absent.
+///
+/// Unlike `coerce`, this function skips the values that only the member `*` describes. A boolean in a string counts as
+/// a misfit, unless `coerce` has converted it before.
 pub(crate) fn find_misfit(schema: &TypeSchema, properties: &Value) -> Option<String> {
     if schema.shapes.is_empty() {
         return None;

@@ -120,8 +120,9 @@ pub struct TypeSchema {
     pub shapes: Shapes,
 }
 
-/// Looks up a type in the table. For one that the registry of the account may have, only the name is known. Returns `None` if
-/// there can be no such type.
+/// Looks up a type in the table. If the table lacks the type, but the registry of an account may have it, the result
+/// has only the name, and so no handlers. Returns `None` for a custom resource, for a type of the Serverless
+/// Application Model, and for a malformed name.
 ///
 /// The first call decompresses the table, which takes some milliseconds.
 pub fn lookup(type_name: &str) -> Option<Cow<'static, TypeSchema>> {
@@ -134,7 +135,7 @@ pub fn lookup(type_name: &str) -> Option<Cow<'static, TypeSchema>> {
     Some(Cow::Owned(TypeSchema { type_name: type_name.into(), ..TypeSchema::default() }))
 }
 
-/// Whether the table has a type.
+/// Whether the table has a type. `lookup` cannot tell that, because it also returns a schema for many other names.
 pub fn is_listed(type_name: &str) -> bool {
     Entry::find(type_name).is_some()
 }
@@ -194,7 +195,8 @@ impl TypeSchema {
         self.tagging.as_ref()
     }
 
-    /// Splits an identifier into its parts. The last one may have the separator, as the name of an alarm may.
+    /// Splits an identifier into its parts at each `|`. The last part may itself contain `|`, as the name of an alarm
+    /// may.
     pub(crate) fn split_identifier<'i>(
         &self,
         identifier: &'i str,
@@ -225,8 +227,8 @@ impl TypeSchema {
         Some(result)
     }
 
-    /// Reads the schema without the additions from the [`facts`]. This is what a line of the table
-    /// contains.
+    /// Reads the schema without the additions from the [`facts`]. This is what a line of the table contains. To deploy
+    /// a resource, use `from_schema`.
     pub fn from_schema_alone(schema: &Value) -> Option<Self> {
         let type_name = schema.get("typeName")?.as_str()?.to_owned();
         let paths = |key: &str| sorted(read_paths(schema.get(key)));
@@ -300,7 +302,8 @@ impl TypeSchema {
         is_property || reference::has_alias(&self.type_name, name)
     }
 
-    /// The names of the properties, as far as the table has them.
+    /// Returns the names of the top-level properties, read-only ones included, and of the further attributes, as far as
+    /// the table has them. A name may occur several times, and `*` stands for any name.
     pub fn attribute_names(&self) -> Vec<&str> {
         let path_lists = [
             &self.read_only,
@@ -495,7 +498,8 @@ fn resolve<'s>(schema: &'s Value, mut node: &'s Value) -> Option<&'s Value> {
     None
 }
 
-/// Returns the values of the properties that name a resource.
+/// Returns an array with the values of the properties that name a resource: those of its identifier, and its optional
+/// name. A property that is not set gives `null`.
 pub(crate) fn names_in(type_name: &str, properties: &Value) -> Value {
     let schema = lookup(type_name).unwrap_or_default();
     let mut naming_properties: Vec<&str> = schema.primary_identifier.iter().map(PropertyPath::top).collect();

@@ -1,7 +1,9 @@
 //! This module creates the physical names of resources: see `docs/contributing/decisions/resources.md#generated-names-are-never-reused`.
 //!
-//! A [`NameRule`] says which property has the name of a type, and which names are allowed. `NameRule::from_schema` derives it from the
-//! pattern in the schema, and `apply_naming_facts` corrects it. [`physical_name`] then makes a name from the rule and a [`NameSeed`].
+//! A [`NameRule`] says which property has the name of a type, and which names are allowed. `NameRule::from_schema`
+//! derives it from the pattern in the schema, and `apply_naming_facts` corrects it. [`physical_name`] then makes a name
+//! from the rule and a [`NameSeed`]. For example, the bucket `Uploads` of the stack `MyApp` is named `myapp-uploads-`,
+//! followed by a hash of ten characters.
 
 use std::fmt;
 
@@ -32,7 +34,7 @@ pub struct NameRule {
     pub separator: Option<char>,
     /// An ending that the name needs if a certain property is true.
     pub suffix: Option<Suffix>,
-    /// Beginnings that the service reserves, in lower case.
+    /// Beginnings that the service reserves, in lower case. If the name of the stack has one, `cdkd` is put before it.
     pub reserved: &'static [&'static str],
     /// Properties that choose another way of naming. If one of them is set, cdkd sets no name.
     pub unless: &'static [&'static str],
@@ -147,7 +149,8 @@ impl NameRule {
         Some(Self::new(property, max_length, pattern.lower_case, pattern.separator))
     }
 
-    /// Reads the text that [`fmt::Display`] writes.
+    /// Reads the text that [`fmt::Display`] writes. That text lacks the suffix, the reserved beginnings and the other
+    /// ways of naming, which `apply_naming_facts` adds later.
     pub(super) fn parse_field(text: &str) -> Option<Self> {
         let mut words = text.split(':');
         let property = words.next()?.to_owned();
