@@ -65,6 +65,7 @@ const COMMAND_OPTIONS: &[(&str, &str)] = &[
 pub struct CdkOption(&'static str);
 
 impl CdkOption {
+    /// Returns the first spelling with its dashes, such as `--app`.
     pub fn name(self) -> &'static str {
         self.spellings().next().unwrap_or_default()
     }
@@ -82,11 +83,13 @@ impl CdkOption {
     }
 }
 
+/// Whether the CDK CLI has this command too. `command` is its name in `cdkdctl`.
 pub fn has_command(command: &str) -> bool {
     COMMAND_OPTIONS.iter().any(|(name, _)| *name == command)
 }
 
-/// Returns the options of a command, and then the global ones.
+/// Returns the options that the CDK CLI has for a command, and then its global ones. For a command that only
+/// `cdkdctl` has, these are only the global ones.
 pub fn for_command(command: &str) -> impl Iterator<Item = CdkOption> + use<> {
     let own_options =
         COMMAND_OPTIONS.iter().find(|(name, _)| *name == command).map_or("", |(_, options)| *options);

@@ -3,6 +3,9 @@
 //!
 //! The CDK CLI takes flags before the command, too, and each in several spellings: `--asset-prebuild`, `--assetPrebuild`,
 //! `--no-asset-prebuild`, `--asset-prebuild=false` and `--asset-prebuild false`.
+//!
+//! For example, `--no-notices deploy --progress events Api` becomes `deploy Api` for clap. `--notices=false` is kept
+//! for the CDK CLI, and `--progress` is dropped. In this file, a flag is *own* if `cdkdctl` defines it in clap.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -23,7 +26,8 @@ pub struct CommandLine<'c> {
     root: &'c Command,
     /// The definition of the subcommand, or `root` if the line names none.
     command: &'c Command,
-    /// The arguments for the parser of `cdkdctl`.
+    /// The words that clap parses: the program, the command, the own flags, the positional arguments, and unknown
+    /// flags, which clap then reports.
     pub own: Vec<OsString>,
     /// The flags that are passed on when the CDK CLI synthesizes the app.
     pub for_cdk: Vec<String>,
@@ -41,7 +45,7 @@ impl<'c> CommandLine<'c> {
     pub fn translate(root: &'c Command, line: impl IntoIterator<Item = OsString>) -> Result<Self, String> {
         let mut words: Vec<OsString> = line.into_iter().collect();
 
-        // `--no-notices --version` has no command.
+        // A line such as `--no-notices --version` has no command, and then only the global flags apply.
         let mut command = root;
         if let Some((position, name)) = find_command(root, &words) {
             if let Some(instead) = cdk_flags::instead_of_command(name) {
@@ -96,7 +100,8 @@ impl<'c> CommandLine<'c> {
         self.find_own_flag(flag).or_else(|| self.find_own_flag(&flag.replace("--", "--no-"))).is_some()
     }
 
-    /// Returns the name that all spellings of a flag share, such as `rollback` for `-R`.
+    /// Returns the name that all spellings of a flag share, without dashes and without `no-`, such as `rollback` for
+    /// `-R`.
     fn name_of(&self, flag: &str) -> String {
         let name_in_cdk = || cdk_options::find(flag, self.command()).map(CdkOption::name);
         let long = self.find_own_flag(flag).and_then(Arg::get_long).or_else(name_in_cdk).unwrap_or(flag);
@@ -118,6 +123,8 @@ impl<'c> CommandLine<'c> {
                     self.own.push(word);
                 }
             } else {
+                // `Flag::parse` takes only one letter after a single dash. So this is a word such as `-fe`, which
+                // clap splits, or no flag at all.
                 self.record_short_flags(&word.to_string_lossy());
                 self.own.push(word);
             }
@@ -142,7 +149,9 @@ impl<'c> CommandLine<'c> {
         own_flag([self.command, self.root], name)
     }
 
-    /// Adds a flag to `own` if `cdkdctl` has it, and returns whether it does. A boolean flag may exist as `--x`, as `--no-x`, or as both.
+    /// Adds a flag to `own` if `cdkdctl` has it, and returns whether the flag was handled. The result is also false
+    /// for an own flag in an invalid form, such as `--no-app` or `--quiet=maybe`, which is left for clap to report. A
+    /// boolean flag may exist as `--x`, as `--no-x`, or as both.
     fn take_own_flag(&mut self, flag: &Flag, remaining_words: &mut RemainingWords) -> bool {
         // `positive` defines `--x`, and `negative` defines `--no-x`.
         let positive = self.find_own_flag(&flag.name);
@@ -171,6 +180,7 @@ impl<'c> CommandLine<'c> {
         let off_spelling = negative.and_then(long_spelling);
         // If a boolean flag is repeated, the last occurrence wins.
         self.own.retain(|word| Some(word) != on_spelling.as_ref() && Some(word) != off_spelling.as_ref());
+        // If clap has only the opposite spelling, nothing is added, because its absence means the same.
         self.own.extend(if is_on { on_spelling } else { off_spelling });
         true
     }
@@ -189,6 +199,7 @@ impl<'c> CommandLine<'c> {
             return Ok(self.take_own_flag(&json_flag, remaining_words));
         }
 
+        // `take_own_flag` has rejected the form of this own flag, so clap has to report it.
         if self.is_own(name) {
             return Ok(false);
         }
@@ -216,8 +227,12 @@ impl<'c> CommandLine<'c> {
         Ok(true)
     }
 
-    /// Returns how this command treats an option of the CDK CLI, or `None` if nothing says so. The CDK CLI ignores an option that belongs
-    /// to another of its commands. If `cdkdctl` ignores an option only for that reason, this adds a note.
+    /// Returns how this command treats an option of the CDK CLI. `None` leaves it to clap, which reports an unknown
+    /// flag.
+    ///
+    /// The tables in `cdk_flags` decide, with one exception. The CDK CLI ignores an option that belongs to another of
+    /// its commands, such as `--hotswap` in `cdk diff`. `cdkdctl` ignores it too, with a note, if the tables do not
+    /// list it, or if they refuse it but this command changes nothing.
     fn choose_treatment(&mut self, option: CdkOption) -> Option<Use> {
         let command = self.command();
         let listed_treatment = option.spellings().find_map(|spelling| cdk_flags::use_of(spelling, command));
@@ -240,7 +255,8 @@ impl<'c> CommandLine<'c> {
     }
 }
 
-/// Returns the name of the command with its position. It is the first word that is neither a flag nor the value of one.
+/// Returns the name of the command with its position. It is the first word that is neither a flag nor the value of
+/// one. `true` and `false` count as values of a switch before them.
 fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w str)> {
     let mut words = words.iter().map(|word| word.to_str().unwrap_or_default()).enumerate().skip(1);
     while let Some((position, word)) = words.next() {

@@ -3,6 +3,10 @@
 //!
 //! Each option is declared only as a flag. A variable or a key is turned into that flag and added to the command line before clap parses
 //! it, so no command can treat the three differently by mistake. A flag overrides a variable, and a variable overrides a key.
+//!
+//! Four types have similar names. `Settings` is the content of `cdk.json` and `~/.cdk.json`. A `Setting` is one flag
+//! that was made from a variable or a key. `Arguments` is the parsed command with its `Config`, and `Config` has the
+//! options that all commands share.
 
 mod cdk_flags;
 mod cdk_options;
@@ -104,7 +108,8 @@ impl Config {
         self.app_path.is_some() || self.app_options.app.is_some() || !self.app_options.context.is_empty()
     }
 
-    /// Returns where a flag comes from. `name` has no dashes in front.
+    /// Returns where a flag comes from, or `None` if nothing sets it. `name` is the long name without dashes and
+    /// without `no-`. So a flag that is turned off, such as `--no-rollback`, has an origin too.
     pub fn origin(&self, name: &str) -> Option<&Origin> {
         self.origins.get(name)
     }
@@ -160,7 +165,8 @@ impl Config {
         if self.is_on_command_line("region") { self.region.as_deref() } else { None }
     }
 
-    /// Names the variables and keys that have chosen the account or the region.
+    /// Returns a sentence that names the variables and keys that have chosen the profile or the region. It is `None`
+    /// if there are none.
     pub fn choices(&self) -> Option<String> {
         let mut choices = Vec::new();
         for (name, value) in [("profile", &self.profile), ("region", &self.region)] {
@@ -216,6 +222,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     let mut line = CommandLine::translate(&root, line)
         .map_err(|refusal| Error::with_code(Code::InvalidInput, refusal))?;
     let command = line.command();
+    // These commands use neither variables nor settings files.
     if list_contains("explain completions", command) {
         return parse_with_added_settings(&line);
     }
@@ -227,6 +234,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     let mut first_parse = parse_with_added_settings(&line)?;
     let app_argument = argument::split(&first_parse.command.names(), &first_parse.config)?;
     first_parse.config.set_app(&app_argument);
+    // Not every command needs an app. Without one, `~/.cdk.json` still applies.
     let app = first_parse.config.app().ok();
     let settings_files = match &app {
         Some(app) => app.settings.clone(),
@@ -241,6 +249,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     }
     added_settings.extend(origin::from_keys(command, &settings_files)?);
     added_settings.extend(origin::from_amazon_variables(variable));
+    // The line has the variables already and skips them now. They stay in the list for `set_missing_region`.
     add_settings_as_flags(&mut line, &added_settings)?;
     if !list_contains("list synth local", command) {
         cdk_flags::check_connection(&settings_files)?;
@@ -253,7 +262,8 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     Ok(arguments)
 }
 
-/// Takes the region from a variable or a key if the command has no `--region`. Such a command still has to find cdkd where a deploy does.
+/// Takes the region from a variable or a key for a command that does not define `--region`, so that the setting could
+/// not be added as a flag. Such a command still has to find cdkd in the region in which a deploy finds it.
 fn set_missing_region(config: &mut Config, settings: Vec<Setting>) {
     if config.region.is_none()
         && let Some(setting) = settings.into_iter().find(|setting| setting.flag == "--region")
@@ -270,6 +280,7 @@ fn add_notes(config: &mut Config, command: &str, settings_files: &Settings, app:
         config.notes.extend(cdk_flags::malformed_settings(settings_files));
     }
 
+    // An `App` without `source` is an existing assembly, which is not synthesized again.
     let is_synthesized = app.is_some_and(|app| app.source.is_none());
     if is_synthesized && !config.app_options.context.is_empty() {
         config.notes.push(
@@ -316,6 +327,7 @@ fn parse_with_clap(line: &CommandLine<'_>) -> std::result::Result<Arguments, cla
         config.app_options = AppOptions::from_arg_matches(command_matches)?;
     }
 
+    // `--profile ''` means no profile. It has served to override a variable or a key.
     config.profile.take_if(|name| name.is_empty());
     // `install` has a flag of the same name, for the role of CloudFormation.
     if matches!(command, Command::Install(_)) {

@@ -26,6 +26,7 @@ const COMMON_FLAGS: &str =
 /// The flags for which an empty variable cancels the key of `cdk.json`. For all other flags, an empty variable is ignored.
 const FLAGS_THAT_MAY_BE_EMPTY: &str = "--profile --tags --outputs-file";
 
+/// Where an option was set: on the command line, in an environment variable, or by a key of a settings file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     Flag,
@@ -63,11 +64,13 @@ impl Setting {
         if line.is_own(self.flag) {
             return true;
         }
-        // A command without `--region` uses the region only to find cdkd.
+        // From here on, `cdkdctl` does not define the flag for this command. `--region` is then left to
+        // `set_missing_region`, because the command uses it only to find cdkd.
         if self.flag == "--region" {
             return false;
         }
-        // A refused flag is added, so that it causes its error. A flag for the CDK CLI is not, because the CLI reads the variable itself.
+        // A flag that `cdk_flags` refuses is added, so that it causes its error. An ignored flag need not be added,
+        // and neither does one that is passed on, because the CDK CLI reads the variable itself.
         matches!(cdk_flags::use_of(self.flag, line.command()), Some(Use::Refused { .. }))
     }
 }
@@ -111,7 +114,8 @@ fn from_variable(option: CdkOption, variable: &FlagVariable) -> Option<Setting> 
         (variable.value == "true").to_string()
     };
 
-    // `CDK_ROLE_ARN` is CloudFormation's service role. In `cdkdctl`, `--role-arn` means something else, and only `-r` keeps that meaning.
+    // In CDK, `--role-arn` and `CDK_ROLE_ARN` name the service role of CloudFormation. In `cdkdctl`, `--role-arn` is
+    // a role that the caller assumes. So the variable becomes CDK's short form `-r`, which `cdk_flags` refuses.
     let flag = if option.name() == "--role-arn" { "-r" } else { option.name() };
     Some(Setting { flag, values: vec![value], origin: Origin::Variable(variable.name.clone()) })
 }
@@ -163,7 +167,7 @@ fn from_key(
 
 /// Returns the region from `AMAZON_REGION` or `AMAZON_DEFAULT_REGION`, which the CDK CLI reads and the AWS SDK does not.
 pub fn from_amazon_variables(read_variable: impl Fn(&str) -> Option<String>) -> Option<Setting> {
-    // The first variable that is set wins.
+    // The first variable that is set wins. If that is one of the SDK's own, the SDK finds the region without a flag.
     for name in ["AWS_REGION", "AMAZON_REGION", "AWS_DEFAULT_REGION", "AMAZON_DEFAULT_REGION"] {
         if let Some(region) = read_variable(name) {
             let is_read_by_sdk = name.starts_with("AWS");

@@ -34,12 +34,15 @@ pub struct Installations(BTreeMap<Account, Client>);
 /// The result of [`Installations::connect`].
 pub struct Connections {
     pub reached: Installations,
-    /// The error that names the accounts that have denied access, if there are any.
+    /// The error that names the accounts that have denied access, if there are any. They are missing from `reached`,
+    /// and the caller decides whether that is a failure.
     pub denial: Option<Error>,
 }
 
 impl Installations {
-    /// Connects to all accounts. `home` is the caller's own client. With `only_plans`, the role `cdkd-planner` is tried as a fallback.
+    /// Connects to all accounts. `home` is the caller's own client. In the other accounts, the role `cdkd-deployer`
+    /// is assumed. `only_plans` says that the command deploys nothing, so `cdkd-planner` is tried if that role is
+    /// denied.
     pub async fn connect(
         home: &Client,
         accounts: impl IntoIterator<Item = &Account>,
@@ -108,12 +111,14 @@ impl Installations {
                 follow(client, &client.start_whole_plan(input).await?, &terminal).await
             }
         };
-        // A plan that has failed only because of `--fail` is still complete.
+        // A dry run that has produced plans is usable even if it has failed, as it does with `--fail` when there are
+        // changes.
         let is_usable = |ended: &Ended| ended.error.is_none() || !ended.shown().is_empty();
         let mut results =
             run_in_dependency_order(runs, |run| (&run.account, &run.needs), plan_account, is_usable).await?;
 
-        // Collect the ids of the saved plans. Joined, they are the plan id of the whole deploy, provided that no account is missing.
+        // Each account has saved its own plan. Their ids are joined into one plan id for the whole deploy, unless the
+        // plan of an account is missing.
         let mut saved_plans = Vec::new();
         for run in runs {
             let Some(planned) = results.get_mut(&run.account) else { continue };
@@ -235,8 +240,11 @@ fn is_saved_or_empty(planned: &Ended) -> bool {
     planned.plan_id().is_some() || has_nothing_to_save
 }
 
-/// Starts the work of each account once all accounts that it depends on have a usable result. An account with a failed dependency is never
-/// started, and has no result.
+/// Starts the work of each account once all accounts that it depends on have a usable result. An account with a
+/// failed dependency is never started, and has no result.
+///
+/// `account_and_needs` returns the account of a run and the accounts that it depends on. `start_run` also gets the
+/// results of the accounts that have ended so far.
 ///
 /// # Errors
 /// Fails only if the user stops waiting, with Ctrl-C. Any other error becomes the result of its account.
@@ -274,6 +282,7 @@ fn stack_in_key(key: &str) -> &str {
     key.split_once(':').map_or(key, |(stack, _)| stack)
 }
 
+/// Whether `name` is a stack of the run, or the wildcard that stands for all stacks.
 fn has_stack(run: &AccountRun, name: &str) -> bool {
     name == ALL_STACKS || run.stacks.iter().any(|stack| stack.is_called(name))
 }
@@ -287,7 +296,8 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
         )
         .hint("name only the stack of the resource, with `--exclusively`"));
     }
-    // Each run sees only its own stacks, so none would notice that another one has the same logical id.
+    // A name without `.` or `/` is a bare logical id. Each run sees only its own stacks, so none would notice that a
+    // stack in another account has the same logical id.
     if let Some(id) = input.allow_data_loss.iter().find(|name| !name.contains(['.', '/'])) {
         let message = format!(
             "`--allow-data-loss {id}` is ambiguous, because several accounts may have a resource with this logical id"
@@ -316,8 +326,9 @@ fn input_for_account(run: &AccountRun, whole_input: &StartDeploy) -> StartDeploy
         |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_in_key(key)));
     let mut input = whole_input.clone();
     input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
-    // A run takes a stack that names no account for one of its own. So it may add the producers of missing exports only in the caller's
-    // account, or if all stacks name their accounts.
+    // `cdkdctl` has selected the stacks already, so the run usually has to add none. `adds_exporters` is true if the
+    // run may safely add the producer of an export that is not deployed yet. That is unsafe outside of the caller's
+    // account if a stack names no account, because the run would take such a stack for one of its own.
     input.options.exclusively = !run.adds_exporters;
     keep_own_stacks(&mut input.parameters);
     if let Some(Adoption::Resources(resources)) = &mut input.adopt {
@@ -340,6 +351,7 @@ fn explain_included_stacks(run: &AccountRun, result: &mut Value) {
             let plan: StackView = view(plan);
             plan.stack == stack.key.stack.as_str() && plan.region == stack.key.region.as_str()
         };
+        // `unnamed_stage` is the CDK stage of the stack if the user has named no stack in it. The plan shows that.
         let plan = result["shown"].as_array_mut().into_iter().flatten().find(is_plan_of_stack);
         if let Some(plan) = plan
             && let Some(stage) = &stack.unnamed_stage

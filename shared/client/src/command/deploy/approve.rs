@@ -5,7 +5,11 @@
 //!
 //! Otherwise, or after such a failure, the command makes a saved plan, shows it, asks, and deploys exactly that plan.
 //!
-//! A plan is the result of a dry run, so it is an `Ended` like that of any other run. `shown` returns the plan of each stack.
+//! If a person can be asked (`Approver::asks`), a plan with any *concern*, which is a reason to ask, leads to a
+//! question. If nobody can, a plan that needs an approval at the level `Approver::demanded` is refused.
+//!
+//! A plan is the result of a dry run, so it is an `Ended` like that of any other run. `shown` returns the plan of
+//! each stack.
 
 use cdkd_client::{Error, Result};
 use cdkd_core::error::Cause;
@@ -60,7 +64,8 @@ pub struct Approver {
 /// What happened in this command before its latest plan, as far as that affects the question.
 #[derive(Clone, Copy)]
 struct EarlierEvents<'p> {
-    /// Whether an earlier run of this command has already waited in line.
+    /// Whether an earlier run of this command has already waited in line, so that the next one starts at the end of
+    /// it.
     has_lost_place: bool,
     /// Whether a person has agreed to a plan that does not cover the latest one.
     has_confirmed_other_plan: bool,
@@ -92,13 +97,16 @@ enum Moves<'p> {
     Offered {
         without: &'p Ended,
     },
+    /// The plan has offered moves, but a second plan with them was refused with `CannotMove`.
     Impossible,
 }
 
 /// On what grounds a plan may be deployed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Consent {
+    /// Nobody was asked, because the plan needs no approval, or because `--yes` has given it.
     NotNeeded,
+    /// A person has seen the plan and has answered yes.
     Confirmed,
     /// The person has confirmed the plan without the moves instead.
     WithoutMoves,
@@ -106,6 +114,7 @@ enum Consent {
 
 /// Deploys a request. It starts the run at once if the run can enforce the approval rules itself, and otherwise shows a plan first.
 pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
+    // With `--plan`, the user has chosen a saved plan, so there is nothing to ask.
     if request.input.plan_id.is_some() {
         return request.deploy(terminal).await;
     }
@@ -113,7 +122,8 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
         return Box::pin(plan_and_deploy(request, approver, None, terminal)).await;
     }
 
-    // Without a terminal, the run id is printed at once, because a CI job may be killed at any time.
+    // If a person can be asked, this run may stop for a question, so its id is hidden until it changes something or
+    // fails. Otherwise the id is printed at once, because a CI job may be killed at any time.
     let first_run_terminal =
         &if approver.asks(terminal) { terminal.for_tentative_run() } else { terminal.clone() };
     let guarded_input = approver.guarded_input(request, terminal);
@@ -121,6 +131,7 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
 
     let is_guarded = approver.asks(terminal) || has_guards(request, approver);
     match &ended.error {
+        // A guard has stopped the run before any change. The plan is shown, and then confirmed or refused.
         Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
             Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
         }
@@ -149,11 +160,13 @@ async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Ter
     }
 
     if approver.asks(terminal) {
-        // A question after the wait would cost the place in line.
+        // A run that stops for a question after it has waited in line would lose its place. With `any-change`, every
+        // change leads to a question. In both cases it is better to ask first.
         let expects_question = request.waits_in_line() || approver.approval == Some(Approval::AnyChange);
         return expects_question || !request.client.stops_to_ask().await;
     }
 
+    // Nobody is asked. The command checks the plan itself only if there are guards that the installation may ignore.
     if !has_guards(request, approver) || approver.is_installation_proven {
         return false;
     }
@@ -176,8 +189,8 @@ async fn plan_and_deploy(
     let mut attempts = Attempts::default();
     let mut stacks_changed_so_far = failed_run.map(changed_stacks).unwrap_or_default();
 
-    // If a guard has refused that run and nobody can be asked, the refusal is kept. It is returned below if the new plan raises no
-    // objection itself. Any other error is dropped.
+    // If a guard has refused that run and `asks` is false, the refusal is kept. It is returned below if the new plan
+    // needs no consent, so that a refused deploy never goes on unconfirmed. Any other error of that run is dropped.
     let mut refusal = match failed_run.and_then(|ended| ended.error.as_ref()) {
         Some(error) if !approver.asks(terminal) && is_explained_by_plan(error) => Some(error.clone()),
         _ => None,
@@ -200,7 +213,7 @@ async fn plan_and_deploy(
             return Err(refusal);
         }
 
-        // If the plan was not saved, the run has to plan again by itself.
+        // An old installation saves no plans. Without a plan id, the run has to plan again by itself.
         let Some(plan_id) = planned.plan_id() else { return request.deploy(terminal).await };
         // A saved plan would be outdated after a wait in line. If nobody had to confirm it, the run plans again when its turn comes.
         let replans_after_waiting = consent == Consent::NotNeeded && request.waits_in_line();
@@ -211,7 +224,7 @@ async fn plan_and_deploy(
         };
 
         if consent == Consent::Confirmed {
-            leave_out_repeats(&mut ended, &planned);
+            remove_notices_seen_in_plan(&mut ended, &planned);
         }
 
         attempts.record(ended.view.stacks.iter().any(is_deployed));
@@ -245,7 +258,8 @@ impl Approver {
         terminal.can_ask() && !self.has_yes_flag && self.approval != Some(Approval::Never)
     }
 
-    /// Whether the user has set no approval level. The deploy then needs an approval only if it would take a stack from its app.
+    /// Whether the user has given neither an approval level nor `--yes`. If nobody can be asked, the deploy is then
+    /// refused only if it would take a stack from the app that owns it.
     const fn has_no_approval_setting(self) -> bool {
         self.approval.is_none() && !self.has_yes_flag
     }
@@ -268,7 +282,8 @@ impl Approver {
         input
     }
 
-    /// Fails unless the plan may be deployed. Shows it if it needs an approval.
+    /// Decides whether a plan may be deployed, and asks the user if that is needed and possible. Fails if it may not.
+    /// The plan is shown only before a question or a refusal.
     fn approve(self, planned: &Ended, earlier: EarlierEvents<'_>, terminal: &Terminal) -> Result<Consent> {
         let show_plan = || terminal.announce_plan(&planned.plan_to_approve(terminal));
         let (predictions, refusals): (Vec<_>, Vec<_>) =
@@ -288,13 +303,14 @@ impl Approver {
             return Err(saved_plans::refusal(saved_plan_reason, NextCommand::deploy(), planned.plan_id()));
         }
 
+        // With that rule, a person is asked even after `--require-approval never`, for which `asks` is false.
         if saved_plan_reason.is_none() && !self.asks(terminal) {
             let Some(reason) = self.reason_to_refuse_unasked(planned) else { return Ok(Consent::NotNeeded) };
             show_plan();
             return Err(approval_required(&reason, planned.plan_id()));
         }
 
-        // A person can answer. Collect the reasons to ask, and deploy without a question if there is none.
+        // From here on, a person can answer. The plan is deployed without a question if there is no reason to ask.
         let mut concerns = approval::concerns(planned.shown(), self.approval);
         concerns.extend(saved_plan_reason);
         if !predictions.is_empty() {
@@ -323,7 +339,8 @@ impl Approver {
         }
     }
 
-    /// Makes a plan, and gets it approved. If the plan offers moves, the user is first shown a second plan that includes them.
+    /// Makes a plan, and gets it approved. If the plan offers moves, the user is first shown a second plan that
+    /// includes them. `request.input` keeps the moves only if that second plan is the one that is returned.
     async fn plan_and_approve(
         self,
         request: &mut Request,
@@ -429,7 +446,8 @@ fn check_installation_is_recent_enough(planned: &Ended, input: &StartDeploy) -> 
     Ok(())
 }
 
-/// Whether an input relies on something that an earlier installation would ignore with a warning.
+/// Whether an input moves or recreates resources, or limits data loss. An earlier installation would ignore each of
+/// these with a warning.
 fn needs_recent_installation(input: &StartDeploy) -> bool {
     let has_data_loss_options =
         input.options.on_data_loss == OnDataLoss::Refuse || !input.allow_data_loss.is_empty();
@@ -497,7 +515,7 @@ fn offers_moves(planned: &Ended) -> bool {
 }
 
 /// Removes from a result the notices and warnings that the user has just read in the plan. The JSON keeps them.
-fn leave_out_repeats(ended: &mut Ended, planned: &Ended) {
+fn remove_notices_seen_in_plan(ended: &mut Ended, planned: &Ended) {
     ended.view.notices.retain(|notice| !planned.view.notices.contains(notice));
     ended.view.warnings.retain(|warning| !planned.view.warnings.contains(warning));
 }

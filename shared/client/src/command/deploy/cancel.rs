@@ -23,7 +23,7 @@ use crate::screen::leave::has_begun;
 use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
 
-/// `docs/reference/limitations.md` has the time limits.
+/// Tells the user how long a cancellation may take. `docs/reference/limitations.md` has the time limits.
 const DURATION_NOTICE: &str = "The rollback usually starts within seconds. An operation that AWS cannot abort has to finish first: \
     that takes up to an hour for a custom resource in CloudFormation, and has no limit for other resources, such as a \
     database. Ctrl-C only stops waiting; the deploy is still cancelled.";
@@ -49,7 +49,9 @@ struct ActiveRun {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum TargetMatch {
     ArnOrRunId,
+    /// The target is a stack of a run that has begun.
     LockedStack,
+    /// The target is a stack of a run that has not locked its stacks yet, for example because it waits in line.
     AwaitedStack,
     PrefixOfRunId,
 }
@@ -59,11 +61,14 @@ impl ActiveRun {
         show::short(self.execution.name())
     }
 
+    /// Whether `name` is the ARN, the run id or the short id of this run. Unlike `match_with`, it accepts no other
+    /// prefix and no stack.
     fn is_called(&self, name: &str) -> bool {
         self.execution.arn == name || self.execution.name() == name || self.short_name() == name
     }
 
-    /// `stack` is the target resolved to a stack name, if it is one.
+    /// Returns how the user's target matches this run, or `None` if it does not. `stack` is the target resolved to a
+    /// stack name, if it is one.
     fn match_with(&self, target: &str, stack: Option<&str>) -> Option<TargetMatch> {
         if self.execution.arn == target || self.execution.name() == target {
             return Some(TargetMatch::ArnOrRunId);
@@ -105,8 +110,9 @@ impl Cancel {
             return Ok(());
         }
 
-        let is_started_by_other = self.target.is_none() && run.started_by != show::person(&client.caller);
-        let asks_first = is_started_by_other && terminal.can_ask();
+        // Without a target, the only run in progress was chosen, and that may not be the one that the user means.
+        let is_started_by_other = run.started_by != show::person(&client.caller);
+        let asks_first = self.target.is_none() && is_started_by_other && terminal.can_ask();
         if asks_first
             && !terminal.confirm(&format!("Cancel {}, which someone else started?", run.describe()))?
         {
@@ -203,7 +209,7 @@ async fn active_runs(client: &Client) -> Result<Vec<ActiveRun>> {
         futures::join!(client.running(Machine::Deploy), client.running(Machine::Destroy));
     let mut executions = deploys?;
     match destroys {
-        // The role of another account may only deploy.
+        // A caller from another account may have a role that can only deploy. It then sees no destroys.
         Err(error) if error.is(Code::AccessDenied) => {}
         destroys => executions.extend(destroys?),
     }
@@ -227,6 +233,7 @@ async fn read_active_run(client: &Client, execution: Execution) -> Result<Option
     let has_begun = has_begun(client, &folder, selected.as_deref().unwrap_or_default()).await?;
     let stacks = match selected {
         Some(selected) => selected.iter().map(|stack| stack.stack.to_string()).collect(),
+        // The run has not selected its stacks yet, so the names and patterns of its input stand in for them.
         None => show::items(&input["stacks"]).map(show::plain).collect(),
     };
     let started_by = input["startedBy"].as_str().unwrap_or_default().to_owned();
@@ -306,6 +313,8 @@ async fn report_result(
             "Stopped. Resources that were already deleted are not restored. To delete the rest, destroy the stacks again; to \
              create the deleted ones anew, deploy."
         }
+        // The deploy was not rolled back cleanly: a stack has failed, or the execution was stopped after it had
+        // begun. `ABORTED` is the status that Step Functions gives a stopped execution.
         Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
         Some(_) => "Cancelled.",
     };
@@ -345,7 +354,9 @@ async fn report_result(
     Ok(())
 }
 
-/// Returns a hint only if it says more than the rollback command: an earlier run is incomplete, or there is no earlier deploy to return to.
+/// Returns a hint only if it says more than the rollback command: an earlier deploy did not finish and some of its
+/// changes are still live (`incompleteRun`), or there is no earlier deploy to return to. The hint is then printed
+/// instead of the command.
 fn hint_with_extra_facts(ended: &Ended, way_back: Option<&WayBack>) -> Option<String> {
     let needs_destroy = matches!(way_back, Some(WayBack::Destroy { .. }));
     match &ended.error {
@@ -355,7 +366,8 @@ fn hint_with_extra_facts(ended: &Ended, way_back: Option<&WayBack>) -> Option<St
     }
 }
 
-/// Returns the sentences that say which stacks were rolled back, and which keep the new release. Each begins with a space.
+/// Returns the sentences that say which stacks were rolled back, and which had already finished. Each begins with a
+/// space. With `offers_rollback`, the last one ends in "run:", and the caller prints the command below it.
 fn outcomes_in_words(summaries: &[&StackSummary], offers_rollback: bool) -> String {
     const MAX_NAMED_STACKS: usize = 10;
 

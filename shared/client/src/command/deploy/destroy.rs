@@ -45,7 +45,8 @@ use crate::screen::{print, show};
 /// How many stateless resources of a stack are listed before the question.
 const MAX_LISTED_RESOURCES: usize = 20;
 
-/// A name that no resource can have. Allowing data loss for only this name refuses every loss, also in an earlier installation.
+/// A name that no resource can have. A destroy with a list in `allowDataLoss` refuses the loss of all resources that
+/// are not in it. So a list with only this name refuses every loss, also in an earlier installation.
 const NO_RESOURCE: &str = "(none)";
 
 #[derive(Args, Clone)]
@@ -96,6 +97,8 @@ impl Destroy {
         let client = connect(config, terminal).await?;
         let waits_for_queued_deploys =
             self.yes && !self.dry_run && self.wait_in_line.is_some_and(|seconds| seconds > 0);
+        // A destroy that waits in line runs after the queued deploys, so it also covers stacks that those will
+        // create.
         let stacks_to_search = if waits_for_queued_deploys { Stacks::AlsoAwaited } else { Stacks::OnRecord };
         let deployed = Deployed { client: &client, config, terminal };
         let existing = Box::pin(deployed.existing(self.all, stacks_to_search)).await?;
@@ -152,8 +155,9 @@ impl Destroy {
         }
 
         for (run, resources) in &runs {
-            // A stack that cdkdctl has selected itself may be missing by now: it had only the lock of a stopped run, or the queued deploy
-            // that should create it never did.
+            // `StackNotFound` stays an error for names that the user has typed and that were passed on unchanged. But
+            // a stack that cdkdctl has selected itself may be missing by now: it had only the lock of a stopped run,
+            // or the queued deploy that should create it never did.
             let may_skip_missing_stacks = are_found_in_app || run.stacks != self.stacks;
             match Box::pin(run.destroy(&client, resources, config, terminal)).await {
                 Err(error) if error.is(Code::StackNotFound) && may_skip_missing_stacks => {
@@ -192,7 +196,9 @@ impl Destroy {
         Box::pin(remaining_destroy.destroy(client, resources, config, terminal)).await
     }
 
-    /// Reads the deployed resources if their names are needed, and replaces construct paths in `--retain` by logical ids.
+    /// Returns this destroy with logical ids instead of construct paths in `--retain`, and the deployed resources.
+    /// The resources are read only to resolve such paths or to show their names in the progress. Otherwise the list
+    /// is empty.
     async fn with_resources(
         mut self,
         client: &Client,
@@ -244,6 +250,7 @@ impl Destroy {
     }
 
     async fn print_aws_command(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
+        // `plans_destroys` says whether the installation supports `dryRun` for a destroy.
         if self.dry_run && client.plans_destroys().await == Ok(false) {
             let message = "the installed version of cdkd has no dry run for a destroy, so the printed command would really destroy the stacks";
             return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
@@ -259,12 +266,14 @@ impl Destroy {
     /// Carries out `--dry-run`. If the installation has no dry run for a destroy, only lists the stacks.
     async fn run_dry(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
         let Some(execution) = start_dry_run(client, &json!(self.input(client)), terminal).await? else {
-            return list_stacks(client, &[self], terminal).await;
+            return list_deletions_and_check_imports(client, &[self], terminal).await;
         };
         let ended = follow(client, &execution, terminal).await?.succeeded()?;
         self.show_dry_run(client, &ended, config, terminal).await
     }
 
+    /// Starts the run, follows it, and prints its result. If the installation refuses it for lack of a saved plan,
+    /// this gets a plan confirmed and starts a second run.
     async fn destroy(
         &self,
         client: &Client,
@@ -289,8 +298,9 @@ impl Destroy {
         Ok(())
     }
 
-    /// If the installation's rule `SavedPlanStacks` requires a saved plan, asks about that plan right away, so that the user is not asked
-    /// twice. Returns the id of the confirmed plan.
+    /// If the installation's rule `SavedPlanStacks` requires a saved plan, asks about that plan right away, so that
+    /// the user is not asked twice. Returns the id of the confirmed plan, and fails if the user declines. `None`
+    /// means that nothing was asked, so the caller goes on with the usual question.
     async fn confirm_plan_before_run(&self, client: &Client, terminal: &Terminal) -> Result<Option<String>> {
         if self.plan.is_some() || !saved_plans::can_be_confirmed(self.yes, terminal) {
             return Ok(None);
@@ -302,7 +312,8 @@ impl Destroy {
 
         let planned = self.plan_for_question(client, terminal).await?;
         let Some(notice) = saved_plans::reason(&planned) else { return Ok(None) };
-        // The notice ends with the advice to add `--plan`, which does not apply when the user is asked here.
+        // The reason may be a notice of the run. That ends with the advice to add `--plan`, which does not apply when
+        // the user is asked here.
         let reason = notice.split(": add `--plan").next().unwrap_or_default();
         self.ask_to_confirm_plan(&planned, Error::with_code(Code::RefusedByRule, reason), terminal).map(Some)
     }
@@ -318,13 +329,15 @@ impl Destroy {
         self.ask_to_confirm_plan(&planned, refusal, terminal)
     }
 
+    /// Makes the dry run whose plan the user will be asked about.
     async fn plan_for_question(&self, client: &Client, terminal: &Terminal) -> Result<Ended> {
         let dry_run = StartDestroy { dry_run: true, ..self.input(client) };
         let execution = client.start(Machine::Destroy, &json!(dry_run)).await?;
         follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()
     }
 
-    /// Shows the saved plan of a destroy, and returns its id if the user confirms it. `refusal` says why a plan is needed.
+    /// Shows the saved plan of a destroy, and returns its id if the user confirms it. `refusal` says why a plan is
+    /// needed. It is returned as the error if the dry run has no plan to show, or has not saved it.
     fn ask_to_confirm_plan(&self, planned: &Ended, refusal: Error, terminal: &Terminal) -> Result<String> {
         if planned.destroy_text(terminal).is_none() {
             return Err(refusal);
@@ -393,7 +406,7 @@ impl Destroy {
         Ok(keys)
     }
 
-    /// Prints what a destroy would do, and fails as it would.
+    /// Prints what a destroy would do. If a real destroy would be refused, this fails with the first reason.
     async fn show_dry_run(
         &self,
         client: &Client,
@@ -458,7 +471,8 @@ impl Destroy {
         let names: Vec<&str> = further_stacks.chain(self.stacks.iter().map(String::as_str)).collect();
         let mut region = self.region.as_deref();
         for key in &blockers.stacks {
-            // The name may be deployed in other regions, too.
+            // Without a region, `find_stack` fails if the name is deployed in several. The command then needs
+            // `--region`.
             if region.is_none() && client.find_stack(key.stack.as_str(), None).await.is_err() {
                 region = Some(key.region.as_str());
             }
@@ -471,7 +485,8 @@ impl Destroy {
 
     /// Returns lines about the `Deny` statements that are deleted with a stack, while the resources that they restrict stay.
     fn lifted_denials(&self, key: &RecordKey, resources: &[DeployedResource]) -> Vec<String> {
-        // Plan the destroy locally, from a record that is rebuilt from the resources, and render the permissions that the plan widens.
+        // The destroy is planned locally, from a record that is rebuilt from the resources. The permissions that this
+        // plan widens are the lifted denials.
         let mut record = Record::new(key);
         for resource in resources.iter().filter(|resource| !resource.is_pending_delete) {
             record.put_resource(ResourceAddress::borrowed(&resource.logical_id), resource.state.clone());
@@ -532,6 +547,7 @@ impl Destroy {
         if self.retain_all {
             return true;
         }
+        // Such a resource was replaced or removed by an earlier deploy, and only waits for the next run to delete it.
         if resource.is_pending_delete {
             return false;
         }
@@ -589,7 +605,8 @@ impl Destroy {
 
 /// Warns if an argument may have found the wrong stack, which nobody would notice with `--yes`. Returns whether it has warned.
 async fn warn_if_stack_may_be_wrong(existing: &Existing, deployed: Deployed<'_>) -> bool {
-    // `Guessed` means that the app failed to synthesize or differs from the deployed one, so the arguments were taken as names in AWS.
+    // Only `Guessed` is doubtful. It means that the app failed to synthesize or differs from the deployed one, so the
+    // arguments were taken as names in AWS, although the app might mean other stacks by them.
     if !matches!(existing, Existing::Guessed(_)) {
         return false;
     }
@@ -642,7 +659,11 @@ fn print_nothing_to_destroy(config: &Config, terminal: &Terminal) {
 }
 
 /// Prints what the runs delete, and who uses their stacks. Fails if others import from them.
-async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<()> {
+async fn list_deletions_and_check_imports(
+    client: &Client,
+    runs: &[&Destroy],
+    terminal: &Terminal,
+) -> Result<()> {
     let mut keys_of_runs = Vec::new();
     for run in runs {
         keys_of_runs.push(run.deployed_keys(client, terminal).await?);
@@ -677,14 +698,14 @@ async fn confirm(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Res
     };
     let question = format!("Destroy {} in account {}?", names.join(", "), client.account);
 
-    let mut listed_resources = deleted_resources(client, runs).await;
+    let mut listed_resources = resources_to_delete(client, runs).await;
     loop {
-        list_stacks(client, runs, terminal).await?;
+        list_deletions_and_check_imports(client, runs, terminal).await?;
         if !terminal.confirm(&question)? {
             return Ok(false);
         }
 
-        let latest_resources = deleted_resources(client, runs).await;
+        let latest_resources = resources_to_delete(client, runs).await;
         if latest_resources.is_subset(&listed_resources) {
             return Ok(true);
         }
@@ -694,7 +715,7 @@ async fn confirm(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Res
 }
 
 /// Returns the types and the physical ids of the resources that no policy retains.
-async fn deleted_resources(client: &Client, runs: &[&Destroy]) -> BTreeSet<(String, String)> {
+async fn resources_to_delete(client: &Client, runs: &[&Destroy]) -> BTreeSet<(String, String)> {
     let mut deleted = BTreeSet::new();
     for run in runs {
         for DeployedResource { state, .. } in resources_of(client, &run.stacks, run.region.as_deref()).await {

@@ -15,7 +15,8 @@ use crate::screen::terminal::Terminal;
 /// How many stacks a warning names.
 const MAX_NAMED_STACKS: usize = 10;
 
-/// Prints the warnings. Returns whether a producer may be added to the run because its export is missing.
+/// Prints the warnings. Returns whether the run may add a producer because its export is missing. The caller then
+/// refuses data loss unless a person is asked, because nobody has requested a deploy of that stack.
 ///
 /// Errors in the request or the assembly are ignored here, because the run reports them.
 pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Terminal) -> bool {
@@ -43,6 +44,7 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
     let mut may_add_producer = false;
     for AppExport { producer, name } in app.inspect(request.zip(), warn_and_find_exports).unwrap_or_default()
     {
+        // The record of the producer may be missing or unreadable. In both cases, the export counts as missing.
         let is_exported =
             request.client.record(&producer).await.is_ok_and(|record| record.export(&name).is_some());
         if !is_exported {
@@ -56,10 +58,12 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
     may_add_producer
 }
 
-/// Returns the stacks that `cdk deploy` would deploy, and the stacks that the user has named by their names in AWS.
+/// Returns the stacks that `cdk deploy` would deploy. A stack that the user has named by its name in AWS counts too.
+/// CDK would not find it, but the user expects it, so it needs no warning.
 fn selected_by_cdk(assembly: &Assembly, stack_names: &[String], arguments: &StackSelection) -> Indices {
     let named = if stack_names.is_empty() {
         let top_level = patterns::top_level(assembly);
+        // Without names or `--all`, `cdk deploy` deploys nothing unless there is exactly one stack outside of stages.
         if arguments.all || top_level.len() == 1 { top_level } else { Indices::new() }
     } else {
         patterns::matches(assembly, stack_names, Wildcards::OnlyPaths).unwrap_or_default().stacks

@@ -59,8 +59,9 @@ impl FileChanges {
                 Error::with_code(Code::InternalError, "`watch` has stopped receiving file changes")
             })?;
 
-            // The last synthesis may have read an edit that was undone since, so that also causes a deploy. But not twice in a row, because
-            // then the synthesis itself makes the edit.
+            // A file may have been edited during the last deploy and then restored. The synthesis may have read the
+            // edit, so that causes a deploy too. If it happens twice in a row, the synthesis itself is taken to make
+            // the edit, and the second time is ignored, because `watch` would otherwise never stop deploying.
             let changed = changed_file(&self.at_last_deploy, &latest, idle_since);
             let undone_edit = if self.was_for_undone_edit {
                 None
@@ -78,8 +79,8 @@ impl FileChanges {
     }
 }
 
-/// Returns a file that was added, changed or removed. A file that was saved with the same content is a change only if that happened after
-/// the deploy, because the synthesis may rewrite it each time.
+/// Returns a file that was added, changed or removed. A file that was saved with the same content counts only if that
+/// happened after the deploy had ended (`idle_since`). During a deploy, the synthesis itself may rewrite files.
 fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: SystemTime) -> Option<&'s Path> {
     for path in before.files.keys().chain(after.files.keys()) {
         let is_changed = match (before.files.get(path), after.files.get(path)) {
@@ -125,8 +126,8 @@ fn send_snapshots(
         thread::sleep(SETTLE_TIME);
 
         let current = files.snapshot(&last_seen);
-        // The files are still changing.
         if current != last_seen {
+            // The files are still changing, so nothing is sent before they have settled.
             last_seen = current;
             continue;
         }
@@ -152,7 +153,8 @@ fn subscribe(
 
     let mut paths = watcher.paths_mut();
     for folder in &snapshot.folders {
-        // A folder that has vanished, or that cannot be read, has no files to watch.
+        // Only the system's limit of watches is an error. A folder that has vanished, or that cannot be read, has no
+        // files to watch.
         if let Err(error) = paths.add(folder, RecursiveMode::NonRecursive)
             && matches!(error.kind, ErrorKind::MaxFilesWatch)
         {
