@@ -52,12 +52,13 @@ pub struct Terminal {
     quiet: bool,
     verbose: bool,
     /// Whether somebody can see and answer a question.
-    has_person: bool,
+    can_ask: bool,
     /// Whether the progress goes to the standard output.
     sends_progress_to_stdout: bool,
-    /// The live display: the lines at the bottom that are redrawn. There is none without a terminal, or if only results are printed.
+    /// The live display: the lines at the bottom that are redrawn. There is none without a terminal that can move its
+    /// cursor, with `--ci`, or if only results are printed.
     live_display: Option<ProgressBar>,
-    /// What stands before each line of the progress.
+    /// The text before each line of the progress. It is empty unless `for_account` has set it.
     prefix: String,
     progress_style: OutputStyle,
     result_style: OutputStyle,
@@ -72,7 +73,7 @@ pub struct Terminal {
 #[derive(Clone, Copy, Debug, Default)]
 struct OutputStyle {
     has_colors: bool,
-    /// The length of a line. A file has lines of any length.
+    /// The width of the terminal in columns. It is `None` for a file or a pipe, where lines are neither broken nor cut.
     width: Option<usize>,
 }
 
@@ -199,8 +200,9 @@ impl Terminal {
             live_display,
             prefix: String::new(),
             verbose: config.verbose,
-            // With `--ci`, the plan that a question is about goes to the standard output.
-            has_person: io::stdin().is_terminal()
+            // With `--ci`, the plan that a question is about goes to the standard output, so that has to be a terminal
+            // too.
+            can_ask: io::stdin().is_terminal()
                 && io::stderr().is_terminal()
                 && (!config.ci || io::stdout().is_terminal()),
             sends_progress_to_stdout: config.ci && !quiet,
@@ -229,15 +231,18 @@ impl Terminal {
     }
 
     pub fn without_questions(&self) -> Self {
-        Self { has_person: false, ..self.clone() }
+        Self { can_ask: false, ..self.clone() }
     }
 
-    /// Returns a terminal whose standard output has only results.
+    /// Returns a terminal that sends the progress to the standard error even with `--ci`, so that its standard output
+    /// has only results.
     pub fn keeping_results_apart(&self) -> Self {
         Self { sends_progress_to_stdout: false, ..self.clone() }
     }
 
-    /// Returns a terminal that paints the progress as it paints results.
+    /// Returns a terminal that formats the progress with the colors and the width of results. The standard output and
+    /// the standard error can differ in both, as when only one is redirected. Use this when code that formats progress
+    /// produces text for `print`.
     pub fn for_results(&self) -> Self {
         Self { progress_style: self.result_style, ..self.clone() }
     }
@@ -257,7 +262,8 @@ impl Terminal {
         self.live_display.is_some()
     }
 
-    /// Colors a part of the progress.
+    /// Colors a part of the progress. For text that goes to a `print` method, use `paint_result` instead, because one
+    /// output can have colors while the other has none.
     pub fn paint(&self, color: Color, text: &str) -> String {
         self.progress_style.paint(color, text)
     }
@@ -267,7 +273,7 @@ impl Terminal {
         self.result_style.paint(color, text)
     }
 
-    /// Returns the length of a line of results. A pipe has lines of any length.
+    /// Returns the width in columns that results have to fit, or `None` if the standard output is a file or a pipe.
     pub const fn width(&self) -> Option<usize> {
         self.result_style.width
     }
@@ -282,7 +288,7 @@ impl Terminal {
         self.account_flags.add_to(text)
     }
 
-    /// Prints a sentence about the progress.
+    /// Prints a sentence about the progress, unless `--quiet` or `--json` is given.
     pub fn note(&self, sentence: &str) {
         if !self.quiet {
             self.announce(sentence);
@@ -292,7 +298,7 @@ impl Terminal {
     /// Prints a sentence to where the progress goes, even with `--quiet` or `--json`.
     pub fn announce(&self, sentence: &str) {
         let sentence = self.with_account_flags(sentence);
-        self.log(
+        self.write_progress(
             &self.progress_style.render(&self.progress_style.fit(&format!("{}{sentence}", self.prefix))),
         );
     }
@@ -311,13 +317,13 @@ impl Terminal {
     /// Prints a plan that needs an approval. It goes with the progress, because it is not the result of the command.
     pub fn announce_plan(&self, plan: &str) {
         let plan = &self.with_account_flags(plan);
-        self.log(
+        self.write_progress(
             &self.progress_style.render(&show::colored_lines(plan, |color, line| self.paint(color, line))),
         );
     }
 
     /// Writes a rendered line to where the progress goes.
-    fn log(&self, rendered: &str) {
+    fn write_progress(&self, rendered: &str) {
         if self.sends_progress_to_stdout {
             writeln!(io::stdout(), "{rendered}").unwrap_or_default();
         } else {
@@ -325,7 +331,8 @@ impl Terminal {
         }
     }
 
-    /// Returns a callback that shows the progress of hashing, compressing and uploading an assembly.
+    /// Returns a callback that shows the progress of hashing, compressing and uploading an assembly. Its arguments are
+    /// the name of the activity, the bytes that are done, and the total bytes.
     pub fn meter(&self) -> impl Fn(&str, u64, u64) + Sync {
         // When the progress was last shown, and the pause until the next time. In a log, the pause doubles up to a limit.
         let last_shown_and_pause =
@@ -353,14 +360,18 @@ impl Terminal {
 
     /// Whether there is a person who sees a question and can answer it.
     pub const fn can_ask(&self) -> bool {
-        self.has_person
+        self.can_ask
     }
 
     /// Prints a row of a table that grows with the progress. What does not fit on the line is cut off.
     pub fn row(&self, row: &str) {
         if !self.quiet {
             let row = self.with_account_flags(row);
-            self.log(&self.progress_style.cut(&format!("{}{}", self.prefix, row.replace('\n', "\\n"))));
+            self.write_progress(&self.progress_style.cut(&format!(
+                "{}{}",
+                self.prefix,
+                row.replace('\n', "\\n")
+            )));
         }
     }
 
@@ -469,10 +480,11 @@ impl Terminal {
         Ok(response.trim().to_owned())
     }
 
-    /// Asks whether to go on.
+    /// Asks a yes-or-no question, and returns whether the answer is yes. Unlike `can_ask`, it only requires that the
+    /// standard input is a terminal.
     ///
     /// # Errors
-    /// Fails with `NotConfirmed` if there is no terminal.
+    /// Fails with `NotConfirmed` if the standard input is no terminal.
     pub fn confirm(&self, question: &str) -> Result<bool> {
         if !io::stdin().is_terminal() {
             let error = Error::with_code(

@@ -163,8 +163,8 @@ async fn check_twins(client: &Client) -> Result<Vec<Finding>> {
     Ok(twins.iter().map(|twin| Finding::problem(format!("{}: {}", twin.message(), twin.hint()))).collect())
 }
 
-/// Reports the last scrub (the scan for plaintext secrets) of all stacks if it failed. A scrub that fails before its search triggers no
-/// alarm.
+/// Returns a problem if the latest scrub (the scan for plaintext secrets) of all stacks has failed, and otherwise
+/// `None`. This check exists because a scrub that fails before its search triggers no alarm.
 async fn check_last_scrub(client: &Client) -> Result<Option<Finding>> {
     const RECENT_SCRUBS_TO_READ: i32 = 20;
 
@@ -199,7 +199,8 @@ fn check_rules(parameters: &BTreeMap<String, String>) -> Vec<Finding> {
         let list = parameters.get(rule).into_iter().flat_map(|list| list.split(','));
         let patterns: Vec<&str> = list.map(str::trim).filter(|pattern| !pattern.is_empty()).collect();
 
-        // CDK names the stacks of a stage by their paths, with hyphens.
+        // CDK names the stacks of a stage by their construct paths, with hyphens in place of slashes. So the pattern
+        // `Prod/*` was probably meant as `Prod-*`.
         let corrected: Vec<String> = patterns.iter().map(|pattern| pattern.replace('/', "-")).collect();
         let remedy = if corrected.iter().all(|pattern| can_match_stack(pattern)) {
             format!("change it with {}", NextCommand::install().with_parameter(rule, &corrected.join(",")))
@@ -218,7 +219,8 @@ fn check_rules(parameters: &BTreeMap<String, String>) -> Vec<Finding> {
     findings
 }
 
-/// The scheduled clean-up destroys only one stack of a dependency chain per check, so an expired stack is a problem only after a day.
+/// Reports a stack that still exists after its expiry date. The scheduled clean-up destroys only one stack of a
+/// dependency chain per check, so an expired stack is a problem only after a day.
 fn expiry_finding(stack: &ExpiredStack) -> Finding {
     const DAY: Duration = Duration::from_hours(24);
 
@@ -247,7 +249,8 @@ fn check_cloudformation_stack(installation: Option<&Installation>) -> Finding {
     }
 }
 
-/// A different version is not reported as a problem, because versions work together, and it should not fail a pipeline.
+/// Compares the version of the Lambda functions with that of `cdkdctl`. A difference is not reported as a problem,
+/// because versions work together, and it should not fail a pipeline.
 fn check_version(version: &str, commit: Option<&str>) -> Finding {
     let installed = format!("{version} ({})", commit.unwrap_or("unknown"));
     if installed == RELEASE {

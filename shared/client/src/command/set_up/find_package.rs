@@ -16,13 +16,10 @@ use crate::screen::terminal::Terminal;
 /// Where the package that matches this program is.
 #[derive(Debug, PartialEq)]
 pub enum PackageLocation {
+    /// The package needs no build, and is expected in this folder. Only `open` finds out whether it is really there.
     Built(PathBuf),
     /// `cargo install --git` has built only this program. The package of its revision will be in `folder`.
-    InRepository {
-        url: String,
-        revision: String,
-        folder: PathBuf,
-    },
+    InRepository { url: String, revision: String, folder: PathBuf },
 }
 
 impl PackageLocation {

@@ -66,7 +66,9 @@ impl Install {
 
         let client = connect(config, terminal).await?;
         let lookup = client.installation().await;
-        // An interrupted `install` may have left a stack that was never complete (`is_fragment`). This is then still a first installation.
+        // An interrupted `install` or `uninstall` may have left a stack that CloudFormation cannot update
+        // (`is_fragment`), because it was never complete or is partly deleted. This then counts as a first
+        // installation.
         let is_first_installation = match &lookup {
             Ok(Some(installation)) => installation.is_fragment(),
             Ok(None) => true,
@@ -92,6 +94,7 @@ impl Install {
             return Ok(());
         }
 
+        // This is not the opposite of `is_first_installation`: both are true if only a fragment of the stack exists.
         let is_upgrade = existing_installation.is_some();
         if !self.yes {
             self.explain_permissions(&options, is_upgrade, terminal);
@@ -105,7 +108,8 @@ impl Install {
             refuse_during_runs(&client).await?;
         }
 
-        // Only a first installation creates asset storage. An upgrade keeps the user's earlier choice.
+        // Only a first installation creates asset storage, and an upgrade keeps the user's earlier choice. This call
+        // only stores the request in S3, where it outlasts an interruption. `finish_installation` carries it out.
         if is_first_installation && !self.no_assets {
             client.ask_for_asset_storage().await?;
         }
@@ -182,8 +186,9 @@ fn show_success(client: &Client, package: &Package, bootstrap: &Value, terminal:
     terminal.print(&terminal.with_account_flags(&next_step));
 }
 
-/// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Versions of cdkd without this parameter
-/// published assets wherever an app wanted them.
+/// Fills the parameter `AssetStorage` with the custom buckets and repositories that deployed stacks use. Versions of
+/// cdkd without this parameter published assets wherever an app wanted them, and the parameter lets cdkd keep
+/// publishing there. Nothing changes if somebody has set the parameter, or if the installation is incomplete.
 async fn keep_custom_asset_storage(
     client: &Client,
     existing_installation: &Installation,
@@ -256,7 +261,7 @@ fn show_step(terminal: &Terminal, line: &str) {
     if terminal.is_interactive() { terminal.status(line) } else { terminal.note(line) }
 }
 
-/// Returns the commands that install a package.
+/// Returns the AWS CLI commands that install a package, for `--print`.
 fn install_commands(
     client: &Client,
     package: &Package,
@@ -269,6 +274,8 @@ fn install_commands(
     let InstallOptions { mut parameters, role, tags } = options;
     parameters.extend(client.parameters_of(package));
     if is_first_installation {
+        // This is `WriteBucketDefaults=off`. An upgrade must not get it, because CloudFormation would then delete those
+        // settings from the existing buckets.
         parameters.extend(Client::parameters_of_new(package, &parameters));
     }
 
@@ -334,13 +341,16 @@ impl Uninstall {
             refuse_during_runs(&client).await?;
         }
 
-        // The state records are read only if they are needed, because a stack `cdkd` whose creation failed names no state bucket.
+        // Only `--everything` and the question need the state records. They are not read otherwise, because a stack
+        // `cdkd` whose creation failed names no state bucket. So `has_state_bucket` is meaningful only in those two
+        // cases.
         let on_record = if self.everything || !self.yes { stacks_on_record(&client).await? } else { None };
         let has_state_bucket = on_record.is_some();
         let stacks = on_record.unwrap_or_default();
         if self.everything && !stacks.is_empty() {
-            // The function refuses to delete the state of deployed stacks, and says why. This dry run gets that error before any region
-            // loses its storage.
+            // `cdkd-bootstrap` refuses to delete the state of deployed stacks, and says why. `destroy_storage` asks for
+            // that delete only with the last region, so this dry run gets the error before any region loses its
+            // storage.
             let dry_run = json!({ "action": "destroy", "includeStateBucket": true, "dryRun": true });
             client.invoke("cdkd-bootstrap", &dry_run).await?;
         }
@@ -402,6 +412,8 @@ impl Uninstall {
 /// Returns the deployed stacks, or `None` if there is no state bucket, as after an interrupted `install` or `uninstall --everything`.
 async fn stacks_on_record(client: &Client) -> Result<Option<Vec<DeployedStack>>> {
     match client.stacks().await {
+        // A missing state bucket is recognized by the beginning of the hint, which earlier versions of cdkd word in the
+        // same way.
         Err(error) if error.hint.as_ref().is_some_and(|hint| hint.starts_with(STATE_BUCKET_DELETED)) => {
             Ok(None)
         }

@@ -13,7 +13,7 @@ use cdkd_core::{direct_calls, provider, schema};
 use cdkd_http::Failure;
 use serde_json::{Value, json};
 
-/// The models of resources by logical id and type. Generated names differ between deploys, so they are replaced by logical ids.
+/// The models of resources, by logical id and resource type.
 pub type Models = BTreeMap<(String, String), Value>;
 
 /// A generated name, and the text that stands for it in a model, such as `<Jobs>`.
@@ -22,7 +22,8 @@ struct Replacement {
     placeholder: String,
 }
 
-/// Reads the resources of a stack through Cloud Control, however they were created.
+/// Reads the resources of a stack through Cloud Control, however they were created. So that two deploys can be
+/// compared, generated names are replaced by logical ids, and read-only properties are left out.
 pub async fn models(client: &Client, stack: &str) -> Result<Models> {
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
     let replacements: Vec<Replacement> =
@@ -30,7 +31,9 @@ pub async fn models(client: &Client, stack: &str) -> Result<Models> {
 
     let mut models = Models::new();
     for (logical_id, state) in record.resource_states() {
-        // Only types with direct service calls are compared. All others are created through Cloud Control in both deploys.
+        // One resource of a template can be several in AWS: an `AWS::IAM::Policy` has one identifier per role. Only
+        // types with direct service calls are compared, because all others are created through Cloud Control in both
+        // deploys.
         let identifiers =
             provider::identifiers(state).into_iter().filter(|(name, _)| direct_calls::supports_type(name));
         for (type_name, identifier) in identifiers {
@@ -46,7 +49,8 @@ pub async fn models(client: &Client, stack: &str) -> Result<Models> {
     Ok(models)
 }
 
-/// Returns the response of Cloud Control.
+/// Calls `GetResource` of Cloud Control, and returns its response or failure unchanged. `read` returns only the
+/// properties.
 pub async fn get_resource(
     client: &Client,
     type_name: &str,
@@ -111,7 +115,8 @@ fn normalize(value: &mut Value, replacements: &[Replacement]) {
     }
 }
 
-/// Returns a line for each property that differs.
+/// Returns a line for each expected resource that is missing, and for each property that differs. A resource that only
+/// `actual_models` has is ignored.
 pub fn differences(expected_models: &Models, actual_models: &Models) -> Vec<String> {
     let mut lines = Vec::new();
     for (resource @ (logical_id, type_name), expected) in expected_models {

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use super::release::release_repository;
 use super::workbench::{PAUSE, Workbench, expect, expect_error};
 
-/// For each experiment, its first `template`, and under `later` the resources that a later step adds or changes.
+/// For each experiment, this has its first `template`, and under `later` the resources that a later step adds or
+/// changes. For `literals`, these are the resources of a second stack.
 const TEMPLATES: &str = include_str!("experiments.json");
 
 #[derive(Clone, Copy)]
@@ -120,6 +121,7 @@ async fn adopt_producer(bench: &mut Workbench<'_>, consumer_resources: &Value) -
     bench.create_in_cloudformation(format!("{}-Consumer", bench.name()), &consumer).await?;
 
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
+    // The consumer still imports the export from the proxy stack, so cdkd has to refuse the destroy.
     expect_error(bench.run(Machine::Destroy, json!({})).await, Code::StackHasActiveImportsError)
 }
 
@@ -138,7 +140,8 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
         "after an update, the new value of the custom resource did not reach the resource that uses it",
     )?;
 
-    // Release the stack as `cdkdctl release` does. It is then adopted again, because the resource is read through its state record.
+    // The stack is released as `cdkdctl release` does it. It is then adopted again, because `live_properties` finds a
+    // resource through the state record, which the release deletes.
     let plans = client.plan_release(key).await?;
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
     bench.run(Machine::Destroy, json!({ "retainAll": true })).await?;
@@ -174,7 +177,8 @@ async fn cancel_hanging_deploy(bench: &Workbench<'_>, hanging: &Value) -> Result
         tokio::time::sleep(PAUSE).await;
     }
 
-    // Without the cancel, the wait condition ends the run after its time limit.
+    // If the request to cancel fails, the wait condition still ends the run after its time limit. So the end is awaited
+    // in any case, before that failure is returned.
     let cancelled = client.cancel(&execution).await;
     let outcome = client.follow(&execution).await?.output();
     cancelled?;
@@ -250,7 +254,9 @@ async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()
     )
 }
 
-/// Destroys an Athena work group that contains a query, which succeeds only with `RecursiveDeleteOption`.
+/// Destroys an Athena work group that contains a query, which succeeds only with `RecursiveDeleteOption`. The query is
+/// retained, so the destroy does not delete it first. The experiment also fails if a warning of the destroy names that
+/// option.
 async fn delete_with_option(bench: &Workbench<'_>) -> Result<()> {
     let warnings = bench.destroy().await?["warnings"].to_string();
     expect(!warnings.contains("RecursiveDeleteOption"), &warnings)

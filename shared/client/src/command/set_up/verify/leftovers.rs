@@ -18,12 +18,14 @@ use serde_json::Value;
 use super::compare;
 use super::workbench::expect;
 
-/// The resources that the scenarios have had.
+/// The type and physical id of each resource that a scenario has had at any time.
 #[derive(Default)]
 pub struct Inventory(RefCell<BTreeSet<(ResourceType, PhysicalId)>>);
 
 impl Inventory {
-    /// Notes the resources of a stack, if it has a record.
+    /// Adds the resources of a stack, including old ones that wait to be deleted. Only the state record names them, so
+    /// this has to be called before the stack is destroyed. Custom resources are left out, because Cloud Control cannot
+    /// read them. Nothing is added if the record cannot be read.
     pub async fn note(&self, client: &Client, stack: &str) {
         let Ok(key) = RecordKey::parse(stack, client.region.as_str()) else { return };
         let Ok(record) = client.record(&key).await else { return };
@@ -73,7 +75,8 @@ fn not_read(failure: Failure) -> Error {
     Error::with_code(Code::NotRead, failure.message)
 }
 
-/// Returns the remaining CloudFormation stacks of the scenarios. cdkd's helper stacks have the name of their app's stack in their own.
+/// Returns the remaining CloudFormation stacks of the scenarios. These include the stacks through which cdkd manages
+/// single resources, whose names are `cdkd-resource-` followed by the name of the app's stack and more.
 async fn remaining_stacks(client: &Client, prefix: &str) -> Result<Vec<String>> {
     let pages = aws_sdk_cloudformation::Client::new(client.config()).list_stacks().into_paginator();
     let mut listed_stacks =

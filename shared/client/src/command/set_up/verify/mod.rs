@@ -106,7 +106,8 @@ impl Verify {
         let interrupted = &catch_signals();
         let inventory = Inventory::default();
 
-        // The report is written as "interrupted" after each scenario, so it is useful and truthful even if the command is killed.
+        // The report is written after each scenario, and says "interrupted" until the final write. So it is useful and
+        // truthful even if the command is killed.
         report.was_interrupted = true;
         let mut add_row = |row: Row| {
             row.in_words().lines().for_each(|line| terminal.row(line));
@@ -189,7 +190,7 @@ impl Verify {
     /// Refuses to begin if a stack exists that a scenario would change and destroy.
     async fn refuse_existing_stacks(&self, client: &Client, scenarios: &[&Scenario]) -> Result<()> {
         let mut names: Vec<String> =
-            scenarios.iter().flat_map(|scenario| scenario.stacks(&self.stack_prefix)).collect();
+            scenarios.iter().flat_map(|scenario| scenario.prefixed_stacks(&self.stack_prefix)).collect();
         names.extend(self.experiments().map(|experiment| experiment.stack(&self.stack_prefix)));
         let deployed = client.stacks().await?;
         names.retain(|name| deployed.iter().any(|stack| stack.key.stack.as_str() == name));
@@ -240,7 +241,8 @@ fn announcement_line(name: &str, resource_count: usize, about: &str) -> String {
     format!("  {name:12} {resource_count:3} resources: {about}")
 }
 
-/// Returns a flag that says whether the command was asked to end.
+/// Catches the signals that would end the command, such as Ctrl-C, and returns a flag that they set. The command can
+/// then still destroy its stacks. A second Ctrl-C ends it at once.
 fn catch_signals() -> Arc<AtomicBool> {
     let interrupted = Arc::new(AtomicBool::new(false));
     #[cfg(unix)]

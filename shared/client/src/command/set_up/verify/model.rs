@@ -30,8 +30,8 @@ pub fn critical_path(before: Option<&Record>, after: Option<&Record>) -> f32 {
 fn seconds_to_apply(before: Option<&Record>, address: &ResourceAddress, new: &ResourceState) -> f32 {
     match before.and_then(|record| record.resource(address.as_str())) {
         Some(old) if old.id() == new.id() && old.properties() == new.properties() => 0.0,
-        Some(old) if old.id() == new.id() => seconds(new, "update"),
-        _ => seconds(new, "create"),
+        Some(old) if old.id() == new.id() => seconds_in_table(new, "update"),
+        _ => seconds_in_table(new, "create"),
     }
 }
 
@@ -40,12 +40,12 @@ fn seconds_to_delete(after: Option<&Record>, address: &ResourceAddress, old: &Re
     match after.and_then(|record| record.resource(address.as_str())) {
         Some(new) if new.id() == old.id() => 0.0,
         _ if old.deletion_policy() == Some(DeletionPolicy::Retain) => 0.0,
-        _ => seconds(old, "delete"),
+        _ => seconds_in_table(old, "delete"),
     }
 }
 
 /// Looks up the duration of an operation in [`DURATIONS`].
-fn seconds(state: &ResourceState, operation: &str) -> f32 {
+fn seconds_in_table(state: &ResourceState, operation: &str) -> f32 {
     let start = format!("{}\t{operation}\t", state.type_name());
     let row = DURATIONS.lines().find_map(|line| line.strip_prefix(&start));
     row.and_then(|rest| rest.split('\t').next()?.parse().ok()).unwrap_or(USUAL_SECONDS)

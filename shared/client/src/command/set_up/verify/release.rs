@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::compare::{self, Models};
 use super::workbench::{Workbench, expect};
 
+/// Runs the steps of the experiment. `Experiment::run_steps` has already deployed the stack with cdkd.
 pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
     let client = bench.client;
     let key = bench.key.clone();
@@ -28,10 +29,11 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
     // These are the steps of `cdkdctl release`: the import, a destroy that retains all resources, and the final update.
     let plans = client.plan_release(&key).await?;
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
+    // The stack now exists in CloudFormation, so the clean-up has to delete it there.
     bench.cloudformation_stacks.push(bench.name());
     let imported = models(bench, &record).await;
 
-    // Only a finished release can be cleaned up, so the comparisons come last.
+    // Only a finished release can be cleaned up, so a failure to read `imported` and the comparisons come after it.
     bench.run(Machine::Destroy, json!({ "retainAll": true })).await?;
     client.finish_release(&key, &[]).await?;
 

@@ -29,9 +29,12 @@ const IN_ORDER_TIME_LIMIT: Duration = Duration::from_mins(15);
 pub struct ScenarioRun<'p> {
     pub client: &'p Client,
     pub scenario: &'p Scenario,
+    /// The folder with the sample apps.
     pub samples: &'p Path,
     pub prefix: &'p str,
+    /// A signal such as Ctrl-C sets this flag.
     pub interrupted: &'p AtomicBool,
+    /// The resources of all scenarios so far. At the end, `verify` checks that none of them is left.
     pub inventory: &'p Inventory,
     pub timings: Timings,
 }
@@ -44,34 +47,37 @@ enum Version {
 }
 
 impl ScenarioRun<'_> {
-    /// Runs all steps except the destroy, which is [`Self::clean_up`]. `assembly` here and below is the S3 address of the uploaded
-    /// assembly.
+    /// Runs all steps except the final destroy, which is [`Self::clean_up`].
+    ///
+    /// The variable `assembly` here and below is the S3 address of the uploaded cloud assembly.
     pub async fn run_steps(&self) -> Result<()> {
         let began = now();
         let assembly = self.upload(Version::Original).await?;
         match self.scenario.kind {
-            ScenarioKind::Compared => self.deploy_in_both_ways(&assembly).await?,
+            ScenarioKind::ComparedWithCloudControl => self.deploy_in_both_ways(&assembly).await?,
             ScenarioKind::Stopped => self.deploy_after_stop(&assembly).await?,
-            ScenarioKind::Called => {
+            ScenarioKind::RoutesCalled => {
                 self.expect_deploy("deploy", "deployed", &assembly).await?;
                 self.call_route("first").await?;
             }
-            ScenarioKind::Plain | ScenarioKind::Searched | ScenarioKind::InOrder => {
+            ScenarioKind::Plain | ScenarioKind::SearchedForSecret | ScenarioKind::OneStackAtATime => {
                 self.expect_deploy("deploy", "deployed", &assembly).await?;
             }
         }
-        for stack in self.scenario.stacks(self.prefix) {
+        for stack in self.scenario.prefixed_stacks(self.prefix) {
+            // The changed version may replace or remove resources, so those of the original are added to the inventory
+            // now.
             self.inventory.note(self.client, &stack).await;
         }
 
         self.expect_deploy("unchanged", "unchanged", &assembly).await?;
         let changed_assembly = self.upload(Version::Changed).await?;
         self.expect_deploy("change", "deployed", &changed_assembly).await?;
-        if self.scenario.kind == ScenarioKind::Called {
+        if self.scenario.kind == ScenarioKind::RoutesCalled {
             self.call_route("second").await?;
         }
-        if self.scenario.kind == ScenarioKind::Searched {
-            for stack in self.scenario.stacks(self.prefix) {
+        if self.scenario.kind == ScenarioKind::SearchedForSecret {
+            for stack in self.scenario.prefixed_stacks(self.prefix) {
                 secret::search(self.client, &stack, began).await?;
             }
         }
@@ -79,7 +85,7 @@ impl ScenarioRun<'_> {
     }
 
     async fn call_route(&self, route: &str) -> Result<()> {
-        for stack in self.scenario.stacks(self.prefix) {
+        for stack in self.scenario.prefixed_stacks(self.prefix) {
             routes::call(self.client, &stack, route).await?;
         }
         Ok(())
@@ -88,6 +94,7 @@ impl ScenarioRun<'_> {
     /// Deploys through Cloud Control alone, destroys, deploys normally, and compares the resources of the two deploys.
     async fn deploy_in_both_ways(&self, assembly: &str) -> Result<()> {
         let mut input = self.input(assembly);
+        // This option turns off the direct calls to the APIs of services.
         input["options"] = json!({ "serviceCalls": false });
         self.execute(Machine::Deploy, &input).await?.output()?;
         let via_cloud_control = self.models().await?;
@@ -123,7 +130,8 @@ impl ScenarioRun<'_> {
         ))
     }
 
-    /// Starts a deploy, and stops it while it creates resources. Returns false if it has ended by itself.
+    /// Starts a deploy, and stops it once it has created resources for the time `pause`. Returns `true` if it was
+    /// stopped, and `false` if it has succeeded before that.
     async fn stop_half_way(&self, assembly: &str, pause: Duration) -> Result<bool> {
         let execution = self.client.start(Machine::Deploy, &self.input(assembly)).await?;
         let mut last_response = Instant::now();
@@ -164,8 +172,8 @@ impl ScenarioRun<'_> {
     }
 
     fn input(&self, assembly: &str) -> Value {
-        let mut input = json!({ "assembly": assembly, "stacks": self.scenario.stacks(self.prefix) });
-        if self.scenario.kind == ScenarioKind::InOrder {
+        let mut input = json!({ "assembly": assembly, "stacks": self.scenario.prefixed_stacks(self.prefix) });
+        if self.scenario.kind == ScenarioKind::OneStackAtATime {
             input["options"] = json!({ "stackConcurrency": 1 });
         }
         input
@@ -209,7 +217,8 @@ impl ScenarioRun<'_> {
     async fn timed_deploy(&self, step: &'static str, assembly: &str) -> Result<Value> {
         let input = self.input(assembly);
         let run = Box::pin(self.execute(Machine::Deploy, &input));
-        let outcome = self.timings.time(step, self.client, &self.scenario.stacks(self.prefix), run).await?;
+        let outcome =
+            self.timings.time(step, self.client, &self.scenario.prefixed_stacks(self.prefix), run).await?;
         Ok(outcome.output()?["outcome"].take())
     }
 
@@ -227,12 +236,13 @@ impl ScenarioRun<'_> {
         ))
     }
 
-    /// Starts an execution and waits for its end. A deploy is stopped if there is a reason to give it up.
+    /// Starts an execution and waits for its end. A deploy is stopped if there is a reason to give it up. A destroy is
+    /// always awaited, because it is the clean-up, which also has to run after Ctrl-C.
     async fn execute(&self, machine: Machine, input: &Value) -> Result<Outcome> {
         let execution = self.client.start(machine, input).await?;
         tokio::select! {
             outcome = self.client.follow(&execution) => outcome,
-            reason = self.reason_to_give_up(), if machine == Machine::Deploy => {
+            reason = self.wait_for_reason_to_give_up(), if machine == Machine::Deploy => {
                 self.client.stop(&execution).await?;
                 self.client.follow(&execution).await?;
                 Err(reason)
@@ -240,11 +250,11 @@ impl ScenarioRun<'_> {
         }
     }
 
-    /// Returns only when the user interrupts the command, or when the scenario has taken too long.
-    async fn reason_to_give_up(&self) -> Error {
+    /// Returns only when the user interrupts the command, or when a deploy of one stack at a time has taken too long.
+    async fn wait_for_reason_to_give_up(&self) -> Error {
         let began = Instant::now();
         while !self.interrupted.load(Ordering::Relaxed) {
-            if self.scenario.kind == ScenarioKind::InOrder && began.elapsed() > IN_ORDER_TIME_LIMIT {
+            if self.scenario.kind == ScenarioKind::OneStackAtATime && began.elapsed() > IN_ORDER_TIME_LIMIT {
                 return Error::with_code(
                     Code::Unexpected,
                     "the deploy of the sample app did not finish in time; its stacks may be waiting for each other",
@@ -257,7 +267,7 @@ impl ScenarioRun<'_> {
 
     /// Destroys the stacks of the scenario, after adding their resources to the inventory.
     pub async fn clean_up(&self) -> Result<()> {
-        let stacks = self.scenario.stacks(self.prefix);
+        let stacks = self.scenario.prefixed_stacks(self.prefix);
         for stack in &stacks {
             self.inventory.note(self.client, stack).await;
         }
@@ -266,12 +276,12 @@ impl ScenarioRun<'_> {
         let run = Box::pin(self.execute(Machine::Destroy, &input));
         let outcome = self.timings.time("destroy", self.client, &stacks, run).await?;
         match outcome.output() {
-            // `StackNotFound` means that the first deploy failed before it created a stack.
             Err(error) if error.code != "StackNotFound" => {
                 let destroy = NextCommand::destroy_named(stacks.iter().map(String::as_str), None);
                 Err(error
                     .hint(format!("the sample stacks may still exist; fix the cause, and run {destroy}")))
             }
+            // The destroy has succeeded, or has found no stack because the first deploy failed before it created one.
             _ => Ok(()),
         }
     }

@@ -41,6 +41,7 @@ fn checkout() -> Option<PathBuf> {
     folders.find(|folder| folder.join("xtask/build/src/samples.rs").is_file()).map(Path::to_owned)
 }
 
+/// Builds the sample apps of a checkout, and returns their folder.
 fn pack(checkout: &Path) -> Result<PathBuf> {
     let mut cargo = Command::new("cargo");
     cargo.args(["xtask", "package", "--reuse", "--samples", "--out=target/verify"]).current_dir(checkout);

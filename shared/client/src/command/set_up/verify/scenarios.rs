@@ -15,6 +15,7 @@ pub struct Scenario {
     /// The app's folder among the samples. It has the assembly `cdk.out`, and `cdk.out.changed` with the files that differ in the changed
     /// version.
     pub app: &'static str,
+    /// The names of the stacks in the sample app. In AWS, they have the names from `prefixed_stacks`.
     pub stacks: &'static [&'static str],
     pub about: &'static str,
     pub kind: ScenarioKind,
@@ -23,17 +24,18 @@ pub struct Scenario {
 /// What a scenario checks besides the usual steps.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ScenarioKind {
+    /// Nothing else is checked.
     Plain,
     /// The first deploy is stopped half way, and the next one has to finish its work.
     Stopped,
     /// The app is first deployed and destroyed through Cloud Control alone. The normal deploy must then create equal resources.
-    Compared,
+    ComparedWithCloudControl,
     /// At the end, all that cdkd has stored is searched for the app's secret.
-    Searched,
-    /// After each deploy, the routes of its APIs are called.
-    Called,
+    SearchedForSecret,
+    /// After the first deploy and after that of the changed version, a route of its APIs is called.
+    RoutesCalled,
     /// Only one stack is deployed at a time, so no stack may start before the stacks from which it imports.
-    InOrder,
+    OneStackAtATime,
 }
 
 /// The scenario that runs only if it is named, because of its time and its cost.
@@ -59,7 +61,7 @@ pub const SCENARIOS: &[Scenario] = &[
         app: "webapp",
         stacks: &["WebApp"],
         about: "checks that direct service calls and Cloud Control create equal resources",
-        kind: ScenarioKind::Compared,
+        kind: ScenarioKind::ComparedWithCloudControl,
     },
     Scenario {
         name: "references",
@@ -80,7 +82,7 @@ pub const SCENARIOS: &[Scenario] = &[
         app: "routes",
         stacks: &["Apis"],
         about: "a public REST API and HTTP API get a new route to a new function, which is called",
-        kind: ScenarioKind::Called,
+        kind: ScenarioKind::RoutesCalled,
     },
     Scenario {
         name: "shop",
@@ -94,7 +96,7 @@ pub const SCENARIOS: &[Scenario] = &[
         app: "secret",
         stacks: &["Vault"],
         about: "a function gets a secret, which must not appear in cdkd's buckets, history or logs",
-        kind: ScenarioKind::Searched,
+        kind: ScenarioKind::SearchedForSecret,
     },
     Scenario {
         name: SLOW,
@@ -122,17 +124,18 @@ pub const SCENARIOS: &[Scenario] = &[
         app: "references",
         stacks: &["Producer", "Consumer", "ChainA", "ChainB", "ChainC"],
         about: "checks that Step Functions starts the items of a Map in their order",
-        kind: ScenarioKind::InOrder,
+        kind: ScenarioKind::OneStackAtATime,
     },
 ];
 
 impl Scenario {
-    /// Returns the name that a stack or an export gets.
+    /// Returns the name that a stack or an export gets in AWS, such as `CdkdVerify-webapp-WebApp`.
     pub fn name_of(&self, prefix: &str, stack: &str) -> String {
         format!("{prefix}-{}-{stack}", self.name)
     }
 
-    pub fn stacks(&self, prefix: &str) -> Vec<String> {
+    /// Returns the names under which the stacks are deployed.
+    pub fn prefixed_stacks(&self, prefix: &str) -> Vec<String> {
         self.stacks.iter().map(|stack| self.name_of(prefix, stack)).collect()
     }
 

@@ -16,10 +16,12 @@ use super::compare;
 /// How far this machine's clock may be ahead of that of AWS, which accepts requests up to this difference.
 const CLOCK_SKEW: Duration = Duration::from_mins(15);
 
-/// Searches everything that cdkd has written since `began`, the time of the first deploy.
+/// Fails if the sample app's function has not received the secret, or if its plaintext is in anything that cdkd has
+/// written since `began`, the start of the scenario.
 pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()> {
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
     let secret_id = physical_id(&record, stack, "Password")?;
+    // This is a dynamic reference to the secret, in the account and region of the stack.
     let reference = Secret::own(format!("{{{{resolve:secretsmanager:{secret_id}}}}}"));
     let plaintext = client.read_secret(&reference, &client.region).await?;
 
@@ -56,7 +58,7 @@ fn unexpected(message: String) -> Error {
     Error::with_code(Code::Unexpected, message)
 }
 
-/// CDK ends a logical id with a hash of eight digits.
+/// Whether a logical id belongs to this construct. CDK appends a hash of eight hexadecimal digits to the name.
 fn is_of_construct(logical_id: &str, construct: &str) -> bool {
     logical_id.strip_prefix(construct).is_some_and(|hash| hash.len() == 8)
 }
