@@ -69,24 +69,20 @@ fn log_metrics(report: &Report) {
     }
 }
 
-/// Returns the results of a batch. The first unit without a result, and all units after it, are reported as not
-/// examined.
+/// Returns the results of a batch. A unit without a result is reported as not examined.
 async fn read_batch_results(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<Examined>> {
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
     let result = documents.read_own_part::<BatchResult>(&part).await?;
-    let mut examined = result.map(|result| result.examined).unwrap_or_default();
+    let mut results = result.map(BatchResult::by_position).unwrap_or_default();
     let units = documents.read_own_part::<Batch>(&part).await?.map(|batch| batch.units).unwrap_or_default();
 
-    let examined_count = examined.len();
-    for unit in units.into_iter().skip(examined_count) {
-        let error = Error::new(Code::InternalError, "the Lambda function that scanned this stack failed")
-            .hint(
-                "run the scrub again; if that fails too, see the CloudWatch logs of the function `cdkd-scrub`",
-            );
-        examined.push(Examined::new(unit.owner).failed(&error));
+    let error = Error::new(Code::InternalError, "the Lambda function that scanned this stack failed")
+        .hint("run the scrub again; if that fails too, see the CloudWatch logs of the function `cdkd-scrub`");
+    for (position, unit) in units.into_iter().enumerate() {
+        results.entry(position).or_insert_with(|| Examined::new(unit.owner).failed(&error));
     }
-    Ok(examined)
+    Ok(results.into_values().collect())
 }
 
 /// Rebuilds the export indexes that may have values which the records no longer have, and deletes their old versions.

@@ -74,6 +74,11 @@ impl BatchResult {
             self.examined.push(next);
         }
     }
+
+    /// Returns all results by the positions of their units. A batch that has failed leaves gaps.
+    pub fn by_position(self) -> BTreeMap<usize, Examined> {
+        self.examined.into_iter().enumerate().chain(self.ahead).collect()
+    }
 }
 
 /// What was found in one unit. It is written before anything is removed, so that the report has it even if the function
@@ -144,6 +149,7 @@ mod tests {
         result.add(1, examined("second"));
         let mut result: BatchResult = serde_json::from_str(&serde_json::to_string(&result).unwrap()).unwrap();
         assert!(!result.has(0) && result.has(1) && result.examined.is_empty());
+        assert_eq!(result.clone().by_position(), BTreeMap::from([(1, examined("second"))]));
 
         result.add(0, examined("first"));
         assert_eq!(result.examined, [examined("first"), examined("second")]);
