@@ -386,7 +386,10 @@ fn declared_parameters(
     let mut parameters = Vec::new();
     for (name, declared) in parse_parameters(original.clone(), stack)?.parameters {
         let value = bound.values.get(&name).and_then(|value| value_for_request(value, declared.no_echo));
-        parameters.push(RequestParameter { name, kind: declared.kind, value });
+        // The request has what expressions get, which is the list itself and not the name of its SSM parameter.
+        let kind =
+            if declared.kind == ParameterType::FetchedList { ParameterType::List } else { declared.kind };
+        parameters.push(RequestParameter { name, kind, value });
     }
     Ok(parameters)
 }

@@ -30,6 +30,16 @@ fn with_secrets() -> Value {
 }
 
 #[test]
+fn a_list_from_the_parameter_store_is_a_list_for_macros() {
+    let mut template = with_secrets();
+    template["Parameters"]["Subnets"] =
+        json!({ "Type": "AWS::SSM::Parameter::Value<List<String>>", "Default": "/subnets" });
+
+    let request = expansion(&template).unwrap().template;
+    assert_eq!(request["Parameters"]["Subnets"], json!({ "Type": "CommaDelimitedList" }));
+}
+
+#[test]
 fn t8_only_what_cdkd_cannot_expand_goes_to_cloudformation() {
     let of = |type_name: &str| json!({ "It": { "Type": type_name } });
     let function = of("AWS::Serverless::Function");
