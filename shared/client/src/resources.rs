@@ -119,6 +119,7 @@ impl Client {
         let mut found = Vec::new();
         self.each_record(|_, key, body| {
             let Some(key) = key else { return };
+            // Unlike `parse`, this also accepts the newer record versions of the npm tool, which is safe for reading.
             let Ok(record) = Record::parse_other(body, &key) else { return };
 
             let root = root_stack_of(&key);

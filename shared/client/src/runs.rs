@@ -72,14 +72,16 @@ impl Execution {
     }
 }
 
-/// How an execution has ended.
+/// How an execution has ended. Only `Client::describe` also returns one for an execution that is still running.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
-    /// `SUCCEEDED`, `FAILED`, `TIMED_OUT` or `ABORTED`
+    /// It is `SUCCEEDED`, `FAILED`, `TIMED_OUT` or `ABORTED`. `Client::describe` may also return `RUNNING` or
+    /// `PENDING_REDRIVE`.
     pub status: String,
     pub input: Value,
     /// The output of the execution, if it has succeeded.
     pub output: Value,
+    /// It is `None` if the execution has succeeded or is still running.
     pub error: Option<Error>,
 }
 
@@ -143,9 +145,11 @@ impl Client {
         self.list_executions(machine, machine.name(), Some(ExecutionStatus::Running), 100).await
     }
 
+    /// Lists the executions of the state machine `name`, and labels them as `listed_as`. The two differ only for
+    /// `cdkd-plan`, which has no `Machine`.
     async fn list_executions(
         &self,
-        machine: Machine,
+        listed_as: Machine,
         name: &str,
         status: Option<ExecutionStatus>,
         max_count: i32,
@@ -157,7 +161,7 @@ impl Client {
             self.explain(Failure::from_sdk(&error), &format!("list the runs of `{name}`"))
         })?;
         let executions = listed.executions.into_iter().map(|found| Execution {
-            machine,
+            machine: listed_as,
             status: found.status.as_str().to_owned(),
             started: found.start_date.secs(),
             ended: found.stop_date.map(|date| date.secs()),
@@ -182,7 +186,8 @@ impl Client {
         self.start_whole_plan(input.clone().into()).await
     }
 
-    /// Like [`Client::start_plan`], for an input that also has the fields that [`StartDeploy`] lacks.
+    /// Like [`Client::start_plan`], for the whole input of a deploy. `StartDeploy` gets no new fields, so that programs
+    /// that build it still compile, and `DeployRequest` adds the newer ones.
     ///
     /// # Errors
     /// Fails as [`Client::start`].
@@ -235,8 +240,9 @@ impl Client {
         }
     }
 
-    /// Like [`Client::poll`], but also returns `None` for a failure that may be temporary. `last_response` is the time of the last
-    /// successful poll, and is updated here.
+    /// Like [`Client::poll`], but also returns `None` for a failure that may be temporary. It polls only once: the
+    /// caller's loop is the retry. `last_response` is the time of the last successful poll, and is updated here. The
+    /// error is returned once the polls have failed for too long.
     ///
     /// # Errors
     /// Fails as [`Client::follow`].

@@ -1,4 +1,5 @@
-//! Searches everything that an installation stores for a text. `cdkdctl verify` uses this to prove that a secret was not leaked.
+//! Searches the state, the run documents, the executions and the logs of an installation for a text. `cdkdctl verify`
+//! uses this to prove that a secret was not leaked.
 //!
 //! All data is downloaded and searched locally. The text is never sent to AWS, so it may be a secret.
 

@@ -23,8 +23,9 @@ const STORE_SECRET_HINT: &str =
     "store the value in Secrets Manager, and give your code the ARN of that secret";
 
 impl Client {
-    /// Returns the plaintext for the dynamic reference in `secret.token`. `region` is that of the stack, and is used unless the reference
-    /// or `secret` names another.
+    /// Returns the plaintext for the dynamic reference in `secret.token`. `region` is that of the stack, and is used
+    /// unless the reference or `secret` names another. A secret that a resource has generated (`secret.minted`) needs
+    /// `read_generated_secret` instead.
     ///
     /// # Errors
     /// Fails with `SecretNotFound` if the record has only a mask, or if the secret lacks the key, and if AWS refuses.
@@ -162,9 +163,10 @@ impl Client {
         wanted: SecretIdentifier<'_>,
         region: &Region,
     ) -> std::result::Result<Option<String>, Failure> {
-        let (property, parent) = wanted.parent;
-        let mut input =
-            json!({ "TypeName": type_name, "ResourceModel": json!({ property: parent }).to_string() });
+        // The list is limited to the parent resource, which is the part of the identifier that is no secret.
+        let (parent_property, parent_id) = wanted.parent;
+        let parent_filter = json!({ parent_property: parent_id }).to_string();
+        let mut input = json!({ "TypeName": type_name, "ResourceModel": parent_filter });
 
         loop {
             let page = self.cloud_control("ListResources", &input, region).await?;

@@ -67,9 +67,11 @@ pub struct Endings {
 #[derive(Default)]
 struct EndingsCollector {
     endings: Endings,
-    on_record: BTreeSet<(RecordKey, ResourceAddress)>,
-    /// The resources that the deployed templates no longer have. A record's list of them may be out of date.
+    resources_in_records: BTreeSet<(RecordKey, ResourceAddress)>,
+    /// The resources that the deployed templates no longer have. A record's list of them may be out of date, so only
+    /// those that are still in `resources_in_records` count.
     dropped_from_templates: BTreeSet<(RecordKey, ResourceAddress)>,
+    /// The resources that the records themselves show as waiting for a delete, or whose delete has failed.
     pending_deletes: Vec<(RecordKey, ResourceAddress)>,
 }
 
@@ -85,7 +87,7 @@ impl EndingsCollector {
         let root = root_stack_of(key);
         let nested_path = StackPath::below(&root, key).unwrap_or_default();
         for address in record.addresses() {
-            self.on_record.insert((root.clone(), nested_path.join(address)));
+            self.resources_in_records.insert((root.clone(), nested_path.join(address)));
         }
         for address in &record.deploy().unwrap_or_default().left_over {
             self.dropped_from_templates.insert((root.clone(), nested_path.join(address)));
@@ -101,8 +103,9 @@ impl EndingsCollector {
 
     fn into_endings(self) -> Endings {
         let mut endings = self.endings;
-        let dropped_but_on_record = self.dropped_from_templates.intersection(&self.on_record).cloned();
-        for (root, address) in dropped_but_on_record.chain(self.pending_deletes) {
+        let dropped_but_not_deleted =
+            self.dropped_from_templates.intersection(&self.resources_in_records).cloned();
+        for (root, address) in dropped_but_not_deleted.chain(self.pending_deletes) {
             endings.pending_deletes.entry(root).or_default().insert(address.into());
         }
         endings
@@ -138,8 +141,8 @@ impl Client {
         Ok(stacks_from_object_keys(&storage.prefix, &record_write_times, &template_write_times))
     }
 
-    /// Returns the deployed stacks that have no record under `prefix` in `bucket`, which cdkd would not find if it used that
-    /// location for its state. An unreadable bucket is treated as empty.
+    /// Returns the deployed stacks that have no record under `prefix` in `bucket`. cdkd would not find these stacks if
+    /// it used that location for its state. An unreadable bucket is treated as empty.
     ///
     /// # Errors
     /// Fails as [`Client::stacks`].
@@ -273,7 +276,8 @@ impl Client {
         Ok(!self.list_write_times(&storage, &key.journal(&storage.prefix)).await?.is_empty())
     }
 
-    /// Reads the revision that belongs to these records. The inner error says why there is none.
+    /// Reads the revision that belongs to these records. The outer error means that S3 could not be read. The inner one
+    /// says why the records have no usable revision, as after a deploy by another tool.
     pub(crate) async fn revision_of(
         &self,
         root: &RecordKey,
@@ -354,7 +358,8 @@ impl Client {
         Ok(())
     }
 
-    /// Reads an object, and tries again if S3 lists it but does not find it, which can happen with a new object (requirement L17).
+    /// Reads an object of the state bucket, or returns `None` if it does not exist. S3 may list a new object that it
+    /// does not find yet (requirement L17). So after a miss, this lists the key, and reads once more if it is there.
     pub(crate) async fn listed_object(&self, storage: &StateStorage, key: &str) -> Result<Option<Vec<u8>>> {
         let read = || self.object_of(&storage.s3, &storage.bucket, key);
         match read().await? {

@@ -1,10 +1,14 @@
 //! Zips a cloud assembly and uploads it to the uploads bucket, sending as few bytes as possible.
 //!
-//! Most of an assembly's size is assets, and few of them change between two deploys. So each large asset becomes an archive of its own,
-//! which is uploaded only once ([`parts`]). An older installation cannot read those. For it, S3 copies the content of the app's last
-//! archive, and only the changed files and a new zip directory are appended. The same is tried for a large main archive.
+//! Most of an assembly's size is assets, and few of them change between two deploys. `Client::upload_below` uses that
+//! in two ways:
 //!
-//! `Client::upload_below` takes these steps. Outside of the module `parts`, a *part* in this file is a piece of an S3 multipart upload.
+//! - Each large asset becomes an archive of its own, which is uploaded only once ([`parts`]). The other files form the
+//!   *main archive*. An older installation cannot read separate assets, and gets all files in the main archive.
+//! - For a large main archive, S3 copies the content of the app's last one, and only the changed files and a new zip
+//!   directory are appended.
+//!
+//! In the module `parts`, a *part* is the archive of one asset. In this file, it is a piece of an S3 multipart upload.
 
 mod files;
 mod parts;
@@ -100,7 +104,8 @@ struct CopiedStart<'k> {
     length: u64,
 }
 
-/// A cloud assembly on this machine.
+/// A cloud assembly on this machine. `parts` also uses this type for the files of one large asset, which are zipped in
+/// the same way.
 #[derive(Clone, Debug)]
 pub struct Assembly {
     /// The files by their paths in the assembly.
@@ -297,7 +302,7 @@ impl Assembly {
     /// Returns the bytes to append to the first `offset` bytes of an earlier archive, so that the result is an archive of this assembly.
     /// `offset` is where the directory of the `earlier` archive begins. Its outdated files stay in the result, but are no longer listed.
     /// Returns `None` if less than half of the earlier archive can be reused, or if a size limit prevents it.
-    fn continue_archive(
+    fn appendix_to_archive(
         &self,
         earlier: &ZipIndex,
         offset: u64,
@@ -311,27 +316,27 @@ impl Assembly {
             .collect();
         let reused_bytes: u64 = reused_entries.iter().map(|entry| entry.compressed_size).sum();
 
-        let fits_in_one_part = (SMALLEST_PART..=LARGEST_PART).contains(&offset);
+        let can_be_copied_as_one_part = (SMALLEST_PART..=LARGEST_PART).contains(&offset);
         let is_mostly_outdated = reused_bytes < offset / 2;
         let needs_zip64 = self.files.len() >= MAX_FILES;
-        if !fits_in_one_part || is_mostly_outdated || needs_zip64 {
+        if !can_be_copied_as_one_part || is_mostly_outdated || needs_zip64 {
             return Ok(None);
         }
         let mut bytes = self.zip_at(offset, |name, file| !file.is_in(name, earlier), report)?;
 
         // `bytes` is now a zip of the new files. Its directory is cut off, and replaced by one that also lists the kept files.
         let size = offset + bytes.len() as u64;
-        let end = zip::locate_end(&bytes, size)?;
+        let new_directory = zip::locate_end(&bytes, size)?;
         if size >= LARGEST_OFFSET {
             return Ok(None);
         }
         let added = zip::read_directory(&bytes, size)?;
-        bytes.truncate(usize::try_from(end.offset - offset).unwrap_or(usize::MAX));
+        bytes.truncate(usize::try_from(new_directory.offset - offset).unwrap_or(usize::MAX));
         let entries: Vec<&ZipEntry> =
             reused_entries.into_iter().chain(added.entries()).chain(added.folders()).collect();
         let directory: Vec<u8> = entries.iter().flat_map(|entry| directory_entry(entry)).collect();
         bytes.extend(&directory);
-        bytes.extend(end_of_directory(entries.len(), directory.len(), end.offset));
+        bytes.extend(end_of_directory(entries.len(), directory.len(), new_directory.offset));
         Ok(Some(bytes))
     }
 }
@@ -447,12 +452,14 @@ impl Client {
         assembly: &Assembly,
         report: OnProgress<'_>,
     ) -> Result<bool> {
-        // The copied part has at least the smallest size that S3 allows, and half of it must be reused.
+        // S3 copies no part below `SMALLEST_PART`, and `appendix_to_archive` requires that half of the copied bytes are
+        // reused. An assembly this small could hardly reach that, so the last archive is not even looked up.
         if assembly.size() <= SMALLEST_PART / 2 {
             return Ok(false);
         }
         let Some(earlier) = self.last_archive(bucket, app_folder).await else { return Ok(false) };
-        let Some(appendix) = assembly.continue_archive(&earlier.index, earlier.directory_offset, report)?
+        let Some(appendix) =
+            assembly.appendix_to_archive(&earlier.index, earlier.directory_offset, report)?
         else {
             return Ok(false);
         };
@@ -515,8 +522,8 @@ impl Client {
     }
 
     /// Returns the newest archive of an app, or `None` if there is none or it cannot be read.
-    async fn last_archive(&self, bucket: &str, app: &str) -> Option<EarlierArchive> {
-        let list = self.s3.list_objects_v2().bucket(bucket).prefix(format!("{app}/"));
+    async fn last_archive(&self, bucket: &str, app_folder: &str) -> Option<EarlierArchive> {
+        let list = self.s3.list_objects_v2().bucket(bucket).prefix(format!("{app_folder}/"));
         let listed = list.expected_bucket_owner(&self.account).send().await.ok()?;
         let newest =
             listed.contents().iter().max_by_key(|object| object.last_modified().map(DateTime::secs))?;
@@ -531,8 +538,8 @@ impl Client {
         };
         let tail = read_from(size.saturating_sub(zip::TAIL)).await?;
         let directory = zip::locate_end(&tail, size).ok()?;
-        let tail =
-            if directory.within(tail.len() as u64) { tail } else { read_from(directory.offset).await? };
+        let tail_has_directory = directory.within(tail.len() as u64);
+        let tail = if tail_has_directory { tail } else { read_from(directory.offset).await? };
         let index = zip::read_directory(&tail, size).ok()?;
         Some(EarlierArchive { key: key.to_owned(), index, directory_offset: directory.offset })
     }
@@ -691,7 +698,7 @@ mod tests {
         let earlier = first.zip_at(0, |_, _| true, &|_, _, _| ()).unwrap();
         let directory = zip::locate_end(&earlier, earlier.len() as u64).unwrap();
         let index = zip::read_directory(&earlier, earlier.len() as u64).unwrap();
-        let rest = second.continue_archive(&index, directory.offset, &|_, _, _| ()).unwrap().unwrap();
+        let rest = second.appendix_to_archive(&index, directory.offset, &|_, _, _| ()).unwrap().unwrap();
         assert!(rest.len() < 2000, "{} bytes are sent", rest.len());
 
         let start = usize::try_from(directory.offset).unwrap();

@@ -43,7 +43,8 @@ impl Client {
         Ok(obstacles.into_iter().map(Into::into).collect())
     }
 
-    /// Returns the exports and outputs of these stacks that are used by stacks outside of the release.
+    /// Returns the exports and outputs of these stacks that any other stack uses. `stacks` are the released stacks of
+    /// one region, so a released stack in another region counts as another stack.
     async fn foreign_reads(&self, stacks: &[(&HandBack, Record)]) -> Result<Vec<ForeignRead>> {
         let mut reads = Vec::new();
         if stacks.iter().all(|(_, record)| record.outputs().is_empty()) {
@@ -55,9 +56,8 @@ impl Client {
         let root_stacks = stacks.iter().filter(|(plan, _)| plan.key.stack.parent().is_none());
         for (plan, record) in root_stacks {
             let (consumers, _) = self.consumers(&plan.key).await?;
-            let others = consumers
-                .into_iter()
-                .filter(|consumer| !is_in_release(stacks, &consumer.stack, &consumer.region));
+            let others =
+                consumers.into_iter().filter(|consumer| !is_among(stacks, &consumer.stack, &consumer.region));
             reads.extend(others.map(|consumer| ForeignRead::Export(consumer.export)));
 
             for name in record.proxy_outputs() {
@@ -67,12 +67,12 @@ impl Client {
 
         // A read with `Fn::GetStackOutput` is recorded by its reader, so all other stacks have to be searched.
         for other in self.stacks().await? {
-            if is_in_release(stacks, other.key.stack.as_str(), other.key.region.as_str()) {
+            if is_among(stacks, other.key.stack.as_str(), other.key.region.as_str()) {
                 continue;
             }
             for record in self.records(&other.key).await?.values() {
                 for read in record.reads::<OutputRead>()? {
-                    if is_in_release(stacks, &read.source_stack, &read.source_region) {
+                    if is_among(stacks, &read.source_stack, &read.source_region) {
                         reads.push(ForeignRead::Output { stack: read.source_stack, name: read.output_name });
                     }
                 }
@@ -83,6 +83,6 @@ impl Client {
 }
 
 /// Whether the stack with this name and region is one of the released `stacks`.
-fn is_in_release(stacks: &[(&HandBack, Record)], name: &str, region: &str) -> bool {
+fn is_among(stacks: &[(&HandBack, Record)], name: &str, region: &str) -> bool {
     stacks.iter().any(|(plan, _)| plan.key.stack.as_str() == name && plan.key.region.as_str() == region)
 }

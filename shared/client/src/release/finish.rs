@@ -1,7 +1,8 @@
 //! The last step of a release, which returns a stack from cdkd to CloudFormation.
 //!
-//! By now, CloudFormation has imported the resources under a temporary template, and cdkd has deleted its state record. This step updates
-//! the stack to the app's real template. It can be repeated after a failure. Start with `finish`.
+//! By now, CloudFormation has imported the resources under a temporary template, the *import template*, and cdkd has
+//! deleted its state record. This step updates the stack to the app's real template. It can be repeated after a
+//! failure. `Client::finish_release` calls `finish` for each nested stack, and then for the root stack.
 //!
 //! The metadata of the temporary template has all that this step needs (`Deployed`). A *helper stack* is a CloudFormation stack through
 //! which cdkd has provisioned a single resource.
@@ -22,28 +23,33 @@ impl ReleasedStack<'_> {
     /// stacks must have been finished before.
     pub(super) async fn finish(&self) -> Result<()> {
         let Some(mut template) = self.template().await? else { return Ok(()) };
-        // Only the temporary template has metadata on what cdkd has deployed.
+        // Only the temporary template has metadata on what cdkd has deployed. Without it, the stack has the app's
+        // template already, as after an earlier attempt.
         let Some(deployed) = Deployed::from_template(&template) else {
-            return self.repeat_failed_update(&template).await;
+            return self.resume_after_update(&template).await;
         };
 
-        // The first import has left a stack policy that denies all updates.
+        // `Target::import` has left a stack policy that denies all updates. It is lifted for the remaining imports, and
+        // then replaced by one that guards only the resources that the release has listed as protected, if any.
         self.set_policy(ALLOW_ALL).await?;
         self.import_from_other_stacks(&deployed, &mut template).await?;
         self.set_policy(&release::policy_after_release(&template)?).await?;
         self.delete_unused_helper_stacks(&deployed).await?;
 
+        // In this form of the app's template, nested stacks keep the `TemplateURL` with which they were imported. Its
+        // metadata names the inline policies whose temporary copies have to be deleted after the update.
         let app_template = deployed.template_after(&template);
         // After a failed update, CloudFormation has already created some of the inline policies, so they are not set aside again.
         let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
-        let policies = if has_failed { &[] } else { deployed.policies.as_slice() };
-        self.send_update(&app_template, deployed_settings(&deployed), policies).await
+        let policies_to_set_aside = if has_failed { &[] } else { deployed.policies.as_slice() };
+        self.send_update(&app_template, deployed_settings(&deployed), policies_to_set_aside).await
     }
 
     /// Imports what is still in stacks of its own, and adds it to the temporary `template`. That is each nested stack as a whole, and the
     /// one resource of each helper stack.
     async fn import_from_other_stacks(&self, deployed: &Deployed, template: &mut Value) -> Result<()> {
         let mut resources_to_import = Vec::new();
+        // `missing` leaves out what an earlier attempt has already imported.
         for moved in deployed.missing(template) {
             let source_stack = self.client.released_stack(&self.region, &moved.stack);
             let mut resource = moved.resource.clone();
@@ -55,6 +61,7 @@ impl ReleasedStack<'_> {
                 let nested_template = source_stack.template().await?.unwrap_or_default();
                 definition["Properties"]["TemplateURL"] = json!(source_stack.upload(&nested_template).await?);
             } else {
+                // A resource can belong to only one stack, so the helper stack has to give it up before the import.
                 source_stack.delete_retaining_resources().await?;
             }
             template["Resources"][&resource.logical_id] = definition;
@@ -80,10 +87,10 @@ impl ReleasedStack<'_> {
 
     /// Handles a stack that already has the app's template, and repeats the update if it failed. Otherwise it only does what follows an
     /// update: it restores lost statements of ECR repository policies, and deletes the temporary copies of inline policies.
-    async fn repeat_failed_update(&self, template: &Value) -> Result<()> {
+    async fn resume_after_update(&self, template: &Value) -> Result<()> {
         let description = self.wait_until_idle().await?;
         let Some(failed_stack) = description.filter(|found| status(found) == "UPDATE_FAILED") else {
-            self.restore_statements(template).await?;
+            self.restore_repository_statements(template).await?;
             return self.delete_policy_copies(template).await;
         };
         self.send_update(template, previous_settings(&failed_stack, template), &[]).await
@@ -125,7 +132,7 @@ impl ReleasedStack<'_> {
 
         let found = self.wait_until_idle().await?;
         let final_status = found.as_ref().map(status).unwrap_or_default();
-        self.restore_statements(template).await?;
+        self.restore_repository_statements(template).await?;
         self.delete_policy_copies(template).await?;
         if final_status == "UPDATE_COMPLETE" {
             return Ok(());

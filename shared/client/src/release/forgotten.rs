@@ -20,9 +20,9 @@ impl Client {
     /// # Errors
     /// Fails with `AmbiguousStack`, or if AWS refuses to tell.
     pub async fn find_released(&self, name: &str, region: Option<&str>) -> Result<Option<RecordKey>> {
-        let mut former = self.former_records(name).await?;
-        former.retain(|key| region.is_none_or(|region| key.region.as_str() == region));
-        let mut candidates = former.clone();
+        let mut once_recorded = self.former_records(name).await?;
+        once_recorded.retain(|key| region.is_none_or(|region| key.region.as_str() == region));
+        let mut candidates = once_recorded.clone();
         candidates.insert(RecordKey::parse(name, region.unwrap_or(self.region.as_str()))?);
 
         let mut found = Vec::new();
@@ -32,7 +32,7 @@ impl Client {
                 InCloudFormation::BeingAdopted => true,
                 // The stack came from cdkd if it once had a record, or still has the temporary template of a release (`deployed`).
                 InCloudFormation::Deployed => {
-                    former.contains(&key)
+                    once_recorded.contains(&key)
                         || self.released_stack(&key.region, name).deployed().await?.is_some()
                 }
             };

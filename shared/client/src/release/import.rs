@@ -31,8 +31,9 @@ impl ReleasedStack<'_> {
         resources: &[ImportedResource],
     ) -> Result<String> {
         let change_set = change_set_name();
-        // CloudFormation refuses an import without resources, so the stack is then created, or updated if it is a proxy stack. Only the
-        // template of a proxy stack names an *owner*: the state prefix of its installation.
+        // CloudFormation refuses an import without resources, so the stack is then created, or updated if it is a proxy
+        // stack. `Target::with_proxy_content` has copied the *owner* of a proxy stack, the state prefix of its
+        // installation, into `template`. No other template names one.
         let is_proxy_stack = proxy::owner(template).is_some();
         let kind = if !resources.is_empty() {
             ChangeSetKind::Import(resources)
@@ -88,12 +89,15 @@ impl ReleasedStack<'_> {
             Some(found) if !is_in_review(&found) => self.template().await?.unwrap_or_default(),
             _ => Value::Null,
         };
+        // Only a proxy stack has an owner in its template.
         let Some(owner_prefix) = proxy::owner(&template) else { return self.delete().await };
-        // The owner stays in the template during a release, but `is_proxy` holds only while the stack has imported nothing.
+        // There is nothing to undo if the proxy stack has imported nothing. Unlike `owner`, `is_proxy` holds only in
+        // that case.
         if proxy::is_proxy(&template) {
             return Ok(());
         }
 
+        // A completed import has left a stack policy that denies all updates.
         self.set_policy(ALLOW_ALL).await?;
         // The proxy stack keeps its exports and imports, and the resources that an adoption has left in it.
         let proxy_template = UnadoptedResources::from_template(&template)

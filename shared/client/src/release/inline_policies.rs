@@ -44,7 +44,7 @@ impl ReleasedStack<'_> {
         Ok(())
     }
 
-    /// Gives the owner of a policy a copy of it under the temporary name.
+    /// Gives the role, user or group of a policy a copy of it under the temporary name.
     async fn copy_policy(&self, policy: &InlinePolicy) -> Result<()> {
         let Err(failure) = self.call_iam(PolicyAction::Put, policy, &policy.name_of_copy()).await else {
             return Ok(());
@@ -60,7 +60,9 @@ impl ReleasedStack<'_> {
         Err(Error::from_failure(failure, &doing))
     }
 
-    /// Deletes the copies of inline policies that CloudFormation has created again.
+    /// Deletes the copies of the inline policies that CloudFormation has created again. `template` is that of the final
+    /// update, whose metadata lists the copied policies. A copy stays while its original cannot be read, so that the
+    /// permissions survive a failed update.
     pub(super) async fn delete_policy_copies(&self, template: &Value) -> Result<()> {
         for policy in release::copied_policies(template) {
             let has_original = self.call_iam(PolicyAction::Get, &policy, &policy.name).await.is_ok();

@@ -80,8 +80,9 @@ impl Client {
         obstacles
     }
 
-    /// Reads a resource through Cloud Control. Returns `None` if its read handler fails: CloudFormation can still import some such
-    /// resources, and reports a missing one itself.
+    /// Reads a resource through Cloud Control. Returns `None` if its read handler fails: CloudFormation can still
+    /// import some such resources, and reports a missing one itself. A request that was denied, throttled or had no
+    /// usable response says nothing about the resource, and so is an error.
     async fn read_live_model(
         &self,
         account: &Account,
@@ -110,7 +111,7 @@ impl Client {
 
 impl ReleasedStack<'_> {
     /// Restores the [statements](AddedStatements) that an update with this template has removed from repository policies.
-    pub(super) async fn restore_statements(&self, template: &Value) -> Result<()> {
+    pub(super) async fn restore_repository_statements(&self, template: &Value) -> Result<()> {
         for added in AddedStatements::from_template(template) {
             let repository = &added.repository;
             let doing = format!(
@@ -128,6 +129,7 @@ impl ReleasedStack<'_> {
                     Err(failure) if failure.code == "RepositoryNotFoundException" => continue,
                     Err(failure) => return Err(restore_error(failure)),
                 };
+            // This is the current policy plus the statements that it lacks, or `None` if it lacks none.
             if let Some(policy) = added.completed(current_policy) {
                 let input = json!({ "repositoryName": repository, "policyText": policy.to_string() });
                 self.call_ecr("SetRepositoryPolicy", input).await.map_err(restore_error)?;
@@ -139,7 +141,7 @@ impl ReleasedStack<'_> {
     /// Restores the statements in all nested stacks, which CloudFormation may update again with their parent.
     pub(super) async fn restore_nested_statements(&self) -> Result<()> {
         for (_, nested) in self.tree().await?.iter().skip(1) {
-            nested.restore_statements(&nested.template().await?.unwrap_or_default()).await?;
+            nested.restore_repository_statements(&nested.template().await?.unwrap_or_default()).await?;
         }
         Ok(())
     }

@@ -50,7 +50,8 @@ impl ReleasedStack<'_> {
         }
     }
 
-    /// Returns the template as it was written, if that is JSON.
+    /// Returns the template as it was written, before any macro has run. `None` means that it is not JSON, for example
+    /// because it is YAML. A missing stack is an error.
     pub(super) async fn template(&self) -> Result<Option<Value>> {
         self.template_at(TemplateStage::Original).await
     }
@@ -141,8 +142,8 @@ pub(super) fn is_in_review(stack: &Stack) -> bool {
     status(stack) == "REVIEW_IN_PROGRESS"
 }
 
-/// Whether CloudFormation has created a stack, or has imported its resources. A proxy stack, with which cdkd mirrors exports and
-/// imports, is only updated if it has nothing to import.
+/// Whether the status is one with which a successful import can end. An import without resources is a create, or for a
+/// proxy stack an update (see `prepare_import`), so those statuses count too.
 pub(super) fn is_complete(stack: &Stack) -> bool {
     ["CREATE_COMPLETE", "IMPORT_COMPLETE", "UPDATE_COMPLETE"].contains(&status(stack))
 }

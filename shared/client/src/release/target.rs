@@ -21,6 +21,7 @@ use crate::error::Result;
 /// What CloudFormation has under the name of a stack before the import.
 pub(super) struct Target<'c> {
     stack: ReleasedStack<'c>,
+    /// The stack as it was before the import, or `None` if there was none.
     description: Option<Stack>,
     /// Whether there is no stack, or only an empty one that was created for a change set.
     is_new: bool,
@@ -114,7 +115,9 @@ impl Target<'_> {
         let stack = &self.stack;
         self.check(plan).await?;
         if let Some(description) = &self.description {
-            // An earlier attempt may have completed this very import.
+            // If an earlier attempt has completed this very import, only the stack policy may be missing. Anything else
+            // that an attempt has left is undone: a proxy stack returns to its proxy template, and any other stack is
+            // deleted.
             if self.template == self.with_proxy_content(&plan.template) && is_complete(description) {
                 return stack.set_policy(DENY_ALL).await;
             }
@@ -134,7 +137,8 @@ impl Target<'_> {
 
     /// Lets CloudFormation check the change sets of the import, and deletes them without executing one.
     pub async fn rehearse(&self, plan: &HandBack) -> Result<()> {
-        // CloudFormation would refuse to import the same resources again.
+        // There is nothing to rehearse without resources, or after an import: CloudFormation would refuse to import the
+        // same resources again.
         if plan.imported.is_empty() || self.has_imported() {
             return Ok(());
         }

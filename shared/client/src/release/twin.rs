@@ -27,7 +27,8 @@ const CONCURRENT_LOOKUPS: usize = 4;
 #[non_exhaustive]
 pub struct Twin {
     pub key: RecordKey,
-    /// The physical ids that both have. A delete of either stack would take these resources from the other.
+    /// The physical ids that both have. A delete of either stack would take these resources from the other. If there
+    /// are none, the twin is a second copy with resources of its own.
     pub shared: BTreeSet<String>,
 }
 
@@ -75,7 +76,7 @@ impl Client {
 
     async fn twin(&self, key: &RecordKey) -> Result<Option<Twin>> {
         let stack = self.released_stack(&key.region, key.stack.as_str());
-        if !stack.has_resources_of_app().await? {
+        if !stack.is_deployed_without_cdkd().await? {
             return Ok(None);
         }
         let record = match self.record(key).await {
@@ -103,7 +104,7 @@ fn ids_that_identify_resources(record: &Record) -> BTreeSet<String> {
 
 impl ReleasedStack<'_> {
     /// Whether the stack exists and was deployed by somebody other than cdkd.
-    async fn has_resources_of_app(&self) -> Result<bool> {
+    async fn is_deployed_without_cdkd(&self) -> Result<bool> {
         let Some(description) = self.describe().await? else { return Ok(false) };
         let has_no_resources = ["REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE"].contains(&status(&description));
         if has_no_resources {

@@ -13,10 +13,11 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-/// Returns an HTTP client that uses the proxy of the environment (`HTTPS_PROXY`, `NO_PROXY`). An emulator needs none.
+/// Returns an HTTP client that uses the proxy of the environment (`HTTPS_PROXY`, `NO_PROXY`). If `AWS_ENDPOINT_URL` is
+/// set, the endpoint is taken to be an emulator, and no proxy is used.
 pub(crate) fn http_client(tls: TlsContext) -> SharedHttpClient {
-    let is_local = crate::session::profile::variable("AWS_ENDPOINT_URL").is_some();
-    let proxy = if is_local { ProxyConfig::disabled() } else { ProxyConfig::from_env() };
+    let has_custom_endpoint = crate::session::profile::variable("AWS_ENDPOINT_URL").is_some();
+    let proxy = if has_custom_endpoint { ProxyConfig::disabled() } else { ProxyConfig::from_env() };
     Builder::new().build_with_connector_fn(move |settings, components| {
         let mut connector = Connector::builder().proxy_config(proxy.clone());
         connector.set_connector_settings(settings.cloned());

@@ -15,8 +15,11 @@ use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvid
 /// The longest chain of `source_profile` that is followed. A longer one is a cycle, which the SDK reports.
 pub(crate) const LONGEST_CHAIN: usize = 16;
 
-/// Returns the profiles whose roles have to be assumed in order, from the first one with `mfa_serial` to the profile `name`. The list is
-/// empty if no role needs MFA.
+/// Returns the profiles whose roles have to be assumed in order, from the first one with `mfa_serial` to the profile
+/// `name`. The list is empty if no role needs MFA.
+///
+/// For example, `prod` has the `source_profile` `admin`, which has `mfa_serial` and the `source_profile` `base`. The
+/// result is `admin`, then `prod`, and the SDK provides the credentials of `base`.
 pub(crate) fn roles(profiles: &ProfileSet, name: &str) -> Vec<Profile> {
     let chain =
         std::iter::successors(profiles.get_profile(name), |profile| source_profile(profiles, profile));

@@ -155,6 +155,8 @@ async fn load(name: &str, choice: ProfileChoice) -> SdkConfig {
         return with_credentials(SharedCredentialsProvider::new(provider));
     }
 
+    // `config` has the SDK's default chain, which tries the access keys of the environment before the profile. An
+    // explicit profile must not use those.
     if is_explicit { with_credentials(profile_credentials(name)) } else { config }
 }
 
@@ -194,8 +196,8 @@ fn chosen_region(profiles: &ProfileSet, name: &str) -> Option<Region> {
         .map(Region::new)
 }
 
-/// Returns a retry configuration if the SDK would panic on the user's settings, as it does on an empty value or the AWS CLI's mode
-/// `legacy`.
+/// Returns a retry configuration if the SDK would panic on the user's settings, as it does on an empty value or the AWS
+/// CLI's mode `legacy`. `None` means that the settings are valid or absent, so that the SDK can read them itself.
 fn fallback_retries(profile: Option<&Profile>) -> Option<RetryConfig> {
     let setting =
         |variable: &str, key: &str| env::var(variable).ok().or_else(|| Some(profile?.get(key)?.to_owned()));

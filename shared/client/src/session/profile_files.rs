@@ -70,6 +70,8 @@ struct ProfileFile {
     /// The normalized text for the SDK.
     normalized: String,
     warnings: Vec<String>,
+    /// Why no credentials may be taken from the file. Only a heading without its `]` sets this; other problems are
+    /// warnings.
     error: Option<String>,
     regions: Vec<RegionSetting>,
     quoted_settings: Vec<String>,
@@ -138,7 +140,7 @@ impl ProfileFile {
                 file.warn_of_ignored_line(&location);
                 continue;
             };
-            file.note_setting(&key, value, location);
+            file.remember_location_for_errors(&key, value, location);
 
             // A line that is not indented further ends the group.
             group.take_if(|group| indent <= group.indent);
@@ -188,7 +190,7 @@ impl ProfileFile {
     }
 
     /// Remembers the location of a region or of a quoted credential setting, for the error message if the sign-in fails.
-    fn note_setting(&mut self, key: &str, value: &str, location: String) {
+    fn remember_location_for_errors(&mut self, key: &str, value: &str, location: String) {
         let is_for_sign_in = ["aws_", "sso_", "role_arn", "source_profile", "mfa_serial"]
             .iter()
             .any(|start| key.starts_with(start));
