@@ -1,7 +1,11 @@
 //! The common form of a failed request to AWS, whether it was sent by an SDK crate or by this crate.
 //!
-//! Callers ask a [`Failure`] whether the request was throttled or denied, and whether it may have taken effect anyway. If they have no
-//! better explanation, [`Failure::into_error`] turns it into an error for the user.
+//! Callers ask a [`Failure`] whether the request was throttled or denied, and whether it may have taken effect anyway.
+//! If they have no better explanation, [`Failure::into_error`] turns it into an error for the user.
+//!
+//! A request is retried, and a failure describes only its last try. For example, a create succeeds, its response is
+//! lost, and the retry is refused because the name exists. That refusal does not prove that nothing was created.
+//! `follows_lost_response` marks such a failure, and `for_change` makes its effect count as unknown.
 
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
@@ -17,7 +21,8 @@ pub struct Failure {
     /// The error code of the service, such as `NoSuchKey`.
     pub code: String,
     pub message: String,
-    /// Whether an earlier try of the request got no response or a server error, and so may have taken effect.
+    /// Whether an earlier try of the request got no response or a server error, and so may have taken effect. `send`
+    /// sets this. `from_sdk` sees only the last try, and leaves it false.
     pub follows_lost_response: bool,
 }
 
@@ -61,9 +66,12 @@ impl Failure {
         Self::new(200, "", "the response does not have the documented form")
     }
 
-    /// Notes that an earlier try of the request may have taken effect. A refusal for lack of a permission or a quota says
-    /// nothing about that earlier try, so it becomes an unanswered request, also for a read. Other refusals stay as they are, unless
-    /// the caller applies `for_change`.
+    /// Marks a failure whose request may have taken effect in an earlier try. `send` calls this for reads and changes
+    /// alike.
+    ///
+    /// A refusal for lack of a permission or a quota says nothing about that earlier try, so it becomes an unanswered
+    /// request. Other refusals keep their code, from which a caller can learn what the earlier try did, as with
+    /// `AlreadyExistsException`. A caller that cannot tell applies `for_change`.
     pub(crate) fn after_lost_response(self) -> Self {
         let names_a_quota = ["LimitExceeded", "Quota"].iter().any(|word| self.code.contains(word));
         // A code such as `RequestLimitExceeded` means throttling, and not a quota.
@@ -71,14 +79,15 @@ impl Failure {
         let leaves_effect_unknown = self.denied() || exceeds_quota;
         let failure = Self { follows_lost_response: true, ..self };
 
-        // Despite its name, `for_change` is applied to reads too here. It turns the refusal into an unanswered request.
         if leaves_effect_unknown { failure.for_change() } else { failure }
     }
 
-    /// Interprets the failure for a request that changes a resource. After a lost response, a refusal does not prove that nothing has
-    /// changed, so the request is treated as unanswered.
+    /// Turns a refusal that follows a lost response into an unanswered request, because it does not prove that nothing
+    /// has changed. Callers apply this to requests that change a resource.
     #[must_use]
     pub fn for_change(self) -> Self {
+        // The failure stays as it is if no response was lost, so that the refusal is reliable, or if its effect is
+        // already unknown.
         if !self.follows_lost_response || self.unknown() {
             return self;
         }
@@ -103,8 +112,9 @@ impl Failure {
         matches!(self.status, Some(401 | 403)) || denial_codes.iter().any(|code| self.code.contains(code))
     }
 
-    /// Whether it is unknown if the request had an effect. This is so if there was no response, if the response
-    /// cannot be read, or if the service had an error of its own.
+    /// Whether it is unknown if the request had an effect. This is so if there was no response, if the service had an
+    /// error of its own, or if the status reports success, as it does for a response that cannot be read
+    /// (`unreadable`).
     pub fn unknown(&self) -> bool {
         self.status.is_none_or(|status| status >= 500 || (200..300).contains(&status))
     }

@@ -85,18 +85,19 @@ impl ServiceResponse {
     }
 }
 
-/// Whether an operation is a read, whose response must have a result. Other operations may have no output.
+/// Whether an operation is a read, judging by its verb. An empty response to a read is an error, whereas other
+/// operations may have no output. `operation` may have the prefix of its service, as in `AmazonSSM.GetParameter`.
 pub fn needs_result(operation: &str) -> bool {
     let action = operation.rsplit('.').next().unwrap_or(operation);
     ["BatchGet", "Describe", "Get", "List"].iter().any(|verb| action.starts_with(verb))
 }
 
-/// Notes whether any try of a request got no response or a server error, and so may have taken effect. It is a retry classifier only
-/// because the SDK calls those after each try.
+/// Records whether any try of a request got no response or a server error, and so may have taken effect. It is a retry
+/// classifier only because the SDK calls those after each try, and it never asks for a retry.
 #[derive(Clone, Debug, Default)]
-struct LostResponses(Arc<AtomicBool>);
+struct LostResponseDetector(Arc<AtomicBool>);
 
-impl ClassifyRetry for LostResponses {
+impl ClassifyRetry for LostResponseDetector {
     fn classify_retry(&self, context: &InterceptorContext) -> RetryAction {
         if context.response().is_none_or(|response| response.status().is_server_error()) {
             self.0.store(true, Ordering::Relaxed);
@@ -111,15 +112,16 @@ impl ClassifyRetry for LostResponses {
 
 /// Sends a request, and repeats it if it was throttled or not answered.
 ///
-/// The request is signed for `service`, if there is one. `parse_error` reads the code and the message of an error from the body
-/// of the response.
+/// The request is signed for `service`, and is sent unsigned if that is `None`. The signature is for the region of
+/// `config`, which therefore has to be that of the endpoint; `json` and `form` see to that themselves. `parse_error`
+/// reads the code and the message of an error from the body of the response.
 pub async fn send(
     config: &SdkConfig,
     service: Option<&'static str>,
     request: Request,
     parse_error: fn(&[u8]) -> ErrorMetadata,
 ) -> Result<ServiceResponse, Failure> {
-    let lost_responses = LostResponses::default();
+    let detector = LostResponseDetector::default();
     let mut operation = Operation::builder()
         .service_name("AWS")
         .operation_name("request")
@@ -127,7 +129,7 @@ pub async fn send(
         .with_connection_poisoning()
         .retry_classifier(AwsErrorCodeClassifier::<ErrorMetadata>::new())
         .retry_classifier(TransientErrorClassifier::<ErrorMetadata>::new())
-        .retry_classifier(lost_responses.clone())
+        .retry_classifier(detector.clone())
         .retry_classifier(HttpStatusCodeClassifier::default())
         .serializer(|request: Request| {
             let mut http_request = HttpRequest::new(SdkBody::from(request.body));
@@ -171,7 +173,8 @@ pub async fn send(
 
     operation.build().invoke(request).await.map_err(|error| {
         let failure = Failure::from_sdk(&error);
-        if lost_responses.0.load(Ordering::Relaxed) { failure.after_lost_response() } else { failure }
+        let has_lost_a_response = detector.0.load(Ordering::Relaxed);
+        if has_lost_a_response { failure.after_lost_response() } else { failure }
     })
 }
 
@@ -196,7 +199,7 @@ fn for_region<'c>(config: &'c SdkConfig, region: &Region) -> Cow<'c, SdkConfig> 
 }
 
 /// Calls an operation of a service with the protocol AWS JSON. `operation` has the prefix of the service, such as
-/// `Logs_20140328.GetLogEvents`.
+/// `Logs_20140328.GetLogEvents`. The result is null for an operation without output.
 pub async fn json(
     config: &SdkConfig,
     region: &Region,
@@ -251,7 +254,7 @@ pub fn home_of_iam(region: &Region) -> Region {
     home.parse().unwrap_or_else(|_| region.clone())
 }
 
-/// Sends a form to a service with the protocol AWS Query.
+/// Sends a form to a service with the protocol AWS Query. For IAM, `region` has to be the one from `home_of_iam`.
 pub async fn form(
     config: &SdkConfig,
     region: &Region,

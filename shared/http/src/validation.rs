@@ -21,7 +21,8 @@ pub struct FailedOperation<'a> {
     pub change_set: Option<&'a str>,
 }
 
-/// Returns the validation errors if `reason` only refers to `DescribeEvents`. Otherwise returns `reason` itself.
+/// Returns the validation errors if `reason` refers to `DescribeEvents`. Returns `reason` itself if it does not, or if
+/// the events have no such error. If the call fails, that failure is appended to `reason`.
 pub async fn explain(config: &SdkConfig, operation: FailedOperation<'_>, reason: String) -> String {
     if !reason.contains("DescribeEvents") {
         return reason;
@@ -37,7 +38,9 @@ pub async fn explain(config: &SdkConfig, operation: FailedOperation<'_>, reason:
 
     let response = crate::form(config, operation.region, "cloudformation", form).await;
     match response.and_then(|response| response.xml()) {
-        Ok(response) => describe(&response["DescribeEventsResult"]["OperationEvents"]).unwrap_or(reason),
+        Ok(response) => {
+            describe_latest_errors(&response["DescribeEventsResult"]["OperationEvents"]).unwrap_or(reason)
+        }
         Err(failure) => {
             format!(
                 "{reason} (`cloudformation:DescribeEvents` has failed: {} {})",
@@ -48,7 +51,7 @@ pub async fn explain(config: &SdkConfig, operation: FailedOperation<'_>, reason:
 }
 
 /// Describes the errors of the latest operation that has any. Findings in the mode `WARN` are ignored, because they refuse nothing.
-fn describe(events: &Value) -> Option<String> {
+fn describe_latest_errors(events: &Value) -> Option<String> {
     let is_error =
         |event: &&Value| event["EventType"] == "VALIDATION_ERROR" && event["ValidationFailureMode"] != "WARN";
     let errors: Vec<&Value> = events.as_array()?.iter().filter(is_error).collect();
@@ -81,7 +84,10 @@ mod tests {
         };
         let events =
             json!([event("2", "FAIL", "taken"), event("2", "WARN", "not empty"), event("1", "FAIL", "old")]);
-        assert_eq!(describe(&events).unwrap(), "the validation has failed: taken (at /Resources/A)");
-        assert_eq!(describe(&json!([{ "EventType": "PROVISIONING_ERROR" }])), None);
+        assert_eq!(
+            describe_latest_errors(&events).unwrap(),
+            "the validation has failed: taken (at /Resources/A)"
+        );
+        assert_eq!(describe_latest_errors(&json!([{ "EventType": "PROVISIONING_ERROR" }])), None);
     }
 }

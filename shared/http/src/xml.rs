@@ -11,8 +11,11 @@ pub type Unreadable = roxmltree::Error;
 /// The names of the elements that AWS uses for the items of lists.
 const LIST_ITEMS: [&str; 5] = ["HostedZone", "Tag", "entry", "item", "member"];
 
-/// Returns the content of the root element. An element becomes a string if it has no children, an array if all of its children are
-/// list items (such as `member`), and an object otherwise.
+/// Returns the content of the root element. An element becomes a string if it has no children, an array if all of its
+/// children are list items (such as `member`), and an object otherwise.
+///
+/// So an empty list becomes an empty string, and numbers and booleans stay strings. Of several children with the same
+/// name that is not in `LIST_ITEMS`, only the last one is kept.
 pub fn read(text: &[u8]) -> Result<Value, Unreadable> {
     // Invalid UTF-8 is treated as an empty text, which then fails to parse.
     let text = std::str::from_utf8(text).unwrap_or_default();

@@ -19,7 +19,8 @@ use super::asset_in;
 use crate::error::{Error, Result};
 use crate::package::unusable;
 
-/// Maps each path in the assembly to its path on this machine, and to a mode if it is a symbolic link or an empty folder.
+/// Maps each path in the assembly to its path on this machine, and to the mode `LINK` for a symbolic link or `FOLDER`
+/// for an empty folder. An ordinary file has `None`, and its mode is read later.
 pub(super) type Files = BTreeMap<String, (PathBuf, Option<u32>)>;
 
 /// A file in which CDK lists the assets of a stack.
@@ -28,12 +29,13 @@ struct AssetManifest {
     text: String,
 }
 
-/// Returns the documents of an assembly, and the assets that its asset manifests name.
-/// `wanted_manifests` restricts which manifests are used.
+/// Returns the documents of an assembly, and the assets that its asset manifests name. `wanted_manifests` has the paths
+/// of the manifests to use. With `None`, all of them are used.
 pub(super) fn to_upload(folder: &Path, wanted_manifests: Option<&BTreeSet<String>>) -> Result<Files> {
     // The first walk enters no asset, and only finds the asset manifests.
+    let no_asset_is_used = |_: &str| false;
     let mut manifests = Vec::new();
-    for (assembly_path, (local_path, _)) in walk(folder, &|_| false, &[])? {
+    for (assembly_path, (local_path, _)) in walk(folder, &no_asset_is_used, &[])? {
         let is_wanted_manifest = match wanted_manifests {
             Some(wanted) => wanted.contains(&assembly_path),
             None => assembly_path.ends_with(".assets.json"),
@@ -82,6 +84,7 @@ fn walk(root: &Path, is_asset_used: &dyn Fn(&str) -> bool, image_contexts: &[Str
             let entry = entry.map_err(|error| unusable(&local_folder, &error))?;
             let file_name = entry.file_name().to_string_lossy().into_owned();
             let local_path = entry.path();
+            // Inside an asset or an image context, a name such as `.cache` is ordinary content, and is never skipped.
             let is_asset_root = !is_in_asset && !is_in_image_context && is_asset_or_its_remains(&file_name);
             if is_asset_root && !is_asset_used(&file_name) {
                 continue;
@@ -96,7 +99,8 @@ fn walk(root: &Path, is_asset_used: &dyn Fn(&str) -> bool, image_contexts: &[Str
                 counts.add(&assembly_path)?;
             }
             if file_type.is_symlink() && !is_in_image_context {
-                // The link is broken, or is part of a cycle that the system has stopped following.
+                // A link is replaced by its target. It is skipped if it is broken, or is part of a cycle that the
+                // system has stopped following.
                 let Ok(target) = fs::metadata(&local_path) else { continue };
                 file_type = target.file_type();
             }

@@ -38,7 +38,9 @@ struct PartLookup {
 }
 
 impl Assembly {
-    /// Splits the assembly into the rest, and its large assets with their paths.
+    /// Returns the files of the main archive, and each large asset with its path. An asset is held in an `Assembly` of
+    /// its own, so that it gets its key and its zip in the same way. The smallest assets stay in the main archive as
+    /// long as they fit together (`worth_a_part`), and all others count as large.
     fn split(&self) -> (Self, Vec<(String, Self)>) {
         let mut assets: BTreeMap<&str, Self> = BTreeMap::new();
         let mut rest = Self { files: BTreeMap::new(), app: self.app.clone() };
@@ -90,8 +92,9 @@ fn list_file(parts: &Parts) -> File {
 }
 
 impl Client {
-    /// Uploads the large assets that are not there yet. Returns the rest of the assembly with the list of its parts, or `None`
-    /// if the assembly has to be one archive.
+    /// Uploads the large assets that are not there yet. Returns the rest of the assembly with the list of its parts.
+    /// Returns `None` if the assembly has to be one archive, because it has no large asset, or because the installation
+    /// is not known to read parts.
     pub(super) async fn upload_assets(
         &self,
         prefix: &str,
@@ -117,14 +120,15 @@ impl Client {
             return Ok(None);
         }
 
-        // Large archives are uploaded one after the other. Each is already sent in several concurrent pieces, which take memory.
-        let (small, large): (Vec<_>, Vec<_>) =
+        // A part above `MULTIPART_SIZE` is already sent in several concurrent pieces, which take memory. So only the
+        // smaller parts are uploaded concurrently.
+        let (single_request, multipart): (Vec<_>, Vec<_>) =
             lookup_results.into_iter().partition(|lookup| lookup.asset.size() <= MULTIPART_SIZE);
-        let small_uploads = stream::iter(small)
+        let small_uploads = stream::iter(single_request)
             .map(|lookup| self.upload_part_if_missing(bucket, lookup, report))
             .buffer_unordered(SMALL_UPLOADS_AT_ONCE);
         let large_uploads =
-            stream::iter(large).then(|lookup| self.upload_part_if_missing(bucket, lookup, report));
+            stream::iter(multipart).then(|lookup| self.upload_part_if_missing(bucket, lookup, report));
         let parts = small_uploads.chain(large_uploads).try_collect().await?;
 
         rest.files.insert(LIST.to_owned(), list_file(&Parts { parts }));
@@ -144,6 +148,7 @@ impl Client {
         }
 
         self.put(bucket, &key, asset.archive(report)?, report).await?;
+        // The list of parts needs the `ETag` and the size of the object, which `put` does not return.
         let Some(part) = self.fresh_part(bucket, &key).await else {
             let message = format!(
                 "an asset was uploaded to the bucket `{bucket}` as `{key}`, but cannot be read back \
@@ -157,7 +162,8 @@ impl Client {
         Ok((path, part))
     }
 
-    /// Returns a part if the bucket has it, and it is younger than [`MAX_PART_AGE`].
+    /// Returns a part if the bucket has it, and it is younger than [`MAX_PART_AGE`]. Any failure of the request, such
+    /// as a missing permission, also gives `None`.
     async fn fresh_part(&self, bucket: &str, key: &str) -> Option<ZipObject> {
         let head = self.s3.head_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
         let head = head.send().await.ok()?;

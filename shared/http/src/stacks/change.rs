@@ -37,7 +37,9 @@ pub struct UpdateOptions<'o> {
     pub policy_during_update: Option<&'o str>,
     /// The policy that the stack has afterwards.
     pub policy: Option<&'o str>,
+    /// Whether a failed update keeps what it has done, and leaves the stack in `UPDATE_FAILED`.
     pub disables_rollback: bool,
+    /// Whether the update removes the stack's rollback triggers: the CloudWatch alarms that can roll an update back.
     pub removes_rollback_triggers: bool,
 }
 
@@ -68,6 +70,7 @@ pub(super) fn list<S: Into<String>>(name: &str, items: impl IntoIterator<Item = 
 }
 
 impl StackSettings {
+    /// Returns the fields for these settings, together with the template and the capabilities.
     pub(super) fn form_with(&self, template: TemplateSource) -> Form {
         let mut form = list("Capabilities", CAPABILITIES);
         form.push(match template {

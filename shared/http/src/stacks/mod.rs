@@ -26,7 +26,8 @@ impl Failure {
     }
 }
 
-/// A client for one stack, which is given by its name or its id. Its methods only begin an operation, and do not wait for the end.
+/// A client for one stack, which is given by its name or its id. Its methods that change the stack only begin an
+/// operation. `wait` and `wait_while` wait for the end.
 #[derive(Clone, Debug)]
 pub struct StackDriver {
     config: SdkConfig,
@@ -53,7 +54,8 @@ impl StackDriver {
         Self { role, ..self }
     }
 
-    /// Sets the token by which CloudFormation recognizes a repeated create, update or delete.
+    /// Sets the token by which CloudFormation recognizes a repeated create, update or delete. The driver also uses it
+    /// to find out whether a request whose response was lost has arrived.
     #[must_use]
     pub fn with_client_token(self, token: &str) -> Self {
         Self { client_token: Some(token.to_owned()), ..self }
@@ -92,7 +94,8 @@ impl StackDriver {
         self.delete_retaining(None).await
     }
 
-    /// Begins to delete the stack, and retains one resource. CloudFormation allows that only after the resource's delete has failed.
+    /// Begins to delete the stack, and retains the resource `logical_id`, if one is given. CloudFormation allows that
+    /// only after the resource's delete has failed.
     pub async fn delete_retaining(&self, logical_id: Option<&str>) -> Result<(), Failure> {
         self.begin_operation("DeleteStack", list("RetainResources", logical_id)).await.map(drop)
     }
@@ -125,7 +128,8 @@ impl StackDriver {
 
     pub async fn execute_change_set(&self, name: &str) -> Result<(), Failure> {
         match self.call("ExecuteChangeSet", vec![field("ChangeSetName", name)]).await {
-            // An earlier try has begun the execution. The status of the stack tells how that ends.
+            // The refusal names an execution status such as `EXECUTE_IN_PROGRESS`, so an earlier try has begun the
+            // execution. The status of the stack tells how that ends.
             Err(failure) if failure.follows_lost_response && failure.message.contains("EXECUTE_") => Ok(()),
             response => response.map(drop),
         }
@@ -155,13 +159,15 @@ impl StackDriver {
         }
     }
 
-    /// Begins an operation, and returns the id of the stack.
+    /// Begins an operation, and returns the id of the stack. For an action whose response has no id, such as
+    /// `DeleteStack`, it returns the name or id with which the driver was created.
     async fn begin_operation(&self, action: &str, mut form: Form) -> Result<String, Failure> {
         form.extend(self.role.iter().map(|role| field("RoleARN", role)));
         form.extend(self.client_token.iter().map(|token| field("ClientRequestToken", token)));
 
         match self.call(action, form).await {
             Ok(begun) => Ok(begun["StackId"].as_str().unwrap_or(&self.stack).to_owned()),
+            // The retry may have been refused only because the try whose response was lost has begun the operation.
             Err(failure) if failure.follows_lost_response => self.stack_id_if_begun().await.ok_or(failure),
             Err(failure) => Err(failure),
         }

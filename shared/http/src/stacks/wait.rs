@@ -35,7 +35,7 @@ pub enum StackState {
 /// How a wait for a change set has ended.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ChangeSetState {
-    /// It was created, and has this description.
+    /// It was created, and has this description. Only its `ExecutionStatus` says whether it can be executed.
     Created(Value),
     /// The stack has that template already.
     NoChanges {
