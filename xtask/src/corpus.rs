@@ -109,7 +109,7 @@ fn check_redirections(assemblies: &[PathBuf]) -> Result<(), String> {
                 let text = value.to_string();
                 let left = text.contains("cdk-") && text.contains("-assets-${AWS::AccountId}-${AWS::Region}");
                 require(
-                    table.is_empty() || !left || !done.left.is_empty(),
+                    table.is_empty() || !left || !done.kept.is_empty(),
                     &path,
                     format_args!("{value} names the old storage"),
                 )?;

@@ -22,7 +22,7 @@ use cdkd_aws::{Invocation, system};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
-use cdkd_core::run::adoption::survey::{Survey, UNFINISHED_STACKS, how_to_roll_back, list_obstacles};
+use cdkd_core::run::adoption::survey::{Survey, UNFINISHED_STACKS, fail_on_obstacles, how_to_roll_back};
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -88,7 +88,7 @@ async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -
     // `survey.texts` are the app's strings with non-ASCII characters, which CloudFormation does not return correctly.
     obstacles.extend(invocation.cloudformation.obstacles_to_retention(&run, stacks, &survey.texts).await?);
     // This fails if there is any obstacle.
-    list_obstacles(obstacles)?;
+    fail_on_obstacles(obstacles)?;
     Ok(Response { status: Status::Done, run })
 }
 

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use cdkd_aws::Invocation;
-use cdkd_aws::assets::asset_storage::MadeStorage;
+use cdkd_aws::assets::asset_storage::PartsCreatedByCdkd;
 use cdkd_aws::assets::registry::Repository;
 use cdkd_aws::store::buckets::Bucket;
 use cdkd_core::assets::marker;
@@ -95,7 +95,7 @@ struct RegionStorage<'a> {
     invocation: &'a Invocation,
     region: &'a Region,
     storage: &'a Storage,
-    created_by_cdkd: MadeStorage,
+    created_by_cdkd: PartsCreatedByCdkd,
     /// The bucket to which the handlers of custom resources send their responses. It is `None` in the region of the
     /// installation, and if this account has no such bucket in the region.
     responses_bucket: Option<String>,
@@ -103,7 +103,7 @@ struct RegionStorage<'a> {
 
 impl<'a> RegionStorage<'a> {
     async fn inspect(invocation: &'a Invocation, region: &'a Region, storage: &'a Storage) -> Result<Self> {
-        let created_by_cdkd = invocation.assets.made_storage(region, storage).await?;
+        let created_by_cdkd = invocation.assets.parts_created_by_cdkd(region, storage).await?;
         let mut responses_bucket = None;
         if let Some(name) = invocation.settings.responses_bucket(region) {
             let is_own = Bucket::for_responses(invocation, &name, region).is_own().await?;

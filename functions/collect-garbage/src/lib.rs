@@ -99,7 +99,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     // A release (handing a stack back to CloudFormation) imports the stack there before cdkd deletes its record. The
     // records were read first, so at least one of the two sources shows the stack's assets.
     used_hashes.extend(invocation.cloudformation.users_of(&region, storage).await?.into_values().flatten());
-    let protection = Protection { used: &used_hashes, keep: &payload.keep, older_than, now };
+    let protection = Protection { used: &used_hashes, prefixes_to_keep: &payload.keep, older_than, now };
     let reasons_to_keep: Vec<Option<Reason>> = assets.iter().map(|asset| protection.reason(asset)).collect();
     let mut unused = Vec::new();
     for (asset, reason_to_keep) in assets.iter().zip(&reasons_to_keep) {
@@ -130,7 +130,7 @@ async fn list_assets(
     region: &Region,
     storage: &Storage,
 ) -> Result<Vec<StoredAsset>> {
-    let created_by_cdkd = invocation.assets.made_storage(region, storage).await?;
+    let created_by_cdkd = invocation.assets.parts_created_by_cdkd(region, storage).await?;
     let mut assets = Vec::new();
     if created_by_cdkd.bucket {
         let objects = invocation.aws.store.list(&storage.bucket, "").await?;
@@ -181,7 +181,7 @@ async fn mark_and_delete(
                 batch = due.map(|(asset, _)| *asset).take(batch_limit).collect();
 
                 // This marks the batch as being deleted, so that a run which needs one of the assets waits.
-                marks.delete(batch.iter().map(|asset| asset.name.as_str()), deletion_ends_by);
+                marks.mark_as_deleting(batch.iter().map(|asset| asset.name.as_str()), deletion_ends_by);
             })
             .await?;
         if batch.is_empty() {

@@ -12,8 +12,10 @@ use cdkd_aws::store::stack::Session;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::drift::observations;
 use cdkd_core::drift::settings::properties_that_name;
-use cdkd_core::provider::single_resource_stack::deleted_by_hand;
-use cdkd_core::stack_plan::changes::snapshots::{marked_for_renewal, published_function, showing};
+use cdkd_core::provider::single_resource_stack::properties_after_manual_delete;
+use cdkd_core::stack_plan::changes::snapshots::{
+    current_snapshots_capturing, marked_for_renewal, published_function,
+};
 use cdkd_core::stack_plan::live::compare::changed_properties;
 use cdkd_core::stack_plan::live::owners::accept_items;
 use cdkd_core::stack_plan::live::resource::Resource;
@@ -21,7 +23,7 @@ use cdkd_core::state::{Change, Deploy, Record, ResourceState};
 use cdkd_core::{Result, schema};
 use serde_json::Value;
 
-use crate::check::{Checker, observed_of, split_resources};
+use crate::check::{Checker, observation_from_model, split_resources};
 use crate::findings::{Findings, ReadOutcome};
 use crate::reading::StackReading;
 
@@ -29,7 +31,7 @@ use crate::reading::StackReading;
 /// have changed them since the check.
 pub(crate) async fn accept(checker: &Checker<'_>) -> Result<()> {
     let work = async |session: &Session| accept_locked(checker, session).await;
-    Session::alone_when_free(checker.invocation, checker.run, checker.key, work).await
+    Session::with_own_lock_when_free(checker.invocation, checker.run, checker.key, work).await
 }
 
 /// Reads the resources, updates the record, and saves the observations. The caller holds the stack's lock.
@@ -59,7 +61,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     // Update the observations (the remembered AWS state), so that later checks compare with what was just accepted.
     for (resource, model) in live_models {
         let resource = new_states.with_accepted_properties(resource);
-        observations.set(&resource, observed_of(&resource, &model));
+        observations.set(&resource, observation_from_model(&resource, &model));
     }
 
     // Write the changes to the journal and the record, and then the observations.
@@ -113,11 +115,13 @@ impl<'r> NewStates<'r> {
 
         // A resource that cdkd manages through a CloudFormation stack stays on record, because that stack still exists.
         // Its state loses the updatable properties, so that the next deploy sees a change and creates the resource
-        // again. If the new resource would get another identifier, `deleted_by_hand` returns `None`, and the state
+        // again. If the new resource would get another identifier, `properties_after_manual_delete` returns `None`, and the state
         // stays as it is.
         if state.stack().is_some() {
             let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-            if let Some(remaining_properties) = deleted_by_hand(&schema, state.properties().clone()) {
+            if let Some(remaining_properties) =
+                properties_after_manual_delete(&schema, state.properties().clone())
+            {
                 state.set_properties(remaining_properties);
                 self.states.insert(address.clone(), Some(state));
             }
@@ -149,7 +153,8 @@ impl<'r> NewStates<'r> {
             self.snapshots_to_renew.push(address.clone());
         }
         // The snapshots that have captured an outdated property of this resource have the old secret value too.
-        let snapshots_with_outdated_properties = showing(self.record, address, &outdated_properties);
+        let snapshots_with_outdated_properties =
+            current_snapshots_capturing(self.record, address, &outdated_properties);
         self.snapshots_to_renew.extend(snapshots_with_outdated_properties);
 
         let drifted = &findings.differences.deployed;
@@ -160,7 +165,7 @@ impl<'r> NewStates<'r> {
         state.add_changed_by_hand(changed_properties(drifted));
         state.add_changed_by_hand(outdated_properties.iter().map(String::as_str));
         // List items that were added by hand go into the record, so that the next deploy removes exactly these.
-        accept_items(&mut state, &observed_of(resource, &findings.model), drifted);
+        accept_items(&mut state, &observation_from_model(resource, &findings.model), drifted);
         self.states.insert(address.clone(), Some(state));
     }
 

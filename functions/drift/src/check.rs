@@ -122,7 +122,7 @@ impl Checker<'_> {
 
             // The lock may belong to a run that has died. Taking it with no work to do frees such a stack.
             let is_still_locked =
-                Box::pin(Session::alone(invocation, run, key, async |_| Ok(()))).await.is_err();
+                Box::pin(Session::with_own_lock(invocation, run, key, async |_| Ok(()))).await.is_err();
             if is_still_locked {
                 system::sleep(settings::jitter(Duration::from_secs(1))).await;
             }
@@ -149,7 +149,7 @@ impl Checker<'_> {
         let records = self.invocation.state.records();
         let earlier_lock = records.read_lock(self.key).await?;
         let tree = records.tree(self.key, &[]).await?;
-        self.invocation.state.lost_records().check(self.key, &tree, None).await?;
+        self.invocation.state.lost_records().refuse_if_doubtful_and_lost(self.key, &tree, None).await?;
 
         // The stack may have been destroyed since it was listed.
         let Some(record) = tree.merged() else { return Ok(checked) };
@@ -173,7 +173,7 @@ impl Checker<'_> {
                     // An observation stays until the resource is deployed again or its drift is accepted, so that each
                     // check compares with the same values.
                     if observations.observed(resource).is_none() {
-                        updated.set(resource, observed_of(resource, &findings.model));
+                        updated.set(resource, observation_from_model(resource, &findings.model));
                     }
                     checked.changed.extend(findings.changes(resource));
                     checked.not_compared.extend(findings.not_compared);
@@ -273,7 +273,7 @@ pub(crate) fn split_resources(record: &Record, account: &Account, region: &Regio
 }
 
 /// Returns the part of a resource's live model that is stored as its observation.
-pub(crate) fn observed_of(resource: &Resource, model: &Value) -> Value {
+pub(crate) fn observation_from_model(resource: &Resource, model: &Value) -> Value {
     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
     observed(&schema, &resource.deployed, model)
 }

@@ -24,8 +24,8 @@ impl StackReading<'_> {
             Ok(CodeComparison::Same(hash)) => findings.code_hash = hash,
             // `deployed` lists the properties that the template sets, but that have another value in AWS.
             Ok(CodeComparison::Differs) => findings.differences.deployed.push(difference()),
-            Ok(CodeComparison::Unknown(reason)) => findings.skip(resource, CODE, reason),
-            Err(error) => findings.skip_after_error(resource, CODE, &error),
+            Ok(CodeComparison::Unknown(reason)) => findings.add_not_compared(resource, CODE, reason),
+            Err(error) => findings.add_not_compared_after_error(resource, CODE, &error),
         }
     }
 
@@ -53,8 +53,8 @@ impl StackReading<'_> {
             Ok(CodeComparison::Same(_)) => {}
             // The version was published while its function had code that was patched by hand.
             Ok(CodeComparison::Differs) => version_findings.has_frozen_patch = true,
-            Ok(CodeComparison::Unknown(reason)) => version_findings.skip(version, CODE, reason),
-            Err(error) => version_findings.skip_after_error(version, CODE, &error),
+            Ok(CodeComparison::Unknown(reason)) => version_findings.add_not_compared(version, CODE, reason),
+            Err(error) => version_findings.add_not_compared_after_error(version, CODE, &error),
         }
         Some(version_findings)
     }
@@ -82,7 +82,7 @@ impl StackReading<'_> {
             CodeSource::Image(uri) => live_code.compare_image(uri),
             // The live archive is too large to come from inline code, so it need not be downloaded.
             CodeSource::Inline(_) if !live_code.may_be_inline() => CodeComparison::Differs,
-            CodeSource::Inline(inline_code) => match &live_code.location {
+            CodeSource::Inline(inline_code) => match &live_code.download_url {
                 Some(location) => {
                     live_code.compare_inline(inline_code, &code_client.download(location).await?)
                 }

@@ -45,14 +45,14 @@ pub(crate) struct Findings {
 
 impl Findings {
     /// Adds a property to `not_compared`, for a reason other than a failed read.
-    pub fn skip(&mut self, resource: &Resource, property: &str, reason: &str) {
+    pub fn add_not_compared(&mut self, resource: &Resource, property: &str, reason: &str) {
         let whole = NotCompared::new(resource.name(), resource.type_name.clone(), reason);
         self.not_compared.push(NotCompared { property: Some(property.to_owned()), ..whole });
     }
 
     /// Adds a property to `not_compared` because of an error. It counts as `unreadable` only if more permissions or a
     /// retry could help.
-    pub fn skip_after_error(&mut self, resource: &Resource, property: &str, error: &Error) {
+    pub fn add_not_compared_after_error(&mut self, resource: &Resource, property: &str, error: &Error) {
         // Neither more permissions nor a retry helps if the secret is gone or belongs to another account.
         let is_lasting =
             [Code::SecretNotFound, Code::IntrinsicResolutionRefusalError].contains(&error.code());

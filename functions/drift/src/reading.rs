@@ -17,7 +17,7 @@ use cdkd_core::drift::secrets::{StackSecrets, secrets_of};
 use cdkd_core::stack_plan::changes::snapshots::published_function;
 use cdkd_core::stack_plan::live::compare::{Differences, compare};
 use cdkd_core::stack_plan::live::owners::{
-    concern_lists, listed_in, with_lists_of_others, without_other_resources,
+    has_difference_in_resource_list, list_item_resources, with_lists_of_others, without_other_resources,
 };
 use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::state::{Record, ResourceState};
@@ -103,7 +103,7 @@ impl<'r> StackReading<'r> {
             secrets: StackSecrets::new(record, redactor),
             current_secrets: SecretReader::new(invocation, checker.run, region, record),
             downloads_until: settings::now() + invocation.time_left(Duration::ZERO) / 3,
-            listed: listed_in(record),
+            listed: list_item_resources(record),
         }
     }
 
@@ -186,7 +186,7 @@ impl<'r> StackReading<'r> {
         // first comparison leaves out those of this stack. The records of all stacks are read only if such a list still
         // differs.
         let mut differences = self.compare_without_listed(resource, &mut model, &self.listed);
-        if concern_lists(&resource.type_name, &differences.deployed) {
+        if has_difference_in_resource_list(&resource.type_name, &differences.deployed) {
             differences = self.compare_without_listed(resource, &mut model, other_stacks.listed().await?);
         }
 

@@ -4,7 +4,7 @@
 //! the resource's live value differs from what the reference resolves to now.
 
 use cdkd_core::drift::rotation::{
-    OutdatedText, SecretComparison, SecretText, can_be_delivered, secret_texts,
+    OutdatedText, SecretComparison, SecretText, can_revert_update_secret, secret_texts,
 };
 use cdkd_core::stack_plan::live::compare::changed_properties;
 use cdkd_core::stack_plan::live::resource::Resource;
@@ -28,7 +28,7 @@ impl StackReading<'_> {
 
         for text in self.outdated_texts(resource, &comparison, &texts, findings).await {
             // A revert can deliver the new value by an update, or by a replacement that is known to lose nothing.
-            if can_be_delivered(state, &text.source) {
+            if can_revert_update_secret(state, &text.source) {
                 findings.outdated.push(text);
             } else {
                 findings.undeliverable.push(text);
@@ -60,7 +60,7 @@ impl StackReading<'_> {
                 let comparison = SecretComparison::new(published.function_state, published.function, &model);
                 findings.outdated = self.outdated_texts(version, &comparison, &texts, &mut findings).await;
             }
-            Err(error) => findings.skip_after_error(version, ENVIRONMENT, &error),
+            Err(error) => findings.add_not_compared_after_error(version, ENVIRONMENT, &error),
         }
         Some(findings)
     }
@@ -81,14 +81,14 @@ impl StackReading<'_> {
                 let has_drifted =
                     changed_properties(&findings.differences.deployed).any(|name| name == text.property());
                 if !has_drifted {
-                    findings.skip(resource, &text.location(), "AWS does not return it");
+                    findings.add_not_compared(resource, &text.location(), "AWS does not return it");
                 }
                 continue;
             }
 
             match self.current_secrets.read_secrets(text.text.secrets()).await {
                 Ok(_) => readable.push(text),
-                Err(error) => findings.skip_after_error(resource, &text.location(), &error),
+                Err(error) => findings.add_not_compared_after_error(resource, &text.location(), &error),
             }
         }
         self.current_secrets.outdated_texts(comparison, &readable)

@@ -23,7 +23,7 @@ impl StackReading<'_> {
                 self.secrets.hide_in(&mut differences);
                 findings.frozen_settings = differences.deployed;
             }
-            Err(error) => findings.skip_after_error(version, "Configuration", &error),
+            Err(error) => findings.add_not_compared_after_error(version, "Configuration", &error),
         }
         Some(findings)
     }

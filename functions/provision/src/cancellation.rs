@@ -4,7 +4,7 @@
 //! | the engine's method | its effect |
 //! |---|---|
 //! | `interrupt` | starts no further step, and leaves the calls that AWS has accepted to the next invocation |
-//! | `give_up_calls` | stops waiting for the calls that were made until the given time |
+//! | `give_up_calls_made_until` | stops waiting for the calls that were made until the given time |
 //! | `cancel` | interrupts an apply; a rollback continues, but stops waiting for handlers that have not responded |
 //!
 //! *Early creates* are the creates that a new stack makes while its dependencies are still deploying.
@@ -48,13 +48,13 @@ async fn forward_cancellation(session: &Session, engine: &Engine<'_>, job: &Job<
 
         match job {
             // The job only waits for calls of an earlier run, so it stops waiting for all of them.
-            Job::Recover => engine.give_up_calls(Timestamp::MAX),
+            Job::Recover => engine.give_up_calls_made_until(Timestamp::MAX),
             // The next invocation finds the cancellation before its first step, and leaves the deletes to a later run.
             Job::CleanUp => engine.interrupt(),
             // The stack's regular apply was never planned, so it has made only early creates. The job stops waiting for
             // the calls that were made until one interval after the cancellation.
             Job::RollBack(rollback) if !rollback.has_had_turn() => {
-                engine.give_up_calls(requested_at + INTERVAL);
+                engine.give_up_calls_made_until(requested_at + INTERVAL);
                 engine.cancel(requested_at);
             }
             Job::Apply | Job::RollBack(_) | Job::FinishRollback(_) => engine.cancel(requested_at),

@@ -33,16 +33,16 @@ use serde_json::Value;
 use crate::secrets::Secrets;
 
 /// The rate limiter for Cloud Control reads. Cloud Control accepts more reads than changes.
-pub(crate) const READS: &str = "Cloud Control, reads";
+pub(crate) const READ_LIMITER: &str = "Cloud Control, reads";
 
 /// Returns the name of the rate limiter for the changes that a provider makes to resources of a type.
-pub(crate) fn rate(provider: ProviderKind, type_name: &ResourceType) -> &str {
+pub(crate) fn limiter_for_changes(provider: ProviderKind, type_name: &ResourceType) -> &str {
     match provider {
         ProviderKind::CloudControl | ProviderKind::Expansion | ProviderKind::Nested => {
             "Cloud Control, changes"
         }
         ProviderKind::SingleResourceStack | ProviderKind::TemporaryStack => "CloudFormation",
-        ProviderKind::Service if direct_calls::children::has_own_rate(type_name) => type_name,
+        ProviderKind::Service if direct_calls::children::has_own_rate_limit(type_name) => type_name,
         ProviderKind::Service | ProviderKind::Custom => {
             // The types of a service share a limiter, such as `AWS::IAM` for `AWS::IAM::Role`.
             type_name.rsplit_once("::").map_or(type_name, |(service, _)| service)
@@ -94,7 +94,7 @@ impl<'s> Context<'s> {
     }
 
     /// Returns the client for the helper CloudFormation stacks that hold one resource each.
-    pub fn stacks(&self) -> SingleResourceStacks<'_> {
+    pub fn single_resource_stacks(&self) -> SingleResourceStacks<'_> {
         let Session { key, run, .. } = self.session;
         SingleResourceStacks { invocation: &self.acting, key, run, margin: self.margin }
     }
@@ -106,7 +106,12 @@ impl<'s> Context<'s> {
 
     /// Tells the rate limiter whether the request sent at `sent_at` was throttled. Cloud Control reports throttling by the
     /// underlying service as a failed status.
-    pub fn note_rate(&self, limiter_name: &str, sent_at: Timestamp, response: &ProviderResult<Progress>) {
+    pub fn report_throttling(
+        &self,
+        limiter_name: &str,
+        sent_at: Timestamp,
+        response: &ProviderResult<Progress>,
+    ) {
         let is_throttled = match response {
             Err(refused) => refused.throttled,
             Ok(Progress { status: Status::Failed { code, message }, .. }) => {
@@ -114,7 +119,7 @@ impl<'s> Context<'s> {
             }
             Ok(_) => false,
         };
-        self.call_rates.note(limiter_name, sent_at, is_throttled);
+        self.call_rates.record_response(limiter_name, sent_at, is_throttled);
     }
 
     /// Sends a request, reports its outcome to the rate limiter, and masks the secrets in its response. It does not
@@ -127,7 +132,7 @@ impl<'s> Context<'s> {
     ) -> ProviderResult<Progress> {
         let sent_at = settings::now();
         let response = request.await;
-        self.note_rate(limiter_name, sent_at, &response);
+        self.report_throttling(limiter_name, sent_at, &response);
         self.secrets.mask_response(response, |progress| self.masked(progress, call))
     }
 
@@ -169,7 +174,7 @@ impl<'s> Context<'s> {
         // from. If there is neither, it is unique to the run's lock on the stack.
         let call_id = match address.call {
             Some(call) => Some(call.client_token.as_str()),
-            None => address.state.and_then(ResourceState::response),
+            None => address.state.and_then(ResourceState::response_id),
         };
         let unique_id = call_id.unwrap_or(&self.session.nonce);
         attribute_store::name(&format!("{} {} {unique_id}", self.session.key, address.identifier))
@@ -215,9 +220,10 @@ impl<'s> Context<'s> {
     }
 
     async fn read_all_secrets_of_stack(&self) -> Result<()> {
-        // `lifted` returns the properties with their dynamic references parsed.
-        let properties_of_all_resources =
-            Node::List(self.record.borrow().resource_states().map(|(_, state)| state.lifted()).collect());
+        // `parsed_properties` returns the properties with their dynamic references parsed.
+        let properties_of_all_resources = Node::List(
+            self.record.borrow().resource_states().map(|(_, state)| state.parsed_properties()).collect(),
+        );
         for secret in properties_of_all_resources.secrets() {
             self.secrets.reader.try_read([secret]).await?;
         }
@@ -229,7 +235,7 @@ impl<'s> Context<'s> {
         let schedule = schedule(address);
         // The limiter is for Cloud Control. Schedules in a group and unsupported types are read from their services.
         if schedule.is_none() && !direct_calls::lacks_cloud_control(type_name) {
-            self.wait_for_turn(READS).await;
+            self.wait_for_turn(READ_LIMITER).await;
         }
 
         let live = LiveResources {

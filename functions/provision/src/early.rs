@@ -64,7 +64,7 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
         // The first poll covers all earlier stacks. One that has already failed rolls back without waiting for this
         // stack, which must therefore create nothing. The poll gives `Turn` in that case too: it means that the early
         // creates are over, whether or not the turn ever comes. With `Round` or `None`, the creates are made.
-        let earlier_stacks: BTreeSet<RecordKey> = config.before(&stack.key()).into_iter().collect();
+        let earlier_stacks: BTreeSet<RecordKey> = config.stacks_before(&stack.key()).into_iter().collect();
         round.poll_producers(&earlier_stacks).await?;
         if round.next_step.get() != Some(NextStep::Turn) {
             let (worked, updated_stack) =

@@ -97,7 +97,7 @@ impl EffectHandler for WithdrawalEffects<'_> {
             match effect {
                 Effect::Save { draft, .. } => self.save(draft).await,
                 Effect::Index(_) => {
-                    self.record_store.lock().await.index().await;
+                    self.record_store.lock().await.update_export_index().await;
                     Ok(Reply::Done)
                 }
                 other_effect => self.other_effects.carry_out(other_effect).await,
@@ -113,11 +113,11 @@ impl WithdrawalEffects<'_> {
         record_store.record = self.record.borrow().clone();
 
         // The handshake saves `Intent` first, which marks the exports as going away. If another stack still uses one,
-        // it then saves `Found`, which publishes them again. Despite their names, both functions also serve the exports
+        // it then saves `BeforeIntent`, which publishes them again. Despite their names, both functions also serve the exports
         // of a replaced resource.
         match draft {
             Draft::Intent => withdraw_held(&mut record_store, self.names),
-            Draft::Found => republish_held(&mut record_store, self.names),
+            Draft::BeforeIntent => republish_held(&mut record_store, self.names),
         }
         *self.record.borrow_mut() = record_store.record.clone();
         let changed = record_store.save().await?;

@@ -41,7 +41,7 @@ use cdkd_core::{Error, Result};
 use serde_json::{Map, Value};
 
 use crate::alarm_monitoring::Watch;
-use crate::context::{Context, rate};
+use crate::context::{Context, limiter_for_changes};
 use crate::exports::Exports;
 use crate::macros::ConfirmedMacros;
 use crate::offers::OfferedValues;
@@ -217,7 +217,7 @@ impl Host for AwsHost<'_> {
     }
 
     fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a ResourceType) -> Pending<'a, ()> {
-        Box::pin(self.context.wait_for_turn(rate(kind, type_name)))
+        Box::pin(self.context.wait_for_turn(limiter_for_changes(kind, type_name)))
     }
 
     fn read_secrets<'a>(&'a self, request: &'a Request) -> Pending<'a, Result<BTreeMap<String, String>>> {
@@ -317,7 +317,7 @@ impl Host for AwsHost<'_> {
     }
 
     fn reveal<'a>(&'a self, text: &'a Text) -> Pending<'a, Result<String>> {
-        Box::pin(self.context.secrets.reader.reveal(text))
+        Box::pin(self.context.secrets.reader.reveal_non_credentials(text))
     }
 
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>> {

@@ -64,9 +64,9 @@ pub(crate) async fn work(
     match job {
         Job::Recover => {
             // A run that rolls back to an earlier revision is going to reverse what the open calls do, so it does not
-            // wait for their success. `give_up_calls` covers the calls made until the given time, so `MAX` covers all.
+            // wait for their success. `give_up_calls_made_until` covers the calls made until the given time, so `MAX` covers all.
             if config.deploy().is_ok_and(|task| task.kind == RunKind::Rollback) {
-                engine.give_up_calls(Timestamp::MAX);
+                engine.give_up_calls_made_until(Timestamp::MAX);
             }
 
             // One state of the state machine recovers all stacks of a run, so the error has to name the stack.

@@ -97,7 +97,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         Action::Apply => Job::Apply,
         Action::RollBack => Job::RollBack(early::Rollback::new(
             &stack,
-            error.as_ref().map(CaughtError::explain),
+            error.as_ref().map(CaughtError::to_error),
             is_needed_by_later_stack,
         )),
         Action::Restore => Job::FinishRollback(RollbackExtent::Restore),
@@ -120,7 +120,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     // In a run that watches alarms, a rolled-back stack stays locked, so that *moves* (resources that got another
     // logical id or stack) can still be rolled back. So the status becomes `Done`, and the error is stored in
     // `RolledBackStack`, for the stack's commit to report.
-    if let Some(error) = response.error.as_ref().map(CaughtError::explain)
+    if let Some(error) = response.error.as_ref().map(CaughtError::to_error)
         && UnfinishedState::from_error(&error) == UnfinishedState::RolledBack
         && watches_alarms(&invocation, &run).await?
     {

@@ -70,7 +70,7 @@ impl Exports<'_> {
         let earlier_settings = self.record.borrow().proxy();
         if !earlier_settings.has_any() {
             // The stack has had no proxy stack so far. This fails if another CloudFormation stack has its name.
-            self.proxy().check().await?;
+            self.proxy().refuse_if_name_is_taken().await?;
         }
         // The record says first that there may be a proxy stack, so that a later run finds it if this one
         // dies.

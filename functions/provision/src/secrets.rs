@@ -6,7 +6,7 @@
 //! the affected models (a resource's properties as AWS returns them) are masked.
 //!
 //! A `Node` is a JSON-like value in which secrets are still references. A `SecretFlow` says which secrets can have
-//! reached a resource, and its field `given` has those that were sent to it. `ResourceState::lifted` returns the recorded
+//! reached a resource, and its field `given` has those that were sent to it. `ResourceState::parsed_properties` returns the recorded
 //! properties as a `Node`.
 
 use std::cell::{Cell, RefCell};
@@ -104,7 +104,7 @@ impl Secrets {
     /// Reads the secrets in the recorded properties of a resource, so that they are masked when AWS repeats them. This
     /// never fails: after any error, the secret counts as unreadable.
     pub async fn recognize(&self, state: &ResourceState) {
-        for secret in state.lifted().secrets() {
+        for secret in state.parsed_properties().secrets() {
             if self.reader.read_secrets([secret]).await.is_err() {
                 self.remember_unreadable_secret_of(state);
             }
@@ -231,7 +231,7 @@ fn coerce_body(schema: &TypeSchema, body: &mut Value) {
         // The body of an update is a JSON Patch. Each value is converted as the property that it sets.
         Value::Array(operations) => {
             for operation in operations {
-                let Some(name) = schema::patched(operation) else { continue };
+                let Some(name) = schema::patched_property(operation) else { continue };
                 let mut property = json!({ name.as_str(): operation["value"].take() });
                 schema::coerce(schema, &mut property);
                 operation["value"] = property[name.as_str()].take();

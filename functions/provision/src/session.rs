@@ -158,14 +158,14 @@ async fn assume_role(
     }
 
     // `note_first_ownership` records the app and the expiry of a stack that was never deployed, so that a prune or the
-    // expiry finds what a failed first deploy leaves behind. It and `role::note` change the record only in memory, and
+    // expiry finds what a failed first deploy leaves behind. It and `role::record_role_of_run` change the record only in memory, and
     // return whether it has to be saved.
     let has_new_ownership = match config.deploy().and_then(|task| task.stack(key)) {
         Ok(stack_config) => note_first_ownership(records, stack_config, &session.stack_id),
         // A destroy has no deploy settings to record.
         Err(_) => false,
     };
-    let has_new_role = role::note(records, role.as_ref(), &session.stack_id);
+    let has_new_role = role::record_role_of_run(records, role.as_ref(), &session.stack_id);
     if has_new_role || has_new_ownership || begins_destroy {
         records.save().await?;
     }

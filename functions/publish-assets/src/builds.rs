@@ -7,7 +7,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use cdkd_aws::assets::image_builder::{Build, BuildStatus, ImageBuilder, ImageToBuild, reason};
+use cdkd_aws::assets::image_builder::{Build, BuildStatus, ImageBuilder, ImageToBuild, last_error_line};
 use cdkd_aws::assets::images::registry_host;
 use cdkd_aws::{Invocation, system};
 use cdkd_core::assembly::manifests::asset_manifest::{ImageBuild, Packaging};
@@ -58,7 +58,7 @@ impl<'a> Builds<'a> {
         let name = &image.name;
         let host = registry_host(account, &image.region);
         let reference = format!("{host}/{}:{}", name.repository, name.tag);
-        let earlier_builds = self.existing_at_start.get_or_try_init(|| builder.latest()).await?;
+        let earlier_builds = self.existing_at_start.get_or_try_init(|| builder.latest_builds()).await?;
         let reusable_build = earlier_builds.iter().find(|build| self.can_reuse(build, &reference));
 
         let build = match reusable_build {
@@ -90,7 +90,9 @@ impl<'a> Builds<'a> {
                 BuildStatus::Succeeded => return Ok(()),
                 BuildStatus::Failed(why) => {
                     let lines = builder.last_lines(&build).await;
-                    return Err(build_failed(image, &build, reason(&lines).unwrap_or(why), &lines).into());
+                    return Err(
+                        build_failed(image, &build, last_error_line(&lines).unwrap_or(why), &lines).into()
+                    );
                 }
                 BuildStatus::Running if self.publishing.is_out_of_time() => {
                     self.has_unfinished_build.set(true);

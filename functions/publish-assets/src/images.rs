@@ -145,7 +145,7 @@ impl<'a> Images<'a> {
         if let Some(published) = index.published_to(&storage)
             && published.contains(tag)
         {
-            return published.has(tag, &stored_manifest.digest, &asset);
+            return published.is_unchanged(tag, &stored_manifest.digest, &asset);
         }
         // ECR has the tag, but the index does not know it. A built image is accepted and added to the index, because
         // every build gives another digest, so there is nothing to compare. An archive is published again, which skips

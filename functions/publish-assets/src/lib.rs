@@ -191,7 +191,7 @@ async fn protect_from_garbage_collection(
 ) -> Result<PublishAgain> {
     let names = assets.names();
     let requests = regions.into_iter().map(|region| async {
-        match invocation.garbage.keep_published(region, &names).await {
+        match invocation.garbage.unmark_needed_assets(region, &names).await {
             // An account in which cdkd only publishes assets has no state bucket, and nothing is marked there.
             Err(error) if error.code() == Code::BucketUnavailable => Ok(PublishAgain::default()),
             response => response,

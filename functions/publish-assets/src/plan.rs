@@ -90,7 +90,7 @@ pub(crate) fn plan_job<'a>(
             // they have to be compressed, a fingerprint of their `ETag`s identifies the archive instead.
             wanted.size = archive::size(&items)?;
             if wanted.size.is_none() {
-                wanted.source =
+                wanted.content_marker =
                     Some(archive::fingerprint(&items, |source_file| source_file.object.etag.as_str()));
             }
             let max_size = archive::max_size(&items)?;
@@ -100,7 +100,7 @@ pub(crate) fn plan_job<'a>(
 
     // If the key is not a hash of the content, an existing object may be outdated. So each execution writes it once.
     if !is_content_addressed(&file.key) {
-        wanted.source = Some(execution.to_owned());
+        wanted.content_marker = Some(execution.to_owned());
     }
 
     if max_size > MAX_OBJECT {

@@ -86,7 +86,7 @@ impl Publishing<'_> {
                 }
             },
         };
-        etag.is_some_and(|etag| bucket_index.has(key, &etag, &job.wanted))
+        etag.is_some_and(|etag| bucket_index.is_unchanged(key, &etag, &job.wanted))
     }
 
     /// Lists the parts of a bucket that contain the jobs' keys, within a limited number of pages.

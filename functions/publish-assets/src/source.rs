@@ -171,9 +171,9 @@ async fn add_zip(
         // The entries of links and folders are kept apart from the files, for the context of an image build.
         // `add_link_targets` then adds each link with its target, so that paths can follow it.
         if entry.link || entry.path.ends_with('/') {
-            tree.entry(entry.path.clone(), file);
+            tree.add_link_or_folder_entry(entry.path.clone(), file);
         } else {
-            tree.file(entry.path.clone(), file);
+            tree.add_file(entry.path.clone(), file);
         }
     }
     add_link_targets(invocation, bucket, &zip_object, links, tree).await
@@ -209,7 +209,7 @@ async fn add_link_targets(
     while let Some((span, bytes)) = reads.try_next().await? {
         for link in links.get(span.items).unwrap_or_default() {
             let target = inflate(link.entry, skip_bytes(&bytes, link.offset - span.offset))?;
-            tree.link(link.entry.path.clone(), target);
+            tree.add_link(link.entry.path.clone(), target);
         }
     }
     Ok(())
@@ -238,7 +238,7 @@ async fn tree_of_objects(
         let path = canonical(path.as_bytes())?;
         let len = object.size;
         let object = Rc::new(Object { key: object.key, etag: object.etag, content: None });
-        tree.file(path, SourceFile { object, offset: 0, len, entry: None });
+        tree.add_file(path, SourceFile { object, offset: 0, len, entry: None });
         check_file_count(&tree)?;
     }
     Ok(tree)

@@ -15,20 +15,20 @@ use std::time::Duration;
 use cdkd_aws::Invocation;
 use cdkd_aws::references::cloudformation::stack_name;
 use cdkd_aws::tasks::{UNLIMITED, concurrently};
-use cdkd_core::assembly::description::{AdoptedStack, StackDescription, note_name_sources};
+use cdkd_core::assembly::description::{AdoptedStack, StackDescription, add_name_sources};
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::foreign_readers::{ReaderSearch, may_have_secret};
 use cdkd_core::references::proxy;
 use cdkd_core::references::scan::Consumer;
 use cdkd_core::run::Run;
-use cdkd_core::run::adoption::survey::list_obstacles;
+use cdkd_core::run::adoption::survey::fail_on_obstacles;
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::run::stack::references::proxy_stack::secret_in_use;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::Template;
-use cdkd_core::template::analysis::account_readers::{READ_BY_OTHERS, has_reader_role};
+use cdkd_core::template::analysis::account_readers::{PUBLISHED_OUTPUT_PREFIX, has_reader_role};
 use cdkd_core::text::several;
 use cdkd_core::{Code, Error, Kind, Result};
 use serde_json::json;
@@ -100,7 +100,7 @@ pub(crate) async fn read_stacks(
                 // The other outputs disappear from CloudFormation, so it is an obstacle if a stack is known to read
                 // one.
                 outputs.retain(|name| !kept_outputs.contains(name));
-                adoption.ok_or_add_obstacle(reader_search.check_unread(&key, &outputs))?;
+                adoption.ok_or_add_obstacle(reader_search.check_has_no_readers(&key, &outputs))?;
                 (None, kept_outputs)
             }
         };
@@ -114,12 +114,12 @@ pub(crate) async fn read_stacks(
     // Some custom resources return values that are used as names, as credentials, or by another handler. A release back
     // to CloudFormation would create them again, and they might return other values. So they are listed as
     // `name_sources`, which stay in CloudFormation until they change.
-    note_name_sources(&stacks, &mut adoption.stacks);
+    add_name_sources(&stacks, &mut adoption.stacks);
 
-    // `list_obstacles` fails if there are any. A real run ends with them here, and so does a dry run without a stack to
+    // `fail_on_obstacles` fails if there are any. A real run ends with them here, and so does a dry run without a stack to
     // plan. Any other dry run keeps them, and later adds those that only a plan shows.
     if !run.dry_run || stacks.is_empty() {
-        list_obstacles(std::mem::take(&mut adoption.obstacles))?;
+        fail_on_obstacles(std::mem::take(&mut adoption.obstacles))?;
     }
     Ok((stacks, adoption))
 }
@@ -152,7 +152,7 @@ impl Adoption {
             return error;
         }
         let all = self.obstacles.iter().cloned().chain([error.clone()]).collect();
-        list_obstacles(all).err().unwrap_or(error)
+        fail_on_obstacles(all).err().unwrap_or(error)
     }
 
     /// Returns the value of a check that has passed. If it has failed, adds its errors to the obstacles and returns
@@ -180,7 +180,7 @@ impl Adoption {
         let read_outputs = self.ok_or_add_obstacle(search.outputs_of(key, stack))?.unwrap_or_default();
         // This marks each template that has a `CreationPolicy`, an `UpdatePolicy` or a `cfn-init` configuration as
         // deployed by CloudFormation. The record then lacks both policies, and the next deploy adds them as a change.
-        stack.note_cloudformation();
+        stack.mark_as_deployed_by_cloudformation();
 
         let has_export_in_use = stack.exports.values().any(|output| in_use.contains(output));
         if has_export_in_use || !read_outputs.names.is_empty() {
@@ -302,7 +302,7 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<FoundSta
 async fn read_cloudformation_stack(invocation: &Invocation, key: &RecordKey) -> Result<StackDescription> {
     let region = &key.region;
     let name = key.stack.as_str();
-    if let Some(stack) = invocation.cloudformation.stack(region, name).await?
+    if let Some(stack) = invocation.cloudformation.describe_for_adoption(region, name).await?
         && !proxy::is_proxy(&stack.template)
     {
         return Ok(stack);
@@ -396,7 +396,7 @@ fn outputs_for_other_accounts(key: &RecordKey, stack: &StackDescription) -> BTre
     if !has_reader_role(&template) {
         return BTreeSet::new();
     }
-    template.outputs.keys().filter(|name| name.starts_with(READ_BY_OTHERS)).cloned().collect()
+    template.outputs.keys().filter(|name| name.starts_with(PUBLISHED_OUTPUT_PREFIX)).cloned().collect()
 }
 
 /// Like [`outputs_in_use`], for a stack that an earlier run has put on record. Exports stay only if the record says
@@ -410,7 +410,9 @@ async fn outputs_to_keep_of_recorded_stack(
     if !record.proxy().has_any() {
         return Ok(Vec::new());
     }
-    let Some(stack) = invocation.cloudformation.stack(&key.region, key.stack.as_str()).await? else {
+    let Some(stack) =
+        invocation.cloudformation.describe_for_adoption(&key.region, key.stack.as_str()).await?
+    else {
         return Ok(Vec::new());
     };
 

@@ -30,8 +30,8 @@ pub(crate) async fn leave_out_empty(
 ) -> Result<Vec<SelectedStack>> {
     let mut emptied_stacks = Vec::new();
     for stack in &selection.stacks {
-        // `skipped` returns a notice exactly if the stack has no resources.
-        let Some(notice) = stack.skipped() else { continue };
+        // `notice_if_without_resources` returns a notice exactly if the stack has no resources.
+        let Some(notice) = stack.notice_if_without_resources() else { continue };
         if invocation.state.records().read(&stack.key()).await?.is_some() {
             selection.app.remove(&stack.key());
             emptied_stacks.push(stack.clone());
@@ -44,7 +44,7 @@ pub(crate) async fn leave_out_empty(
 }
 
 fn has_no_resources(stack: &SelectedStack) -> bool {
-    stack.skipped().is_some()
+    stack.notice_if_without_resources().is_some()
 }
 
 /// Applies the settings of the input to all stacks, and checks them before anything is written. Returns the paths of the
@@ -56,7 +56,7 @@ pub(crate) async fn configure_and_check(
 ) -> Result<BTreeSet<String>> {
     for stack in &mut selection.stacks {
         // The stack takes the tags and the notification topics of the input.
-        stack.take_settings(input);
+        stack.apply_tags_and_topics(input);
         // `admit_readers` lets cdkd in other accounts assume the roles that CDK generates for reading the stack's outputs. A run
         // that uses already deployed templates must not change these roles.
         if matches!(input.source, AssemblySource::Upload(_)) {
@@ -126,8 +126,12 @@ async fn check_before_deploying(
     let template = Template::parse(&stack.template, stack.name.as_str())?;
 
     // A stack with dependencies may look up SSM parameters that those stacks have not created yet. With
-    // `before_others`, a missing parameter is an unknown value instead of an error.
-    let lookups = if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
+    // `allowing_missing_parameters`, a missing parameter is an unknown value instead of an error.
+    let lookups = if stack.dependencies.is_empty() {
+        Lookups::default()
+    } else {
+        Lookups::allowing_missing_parameters()
+    };
     let check_with_lookups = || check_template(stack, &template, parameter_sources, &lookups);
     // `evaluate` repeats the check until all values that it needs have been looked up in AWS.
     let mut unknown_types = invocation.lookups.evaluate(&stack.region, &lookups, check_with_lookups).await?;
@@ -174,7 +178,7 @@ fn check_template(
             return stack_plan::check_types(&stack.key(), template, &no_conditions);
         }
     };
-    parameters.fill(template, lookups)?;
+    parameters.fill_from_ssm(template, lookups)?;
     let pseudo_parameters = stack.pseudo();
     let template = &*template.expand(&parameters, &pseudo_parameters)?;
     let conditions = template::conditions(template, &parameters, &pseudo_parameters)?;
@@ -190,9 +194,9 @@ fn check_template(
         lookups,
     };
 
-    // `unread` builds the tree of nested stacks without reading any record, so imports stay unknown. Each nested stack
+    // `whole_with_unknown_imports` builds the tree of nested stacks without reading any record, so imports stay unknown. Each nested stack
     // gets the stack id of the root, with another name in it.
-    let tree = StackTree::unread(root, |path| {
+    let tree = StackTree::whole_with_unknown_imports(root, |path| {
         let nested_name_segment = format!("/{}-{}/", stack.name, flatten(path));
         pseudo_parameters.stack_id.replace(&format!("/{}/", stack.name), &nested_name_segment)
     })?;

@@ -100,8 +100,12 @@ pub(crate) async fn expand_and_check<'i>(
     let macros = Box::pin(macros::expand(invocation, run, &expanded_by, &mut selection, input)).await?;
 
     // Check the input and the templates.
-    input.parameters.check(&selection, Code::UnknownParameter, "parameters")?;
-    input.existing.check(&selection, Code::InvalidInput, "existing resources")?;
+    input.parameters.check_stacks_are_selected(&selection, Code::UnknownParameter, "parameters")?;
+    input.resources_to_import.check_stacks_are_selected(
+        &selection,
+        Code::InvalidInput,
+        "existing resources",
+    )?;
     let emptied =
         if will_deploy { check::leave_out_empty(invocation, &mut selection).await? } else { Vec::new() };
     let outcome_of_checks = check::configure_and_check(invocation, &mut selection, input).await;

@@ -74,7 +74,7 @@ pub(crate) async fn write(
     let stack_keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
 
     // The administrator's rules travel with the run, if they cover any of its stacks.
-    if rules.apply_to(&stack_keys) {
+    if rules.concern_any_of(&stack_keys) {
         task.guards.rules = rules.clone();
     }
 

@@ -144,8 +144,12 @@ async fn expand_stack(
     }
 
     // A stack with dependencies may look up SSM parameters that those stacks have not created yet. With
-    // `before_others`, a missing parameter is an unknown value instead of an error.
-    let lookups = &if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
+    // `allowing_missing_parameters`, a missing parameter is an unknown value instead of an error.
+    let lookups = &if stack.dependencies.is_empty() {
+        Lookups::default()
+    } else {
+        Lookups::allowing_missing_parameters()
+    };
     let lookup_service = &invocation.lookups;
     let allowed_macros = &invocation.settings.macros;
     let bound_parameters = lookup_service
@@ -184,7 +188,7 @@ async fn expand_stack(
         }
 
         // These templates have had all their included files inserted, and only have to be put into the stack.
-        for (path, template) in missing.completed {
+        for (path, template) in missing.with_files_included {
             stack.set_expanded(&path, template)?;
         }
 
@@ -213,7 +217,7 @@ async fn run_macros(
         .map(|(_, expansion)| macros::expand(invocation, run, expanded_by, &key, expansion));
     let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, expansions).await)?;
     for ((path, expansion), template) in missing.expansions.iter().zip(results) {
-        expanded.user_macros.extend(expansion.own_macros().map(str::to_owned));
+        expanded.user_macros.extend(expansion.user_macros().map(str::to_owned));
         // If the result may depend on parameter values, `keep_in` stores the request in its `Metadata`, so that a
         // deploy can confirm the result.
         stack.set_expanded(path, expansion.keep_in(template))?;

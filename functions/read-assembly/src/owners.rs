@@ -92,7 +92,7 @@ pub(crate) async fn check_resources_to_import(
 ) -> Result<()> {
     let mut resources_to_import = Vec::new();
     for stack in &selection.stacks {
-        let physical_ids = input.existing.resources_for(stack.names());
+        let physical_ids = input.resources_to_import.resources_for(stack.names());
         if physical_ids.is_empty() {
             continue;
         }

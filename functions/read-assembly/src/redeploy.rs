@@ -7,7 +7,7 @@ use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::revision::{Revision, is_lacking};
+use cdkd_core::revision::{Revision, means_no_usable_revision};
 use cdkd_core::run::selection::{DeployedRevision, Members};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, NextCommand, Result};
@@ -71,7 +71,7 @@ pub(crate) async fn read_stack(
     let (record, revision) = match read_revision(invocation, key).await {
         // The revision is missing, or is not the one that the record names. The stack is not locked yet, so a deploy
         // may have replaced the revision after the record was read. Both are read once more.
-        Err(error) if is_lacking(&error) => read_revision(invocation, key).await?,
+        Err(error) if means_no_usable_revision(&error) => read_revision(invocation, key).await?,
         read => read?,
     };
 

@@ -28,7 +28,7 @@ use cdkd_core::revision::Revision;
 use cdkd_core::revision::history::{Before, EntryKey, History};
 use cdkd_core::revision::log::{Log, RollbackPoint};
 use cdkd_core::run::rollback::request::Target;
-use cdkd_core::run::rollback::resources::{Given, resources_by_stack};
+use cdkd_core::run::rollback::resources::{GivenPhysicalIds, resources_by_stack};
 use cdkd_core::run::rollback::selection::{RollbackScope, check_named, revision_is_gone};
 use cdkd_core::run::rollback::target::{LastDeploy, NamedStacks};
 use cdkd_core::run::rollback::{
@@ -95,7 +95,7 @@ pub(crate) async fn read_stacks(
         summary: &summary,
         point,
         attempts: attempts.points(),
-        is_last: rollback_to == PREVIOUS,
+        is_previous: rollback_to == PREVIOUS,
         named,
         app: input.app_name.as_deref(),
     };
@@ -115,7 +115,7 @@ pub(crate) async fn read_stacks(
     notices.extend(notice_of_lost_data(stacks.values()));
     let (_, summary_of_last_attempt) = &attempts.last;
     let mut rollback = RollbackStacks {
-        newer: Vec::new(),
+        stacks_to_destroy: Vec::new(),
         resources_by_stack,
         earlier_order: if scope.point.is_before { summary.earlier_order() } else { BTreeMap::new() },
         order: summary_of_last_attempt.order(),
@@ -158,11 +158,14 @@ async fn notices_of_target<'l>(
 }
 
 /// Returns the existing resources that the input names for each stack.
-fn existing_resources_of_input(input: &DeployInput, stacks: &BTreeMap<RecordKey, StackToRestore>) -> Given {
-    let mut given_resources = Given::new();
+fn existing_resources_of_input(
+    input: &DeployInput,
+    stacks: &BTreeMap<RecordKey, StackToRestore>,
+) -> GivenPhysicalIds {
+    let mut given_resources = GivenPhysicalIds::new();
     for key in stacks.keys() {
         // The name of the stack also stands for its display name and its artifact id.
-        given_resources.insert(key.clone(), input.existing.resources_for([key.stack.as_str(); 3]));
+        given_resources.insert(key.clone(), input.resources_to_import.resources_for([key.stack.as_str(); 3]));
     }
     given_resources
 }
@@ -176,13 +179,13 @@ fn describe_stacks(
     let mut descriptions = Descriptions::new();
     let mut members = Members::new();
 
-    for (key, StackToRestore { record, revision, rolled_back }) in stacks {
+    for (key, StackToRestore { record, revision, entries_to_undo: rolled_back }) in stacks {
         let Some(revision) = revision else {
             rollback.notices.push(format!(
                 "{key} did not exist yet at the point that the rollback returns to, so the \
                 rollback destroys it"
             ));
-            rollback.newer.push((key, record));
+            rollback.stacks_to_destroy.push((key, record));
             continue;
         };
 
@@ -224,7 +227,7 @@ async fn select_stacks(
     });
 
     let mut stacks = BTreeMap::new();
-    let mut warnings = scope.unselected();
+    let mut warnings = scope.warnings_of_unnamed_stacks();
     for (key, decision) in try_concurrently(IN_FLIGHT, decisions).await? {
         match decision {
             StackDecision::RollBack(stack) => drop(stacks.insert(key.clone(), *stack)),
@@ -235,7 +238,7 @@ async fn select_stacks(
 
     for key in scope.without_history() {
         if !invocation.state.records().has_record_or_journal(&key).await? {
-            warnings.push(scope.left_behind(&key, "cdkd no longer manages it"));
+            warnings.push(scope.warning_of_excluded_stack(&key, "cdkd no longer manages it"));
         }
     }
     Ok((stacks, warnings))
@@ -274,7 +277,7 @@ async fn decide_for_stack(
     let revisions = invocation.state.revisions(key);
 
     // The entries of the stack's history that the rollback undoes, the oldest first.
-    let undone_entries = scope.rolled_back(key, history)?;
+    let undone_entries = scope.entries_to_undo(key, history)?;
     let Some(first_undone) = undone_entries.first() else { return Ok(StackDecision::Unchanged) };
 
     let entry_reads = undone_entries.iter().map(|entry_key| async move {
@@ -313,9 +316,9 @@ async fn decide_for_stack(
     if first_undone.before == Before::New && had_predecessor(invocation, scope, key, first_undone).await? {
         let why = "that deploy created the stack, but an older stack had the same name, so cdkd cannot tell what \
          to return to. The stack stays as it is; destroy it yourself if you do not need it";
-        return Ok(StackDecision::Excluded(scope.left_behind(key, why)));
+        return Ok(StackDecision::Excluded(scope.warning_of_excluded_stack(key, why)));
     }
-    Ok(StackDecision::RollBack(Box::new(StackToRestore { record, revision, rolled_back })))
+    Ok(StackDecision::RollBack(Box::new(StackToRestore { record, revision, entries_to_undo: rolled_back })))
 }
 
 /// Reads the revision that the stack had before `first_undone`. Returns `None` if the stack did not exist then.
@@ -415,7 +418,7 @@ async fn read_with_current_revision(
     if revision.is_none() && !record.is_new() {
         return Ok(None);
     }
-    Ok(Some(StackToRestore { record, revision, rolled_back: Vec::new() }))
+    Ok(Some(StackToRestore { record, revision, entries_to_undo: Vec::new() }))
 }
 
 /// Refuses to bring back a stack whose name CloudFormation has by now, or a retained resource that another stack has taken over.

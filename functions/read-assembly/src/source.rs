@@ -13,9 +13,9 @@ use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::source::assembly_not_found;
 use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{AssemblyReader, Request, Selection};
-use cdkd_core::assets::mode::{CDK_JSON, opted_out};
+use cdkd_core::assets::mode::{CDK_JSON, uses_cdk_bootstrap_assets};
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget};
-use cdkd_core::run::documents::assets::{FoundUpload, Listing, Upload, missing_assets};
+use cdkd_core::run::documents::assets::{FoundUpload, Listing, Upload, warnings_of_missing_assets};
 use cdkd_core::{Code, Error, Result};
 
 use crate::IN_FLIGHT;
@@ -63,7 +63,7 @@ impl<'a> StoredAssembly<'a> {
             zip.directory.entries().chain(zip.directory.folders()).map(|entry| entry.path.as_str());
         let assets_in_no_part =
             asset_paths.iter().filter(|path| self.parts.containing(path).is_none()).cloned().collect();
-        missing_assets(&assets_in_no_part, paths_in_zip)
+        warnings_of_missing_assets(&assets_in_no_part, paths_in_zip)
     }
 
     /// Lists an upload of plain objects. Returns the listing, and warnings about the assets that it lacks.
@@ -75,7 +75,7 @@ impl<'a> StoredAssembly<'a> {
             .filter_map(|object| Some((object.key.strip_prefix(&prefix)?, object.etag.as_str())));
 
         let listing = Listing::new(paths_and_etags.clone());
-        let warnings = missing_assets(asset_paths, paths_and_etags.map(|(path, _)| path));
+        let warnings = warnings_of_missing_assets(asset_paths, paths_and_etags.map(|(path, _)| path));
         Ok((FoundUpload::Prefix(listing), warnings))
     }
 
@@ -90,7 +90,7 @@ impl<'a> StoredAssembly<'a> {
 
         let needs_cdk_json = choice_of_input.is_none() && has_cdk_bootstrap_assets;
         let cdk_json = if needs_cdk_json { self.read_file(CDK_JSON).await? } else { None };
-        opted_out(choice_of_input, cdk_json.as_deref())
+        uses_cdk_bootstrap_assets(choice_of_input, cdk_json.as_deref())
     }
 
     /// Selects the stacks. A stack that is related to them only by an export name is added only if that export is not
@@ -123,7 +123,7 @@ impl<'a> StoredAssembly<'a> {
         let mut reader = AssemblyReader::new(request);
         let mut is_first_round = true;
         loop {
-            let needed_paths = reader.need();
+            let needed_paths = reader.needed_paths();
             if needed_paths.is_empty() {
                 return reader.finish();
             }

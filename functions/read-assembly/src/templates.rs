@@ -10,7 +10,7 @@ use cdkd_core::Result;
 use cdkd_core::assembly::description::{self, StackDescription};
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::{Request, Selection};
-use cdkd_core::assets::mode::opted_out;
+use cdkd_core::assets::mode::uses_cdk_bootstrap_assets;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::assets::{FoundUpload, Listing, Upload};
@@ -58,7 +58,7 @@ impl Templates<'_> {
     pub async fn stays_with_cdk_bootstrap(&self, input: &DeployInput, selection: &Selection) -> Result<bool> {
         match self {
             Self::Uploaded(assembly) => assembly.stays_with_cdk_bootstrap(input, selection).await,
-            Self::Deployed(_) => opted_out(input.options.use_cdk_bootstrap_assets, None),
+            Self::Deployed(_) => uses_cdk_bootstrap_assets(input.options.use_cdk_bootstrap_assets, None),
         }
     }
 }

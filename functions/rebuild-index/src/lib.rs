@@ -7,8 +7,8 @@
 //! a whole batch it reads and writes the documents of each region only once. The requests `{"region": …}` and
 //! `{"all": true}` create both documents anew.
 //!
-//! A `Read` is the key of a record, its `ETag`, and its extract or the error of reading it. A record that does not
-//! exist has no `Read`.
+//! A `ExtractRead` is the key of a record, its `ETag`, and its extract or the error of reading it. A record that does not
+//! exist has no `ExtractRead`.
 
 mod events;
 
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_lambda_events::sqs::SqsBatchResponse;
 use cdkd_aws::Invocation;
 use cdkd_aws::clients::topics::publish;
-use cdkd_aws::store::catalog::{DeletedRecords, Read};
+use cdkd_aws::store::catalog::{DeletedRecords, ExtractRead};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::root_stack_of;
@@ -90,7 +90,7 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
 
 /// Sends an SNS notice for each stack whose record somebody else has deleted or replaced. The index does not depend on
 /// the notice, so a failure is only logged.
-async fn report_lost_records(keys: &[RecordKey], record_reads: &[Read], invocation: &Invocation) {
+async fn report_lost_records(keys: &[RecordKey], record_reads: &[ExtractRead], invocation: &Invocation) {
     let Some(topic) = &invocation.settings.notice_topic else { return };
 
     for root in possibly_lost_stacks(keys, record_reads) {
@@ -114,7 +114,7 @@ async fn report_lost_records(keys: &[RecordKey], record_reads: &[Read], invocati
 }
 
 /// Returns the root stacks of the records that were deleted, or that somebody else may have overwritten.
-fn possibly_lost_stacks(keys: &[RecordKey], record_reads: &[Read]) -> BTreeSet<RecordKey> {
+fn possibly_lost_stacks(keys: &[RecordKey], record_reads: &[ExtractRead]) -> BTreeSet<RecordKey> {
     let mut stacks: BTreeSet<RecordKey> =
         deleted_keys(keys, record_reads).iter().map(root_stack_of).collect();
     for (key, etag, extract) in record_reads {
@@ -131,13 +131,15 @@ async fn update_region(
     region: &Region,
     keys: &[RecordKey],
     invocation: &Invocation,
-) -> (Vec<Read>, Result<()>) {
+) -> (Vec<ExtractRead>, Result<()>) {
     let (record_reads, indexed_names) = update_index(region, keys, invocation).await;
 
     // The other document is updated even if the index cannot be written.
     let deleted = deleted_keys(keys, &record_reads);
-    let references =
-        invocation.catalog.change_references(region, &record_reads, DeletedRecords::These(&deleted)).await;
+    let references = invocation
+        .catalog
+        .update_references_cache(region, &record_reads, DeletedRecords::These(&deleted))
+        .await;
 
     // These records have exports that the index lacks. For example, while an export moves from `Old` to `New`, both
     // records have it, and the index may name `Old`. When `Old` drops the export, its entry is removed. `New` is not in
@@ -159,7 +161,7 @@ async fn update_index(
     region: &Region,
     keys: &[RecordKey],
     invocation: &Invocation,
-) -> (Vec<Read>, Result<BTreeSet<String>>) {
+) -> (Vec<ExtractRead>, Result<BTreeSet<String>>) {
     let mut record_reads = None;
     let mut indexed_names = BTreeSet::new();
     let write_outcome = invocation
@@ -219,7 +221,7 @@ async fn complete_index(
     if !reads_with_other_etag.is_empty() || !deleted.is_empty() {
         invocation
             .catalog
-            .change_references(region, &reads_with_other_etag, DeletedRecords::These(&deleted))
+            .update_references_cache(region, &reads_with_other_etag, DeletedRecords::These(&deleted))
             .await?;
     }
     Ok(())
@@ -230,7 +232,7 @@ async fn read_and_update_entries(
     index: &mut Index,
     keys: &[RecordKey],
     invocation: &Invocation,
-) -> Vec<Read> {
+) -> Vec<ExtractRead> {
     let record_reads = invocation.catalog.read_extracts(keys.to_vec()).await;
     let deleted = deleted_keys(keys, &record_reads);
 
@@ -249,7 +251,7 @@ async fn read_and_update_entries(
 }
 
 /// Returns the keys whose records do not exist.
-fn deleted_keys(keys: &[RecordKey], record_reads: &[Read]) -> BTreeSet<RecordKey> {
+fn deleted_keys(keys: &[RecordKey], record_reads: &[ExtractRead]) -> BTreeSet<RecordKey> {
     let existing: BTreeSet<&RecordKey> = record_reads.iter().map(|(key, ..)| key).collect();
     keys.iter().filter(|key| !existing.contains(key)).cloned().collect()
 }
@@ -293,8 +295,11 @@ async fn rebuild_region(region: &Region, invocation: &Invocation) -> Result<Valu
         })
         .await?;
 
-    let record_count =
-        invocation.catalog.change_references(region, &record_reads, DeletedRecords::AllOthers).await?.len();
+    let record_count = invocation
+        .catalog
+        .update_references_cache(region, &record_reads, DeletedRecords::AllOthers)
+        .await?
+        .len();
     Ok(json!({
         "region": region.as_str(), "exports": export_count, "changed": changed, "references": record_count,
     }))

@@ -108,7 +108,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn explain_outdated(reader: &Reader, error: Error) -> Error {
     let Some(stack) = changed_stack(&error) else { return error };
 
-    match reader.last_run(&stack).await {
+    match reader.last_history_entry(&stack).await {
         Some((entry_key, history_entry)) => with_last_run(error, &stack, entry_key, history_entry),
         None => error,
     }

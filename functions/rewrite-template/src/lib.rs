@@ -111,7 +111,7 @@ async fn rewrite_and_write(
     let documents = &invocation.runs.documents(run);
     let mut stacks = match rewrite_all(invocation, run, assembly, storages).await {
         Ok(stacks) => stacks,
-        Err(error) => return Err(documents.locate(error).await),
+        Err(error) => return Err(documents.with_construct_path(error).await),
     };
 
     // This becomes `run.json`. It has the digests of the rewritten templates.
@@ -155,7 +155,7 @@ async fn cdk_gc_notices(
     let with_assets = stacks.iter().filter(|stack| !stack.assets.is_empty());
 
     let mut notices = Vec::new();
-    for region in storages.unprotected(with_assets.map(|stack| &stack.key)) {
+    for region in storages.regions_without_marker(with_assets.map(|stack| &stack.key)) {
         if !invocation.assets.is_opted_out(region).await {
             notices.push(gc_notice(region));
         }

@@ -160,7 +160,7 @@ async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {
 
         // The run saves what it has done.
         Payload::Move { run, stacks } => {
-            Box::pin(moves::make(invocation, &run, &stacks)).await?;
+            Box::pin(moves::make_moves(invocation, &run, &stacks)).await?;
             Ok(json!({ "run": run }))
         }
         Payload::Publish { run, stack } => {

@@ -92,7 +92,7 @@ impl Mentions {
     }
 
     /// Whether an earlier search has looked for all of these secrets. `region` is that of the stack.
-    pub fn are_among(&self, searched: &[SecretVersions], region: &Region) -> bool {
+    pub fn were_all_searched_for(&self, searched: &[SecretVersions], region: &Region) -> bool {
         let searched_secrets: BTreeSet<Secret> = searched.iter().map(SecretVersions::secret).collect();
 
         self.secrets.iter().all(|secret| searched_secrets.contains(&with_region(secret, region)))
@@ -205,7 +205,7 @@ impl<'d> Documents<'d> {
 
         // Only the objects of the state bucket have versions.
         let found = match &object.version {
-            Some(version) => store.get_listed(&settings.state_bucket, &object.key, version).await?,
+            Some(version) => store.get_listed_version(&settings.state_bucket, &object.key, version).await?,
             None => store.get(&settings.runs_bucket, &object.key).await?,
         };
         Ok(found.map(|found| (object.clone(), found.body)))

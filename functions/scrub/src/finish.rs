@@ -42,7 +42,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     }
 
     // The results have fields that only the scrub itself needs. They are cleared for the report.
-    examined.iter_mut().for_each(Examined::drop_notes);
+    examined.iter_mut().for_each(Examined::drop_internal_fields);
     let report = Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings };
     log_metrics(&report);
 
@@ -58,7 +58,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
 
 /// Logs the numbers of which `infra/template.yaml` makes metrics.
 fn log_metrics(report: &Report) {
-    let secrets = report.found();
+    let secrets = report.secret_count();
     let not_examined = report.count(Outcome::NotExamined);
     if secrets + not_examined > 0 {
         tracing::warn!(
@@ -95,7 +95,7 @@ async fn correct_indexes(
 ) -> BTreeSet<Region> {
     let mut uncorrected = BTreeSet::new();
     for region in regions_to_correct(plan, examined) {
-        if let Err(error) = invocation.index.correct(region).await {
+        if let Err(error) = invocation.index.rebuild_and_purge(region).await {
             warnings.push(format!(
                 "cdkd's list of the exports in {region} may still contain secrets: {}; to rewrite it, invoke the Lambda function \
                  `cdkd-rebuild-index` with {{\"region\": \"{region}\"}}",

@@ -13,7 +13,7 @@ use cdkd_core::revision::Revision;
 use cdkd_core::scrub::cleaner::Finding;
 use cdkd_core::scrub::evidence::Evidence;
 use cdkd_core::scrub::inventory::{Kind, StoredObject};
-use cdkd_core::scrub::template::{self, Wanted};
+use cdkd_core::scrub::template::{self, TemplateValues};
 use cdkd_core::scrub::{document, record, revision};
 use cdkd_core::state::Record;
 use cdkd_core::template::{Lookup, Lookups};
@@ -29,7 +29,7 @@ pub(crate) struct Knowledge {
     /// The facts that tell a real leak from a value that equals a secret by chance.
     pub evidence: Evidence,
     /// For each record, the values that its template gives to the properties, with their dynamic references.
-    wanted: BTreeMap<RecordKey, Wanted>,
+    wanted: BTreeMap<RecordKey, TemplateValues>,
 }
 
 /// The result of [`Knowledge::clean`].
@@ -60,7 +60,7 @@ impl Knowledge {
         for _ in 0..3 {
             wanted.clear();
             for (key, RecordWithTemplate { record, template }) in &records {
-                let evaluated = template::wanted(template, record, key, account, &lookups)?;
+                let evaluated = template::template_values(template, record, key, account, &lookups)?;
                 secrets.extend(evaluated.secrets());
                 wanted.insert(key.clone(), evaluated);
 
@@ -69,7 +69,7 @@ impl Knowledge {
                 let attempted =
                     bodies.iter().find(|(object, _)| object.current && object.key == attempted_key);
                 if let Some((_, body)) = attempted
-                    && let Ok(evaluated) = template::wanted(body, record, key, account, &lookups)
+                    && let Ok(evaluated) = template::template_values(body, record, key, account, &lookups)
                 {
                     secrets.extend(evaluated.secrets());
                 }
@@ -77,17 +77,17 @@ impl Knowledge {
 
             // `template::wanted` cannot call AWS, so it has noted in `lookups` what it could not answer. A `Token`
             // among these is a dynamic reference to `ssm`, which is read like a secret.
-            let unanswered_lookups = lookups.take_asked();
+            let unanswered_lookups = lookups.take_unanswered();
             for lookup in &unanswered_lookups {
                 if let Lookup::Token(token) = lookup {
                     secrets.insert(Secret::own(token));
                 }
             }
 
-            // This read only fills the cache from which `looked_up` answers.
+            // This read only fills the cache from which `answer_ssm_lookups` answers.
             values.read_all(&secrets, region, &[]).await?;
 
-            let answers = values.looked_up(&unanswered_lookups, region);
+            let answers = values.answer_ssm_lookups(&unanswered_lookups, region);
             if answers.is_empty() {
                 break;
             }
@@ -100,7 +100,7 @@ impl Knowledge {
 
     /// Whether there is no secret to search for. The redactor has the values that were read, and `lost` has the secrets whose
     /// values cannot be read any more.
-    pub fn is_empty(&self) -> bool {
+    pub fn has_no_secrets(&self) -> bool {
         self.secrets.redactor.is_empty() && self.secrets.lost.is_empty()
     }
 
@@ -124,7 +124,7 @@ impl Knowledge {
             }
         };
 
-        let no_template_values = Wanted::default();
+        let no_template_values = TemplateValues::default();
         let wanted = record_key.and_then(|key| self.wanted.get(key)).unwrap_or(&no_template_values);
         let fields: Map<String, Value> =
             serde_json::from_slice(body).map_err(|error| damaged_record_error(object, &error))?;

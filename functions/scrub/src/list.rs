@@ -35,7 +35,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     // `unchanged` counts the stacks that are skipped.
     let indexes = inventory.changed_indexes(&input.selection, &clean_by_region);
     let (units, unchanged) =
-        inventory.changed(&input.selection, &clean_by_region, |secret| rotated.contains(secret));
+        inventory.into_changed_units(&input.selection, &clean_by_region, |secret| rotated.contains(secret));
 
     let documents = invocation.runs.documents(&run);
     let mut batch_digests = Vec::new();

@@ -30,7 +30,7 @@ pub(crate) async fn find_matches(
     knowledge: &mut Knowledge,
 ) -> Result<Matches> {
     let prefix = &invocation.settings.prefix;
-    if knowledge.is_empty() {
+    if knowledge.has_no_secrets() {
         return Ok(Matches::default());
     }
 

@@ -113,7 +113,7 @@ async fn rewrite_locked(
     objects: &[&StoredObject],
     knowledge: &Knowledge,
 ) -> Result<Vec<(String, String)>> {
-    Session::alone_when_free(invocation, run, key, async |_| {
+    Session::with_own_lock_when_free(invocation, run, key, async |_| {
         let mut replaced = Vec::new();
         for object in objects {
             if let Some(Kind::Revision(_)) = Kind::classify(&object.key, &invocation.settings.prefix) {
@@ -189,7 +189,7 @@ async fn overwrite(
     match invocation.aws.store.put(bucket, object_key, body, Condition::Matches(&object_as_read.etag)).await?
     {
         Written::Yes(_) => Ok(object_as_read.version),
-        Written::Lost | Written::Gone => Err(Error::new(
+        Written::ConditionFailed | Written::Gone => Err(Error::new(
             Code::StateConflict,
             format!(
                 "the secrets in `{object_key}` were not removed, because something else changed \

@@ -46,7 +46,7 @@ pub(crate) async fn repair_exposed_credentials(
         return Ok(Vec::new());
     }
 
-    Box::pin(Session::alone_when_free(invocation, run, key, async |session| {
+    Box::pin(Session::with_own_lock_when_free(invocation, run, key, async |session| {
         move_credentials_under_lock(session, &reader).await
     }))
     .await
@@ -72,11 +72,14 @@ async fn needs_repair(bodies: &[Body], prefix: &str, reader: &SecretReader) -> R
 }
 
 /// Describes which secrets can have reached a custom resource, and so are masked in its attributes. Its handler may
-/// read and echo any secret of its stack (`reads_secrets`). `shown` and `visible` are values that are public anyway,
+/// read and echo any secret of its stack (`reads_secrets`). `shown_in_outputs` and `visible` are values that are public anyway,
 /// and can keep a match from being masked.
 fn secret_flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
-    let mut flow =
-        SecretFlow { reads_secrets: true, shown: declared_outputs(key, record), ..SecretFlow::default() };
+    let mut flow = SecretFlow {
+        reads_secrets: true,
+        shown_in_outputs: declared_outputs(key, record),
+        ..SecretFlow::default()
+    };
 
     // The record has the physical ids and the resource's properties in plain text anyway.
     for (_, resource) in record.resource_states() {
@@ -124,8 +127,11 @@ async fn move_credentials_under_lock(session: &Session, reader: &SecretReader) -
         let Some(state) = records.record.resource(&address) else { continue };
 
         // A resource that has no attribute store yet gets a new one.
-        let new_store_name =
-            attribute_store::name(&format!("{key} {} {}", state.id(), state.response().unwrap_or(&address)));
+        let new_store_name = attribute_store::name(&format!(
+            "{key} {} {}",
+            state.id(),
+            state.response_id().unwrap_or(&address)
+        ));
         // The recorded attributes are treated like a new response of the handler. No call has produced it, so the
         // client token `call` is empty.
         let response = Response {

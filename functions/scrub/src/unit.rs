@@ -134,7 +134,7 @@ impl<'s> UnitSearch<'s> {
     /// been rotated, or if a new one is mentioned.
     fn must_search_known_objects(&self) -> bool {
         let searched_earlier = &self.unit.secrets;
-        self.unit.rotated || !self.mentions.are_among(searched_earlier, &self.region)
+        self.unit.rotated || !self.mentions.were_all_searched_for(searched_earlier, &self.region)
     }
 
     /// Reads the known objects outside of the backlog, and collects the secrets that they and their producers mention.
@@ -215,7 +215,7 @@ impl<'s> UnitSearch<'s> {
         // The stack must not be remembered as clean if a secret got a new value between two invocations.
         let first_secrets = self.progress.secrets.get_or_insert_with(|| knowledge.secrets.versions.clone());
         self.progress.has_other_secrets |= *first_secrets != knowledge.secrets.versions;
-        if knowledge.is_empty() {
+        if knowledge.has_no_secrets() {
             return Ok(Status::Finished);
         }
 

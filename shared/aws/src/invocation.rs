@@ -80,7 +80,7 @@ impl Invocation {
     }
 
     /// Returns the same invocation with other clients, such as those of a role.
-    pub(crate) fn with(&self, aws: Aws, settings: Settings) -> Self {
+    pub(crate) fn with_clients(&self, aws: Aws, settings: Settings) -> Self {
         Self::new(Rc::new(aws), Rc::new(settings), self.deadline, self.request_id.clone())
     }
 

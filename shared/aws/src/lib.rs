@@ -41,7 +41,7 @@ pub struct Aws {
     pub services: Option<Rc<providers::service_apis::ServiceApis>>,
     pub executions: clients::executions::Executions,
     /// The credentials of the roles that this process has assumed to read records.
-    roles: RefCell<BTreeMap<RoleArn, references::through_role::Assumed>>,
+    roles: RefCell<BTreeMap<RoleArn, references::through_role::AssumedRole>>,
     /// Caches the last long run document of each type that this process has read.
     long_documents: store::run::LongDocuments,
     /// The `ETag`s of the locks that belong to cdkd's own executions, as of the last scan for consumers. The next scan need not read them.

@@ -193,7 +193,7 @@ impl Client {
             stack.wait_until_idle().await?.is_some_and(|found| status(&found) != "REVIEW_IN_PROGRESS");
         let template = if exists { stack.template().await? } else { None };
         let unadopted = template.as_ref().map(UnadoptedResources::from_template).unwrap_or_default();
-        unadopted.correct(name, record);
+        unadopted.clear_stale_addresses(name, record);
         Ok(unadopted.check_release(name, record)?)
     }
 
@@ -286,7 +286,8 @@ impl Client {
         let mut obstacles = self.obstacles_of_handlers(plans, may_recreate).await?;
         obstacles.extend(self.check_export_names(plans).await.err());
         for plan in plans {
-            obstacles.extend(release::obstacles_of_servers(plan, may_recreate).into_iter().map(Error::from));
+            obstacles
+                .extend(release::obstacles_of_new_user_data(plan, may_recreate).into_iter().map(Error::from));
             obstacles.extend(self.missing_parameters(plan).await);
             obstacles.extend(self.target(plan).await?.check(plan).await.err());
         }
@@ -437,7 +438,7 @@ struct ReleasedStack<'c> {
 impl ReleasedStack<'_> {
     /// Waits until the stack is idle, and tells whether it exists and has an import template.
     async fn has_import_template(&self) -> Result<bool> {
-        Ok(self.wait_until_idle().await?.is_some() && self.deployed().await?.is_some())
+        Ok(self.wait_until_idle().await?.is_some() && self.deployed_from_import_template().await?.is_some())
     }
 
     /// Returns the exports of all CloudFormation stacks in the region, or `None` if the caller may not list them.

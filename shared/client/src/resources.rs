@@ -120,7 +120,7 @@ impl Client {
         self.each_record(|_, key, body| {
             let Some(key) = key else { return };
             // Unlike `parse`, this also accepts the newer record versions of the npm tool, which is safe for reading.
-            let Ok(record) = Record::parse_other(body, &key) else { return };
+            let Ok(record) = Record::parse_read_only(body, &key) else { return };
 
             let root = root_stack_of(&key);
             let nested_path = StackPath::below(&root, &key).unwrap_or_default();

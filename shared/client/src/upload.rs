@@ -326,7 +326,7 @@ impl Assembly {
 
         // `bytes` is now a zip of the new files. Its directory is cut off, and replaced by one that also lists the kept files.
         let size = offset + bytes.len() as u64;
-        let new_directory = zip::locate_end(&bytes, size)?;
+        let new_directory = zip::locate_directory(&bytes, size)?;
         if size >= LARGEST_OFFSET {
             return Ok(None);
         }
@@ -537,8 +537,8 @@ impl Client {
             Some(object.body.collect().await.ok()?.into_bytes())
         };
         let tail = read_from(size.saturating_sub(zip::TAIL)).await?;
-        let directory = zip::locate_end(&tail, size).ok()?;
-        let tail_has_directory = directory.within(tail.len() as u64);
+        let directory = zip::locate_directory(&tail, size).ok()?;
+        let tail_has_directory = directory.fits_in_tail(tail.len() as u64);
         let tail = if tail_has_directory { tail } else { read_from(directory.offset).await? };
         let index = zip::read_directory(&tail, size).ok()?;
         Some(EarlierArchive { key: key.to_owned(), index, directory_offset: directory.offset })
@@ -696,7 +696,7 @@ mod tests {
         assert_ne!(first.key(), second.key());
 
         let earlier = first.zip_at(0, |_, _| true, &|_, _, _| ()).unwrap();
-        let directory = zip::locate_end(&earlier, earlier.len() as u64).unwrap();
+        let directory = zip::locate_directory(&earlier, earlier.len() as u64).unwrap();
         let index = zip::read_directory(&earlier, earlier.len() as u64).unwrap();
         let rest = second.appendix_to_archive(&index, directory.offset, &|_, _, _| ()).unwrap().unwrap();
         assert!(rest.len() < 2000, "{} bytes are sent", rest.len());

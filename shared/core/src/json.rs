@@ -153,7 +153,7 @@ fn depth_of_text(bytes: &[u8]) -> usize {
 }
 
 /// Returns the items of a field that is a list or a single value.
-pub(crate) fn listed(value: &Value) -> &[Value] {
+pub(crate) fn items_or_single(value: &Value) -> &[Value] {
     match value {
         Value::Null => &[],
         Value::Array(items) => items,
@@ -217,7 +217,7 @@ pub fn is_switched_off(value: &Value) -> bool {
 }
 
 /// Returns the JSON pointer of a key in the object at `pointer`.
-pub(crate) fn member(pointer: &str, key: &str) -> String {
+pub(crate) fn member_pointer(pointer: &str, key: &str) -> String {
     format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 

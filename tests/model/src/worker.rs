@@ -4,7 +4,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::fence::Lease;
 use cdkd_core::protocol::step::{Draft, Effect, Machine, Next, Reply, Seen};
 use cdkd_core::references::dependents::Dependents;
-use cdkd_core::references::export_state::conflicts;
+use cdkd_core::references::export_state::check_name_conflicts;
 use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::scan;
 use cdkd_core::state::Record;
@@ -132,7 +132,7 @@ where
                 self.stored = found;
                 Reply::Done
             }
-            Effect::Rewrite => {
+            Effect::RewriteRecords => {
                 let record = self.found.clone();
                 self.save(world, record)
             }
@@ -143,7 +143,7 @@ where
                         (self.intent)(&mut record);
                         Some(record)
                     }
-                    Draft::Found => self.found.clone(),
+                    Draft::BeforeIntent => self.found.clone(),
                 };
                 let withdrawing = draft.as_ref().is_some_and(|record| !record.withdrawing().is_empty());
                 match self.save(world, draft) {
@@ -163,7 +163,8 @@ where
                     .map(|(key, record)| (key, RecordReferences::from_record(record)))
                     .collect();
                 let records = extracts.iter().map(|(key, extract)| (*key, extract));
-                conflicts(&own, &names, &dropped, records).map_or_else(Reply::Failed, |()| Reply::Done)
+                check_name_conflicts(&own, &names, &dropped, records)
+                    .map_or_else(Reply::Failed, |()| Reply::Done)
             }
             // The stacks of these scenes have no resources.
             Effect::FindDependents { .. } => Reply::Dependents(Dependents::default()),
@@ -191,7 +192,7 @@ where
                     Err(error) => Reply::Failed(error),
                 }
             }
-            Effect::Index(_) | Effect::ForgetLocks => Reply::Done,
+            Effect::Index(_) | Effect::DeleteOldLockVersions => Reply::Done,
             other => panic!("not of this world: {other:?}"),
         })
     }

@@ -194,7 +194,7 @@ impl World {
             Effect::ReadJournal => Reply::Journal(self.journal(key)),
             Effect::ListJournal => {
                 let journal = self.journals.get(key);
-                Reply::Last(journal.and_then(|journal| journal.keys().next_back().copied()))
+                Reply::LastJournalObject(journal.and_then(|journal| journal.keys().next_back().copied()))
             }
             Effect::WriteJournal { number, entries } => {
                 let journal = self.journals.entry(key.clone()).or_default();
@@ -204,7 +204,7 @@ impl World {
                 }
                 Reply::Written(free.then(String::new))
             }
-            Effect::RemoveEntry { number } => {
+            Effect::RemoveJournalObject { number } => {
                 self.journals.entry(key.clone()).or_default().remove(number);
                 Reply::Done
             }
@@ -216,7 +216,7 @@ impl World {
                 self.now = self.now.max(until.as_millis());
                 Reply::Done
             }
-            Effect::Index(_) | Effect::ForgetLocks => Reply::Done,
+            Effect::Index(_) | Effect::DeleteOldLockVersions => Reply::Done,
             _ => return None,
         })
     }

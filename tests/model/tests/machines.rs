@@ -95,8 +95,8 @@ fn l3_of_two_that_reach_for_a_lock_one_has_it() {
             for (name, end) in ends {
                 match end {
                     Ok(taken) => {
-                        assert!(lock.is_of(name, &taken.nonce), "{lock:?}");
-                        assert_eq!(taken.over, over);
+                        assert!(lock.is_held_by(name, &taken.nonce), "{lock:?}");
+                        assert_eq!(taken.was_already_locked, over);
                     }
                     Err(error) => assert_eq!(error.code(), Code::StackLocked),
                 }
@@ -110,8 +110,8 @@ fn l3_of_two_that_reach_for_a_lock_one_has_it() {
 #[test]
 fn l1_a_run_finds_its_own_lock_again_and_gives_back_no_other() {
     let mut world = world();
-    assert!(!run(&mut world, acquire("one")).unwrap().over);
-    assert!(run(&mut world, acquire("one")).unwrap().over);
+    assert!(!run(&mut world, acquire("one")).unwrap().was_already_locked);
+    assert!(run(&mut world, acquire("one")).unwrap().was_already_locked);
     let unlock = |execution: &str| Unlock::new(key("P"), execution.into(), holder(execution).nonce);
     run(&mut world, unlock("two")).unwrap();
     assert_eq!(world.locks.len(), 1);
@@ -357,7 +357,7 @@ fn part(stack: &str, takes: ExportLoss) -> StackIntent {
         key: key(stack),
         sources: Vec::new(),
         claims: Vec::new(),
-        takes,
+        export_loss: takes,
         deleted: DeletedResources::default(),
     }
 }

@@ -278,7 +278,7 @@ fn check_record(input: &[u8]) {
         let rows: Vec<_> = record.resources().collect();
         for (_, row) in &rows {
             let _ = (
-                row.lifted(),
+                row.parsed_properties(),
                 row.cloud_control_resources(),
                 row.dependencies(),
                 row.generation(),

@@ -76,7 +76,7 @@ impl OfflineStack {
     fn new(inputs: StackInputs, account: &Account) -> Result<Self> {
         let mut parameters = inputs.bind(&Record::new(&inputs.key))?;
         let lookups = Lookups::default();
-        answering(&lookups, || parameters.fill(&inputs.template, &lookups))?;
+        answering(&lookups, || parameters.fill_from_ssm(&inputs.template, &lookups))?;
         let stack_id = placeholder_stack_id(account, &inputs.key);
         let stack = Self(BoundStack::new(inputs, parameters, lookups, account, &stack_id)?);
         stack.check()?;
@@ -140,7 +140,7 @@ impl OfflineStack {
 fn answering<T>(lookups: &Lookups, mut evaluate: impl FnMut() -> T) -> T {
     loop {
         let evaluated = evaluate();
-        let open = lookups.take_asked();
+        let open = lookups.take_unanswered();
         if open.is_empty() {
             return evaluated;
         }

@@ -222,7 +222,7 @@ impl Run {
     pub async fn invoke(intent: Intent) -> Self {
         account().tell(|| format!("cdkd-{}: {}", intent.machine, intent.input));
         let end = lambda::invoke(intent.machine, intent.input.clone(), None).await;
-        let failure = end.as_ref().err().map(|error| Failure::new(&error.error, &error.explain()));
+        let failure = end.as_ref().err().map(|error| Failure::new(&error.error, &error.to_error()));
         Self { intent, failure, output: end.unwrap_or_default(), ..Self::default() }
     }
 

@@ -202,7 +202,7 @@ fn check_edit_is_live(template: &Value, picture: &Picture, earlier: &Picture) ->
 fn is_importable(type_name: &str) -> bool {
     !type_name.starts_with("AWS::CloudFormation::")
         // These name the stack of CloudFormation, so cdkd leaves them out.
-        && facts(type_name).plan.is_passed_over.is_none()
+        && facts(type_name).plan.is_skipped.is_none()
         && !schema::is_expanded(type_name)
         && schema::lookup(type_name).is_some_and(|schema| schema.provisionable())
 }

@@ -102,7 +102,7 @@ fn complete(schema: &mut TypeSchema, facts: &Value) {
     if let Some(tagging) = &mut schema.tagging {
         tagging.accepts_marks = facts["acceptsMarks"] == true;
         let most = facts["mostTags"].as_u64().and_then(|most| usize::try_from(most).ok());
-        tagging.most = tagging.most.min(most.unwrap_or(usize::MAX));
+        tagging.max_count = tagging.max_count.min(most.unwrap_or(usize::MAX));
     }
     if !schema.provisionable() {
         return;

@@ -10,7 +10,7 @@ use cdkd_core::schema;
 use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 
-use crate::context::{Context, READS, rate};
+use crate::context::{Context, READ_LIMITER, limiter_for_changes};
 
 pub(crate) struct CloudControlProvider<'s>(pub &'s Context<'s>);
 
@@ -29,7 +29,14 @@ impl CloudControlProvider<'_> {
                 Operation::Delete => cloud_control.delete(type_name, identifier, client_token).await,
             }
         };
-        Ok(self.0.request(rate(ProviderKind::CloudControl, type_name), Some(call), Box::pin(request)).await)
+        Ok(self
+            .0
+            .request(
+                limiter_for_changes(ProviderKind::CloudControl, type_name),
+                Some(call),
+                Box::pin(request),
+            )
+            .await)
     }
 
     /// Returns the update without the `remove` operations whose properties are already gone, or `None` if the patch has no
@@ -66,8 +73,8 @@ impl CloudControlProvider<'_> {
         call: Option<Sent<'_>>,
         request_token: &str,
     ) -> Result<ProviderResult<Progress>> {
-        self.0.wait_for_turn(READS).await;
-        Ok(self.0.request(READS, call, Box::pin(self.0.cloud.status(request_token))).await)
+        self.0.wait_for_turn(READ_LIMITER).await;
+        Ok(self.0.request(READ_LIMITER, call, Box::pin(self.0.cloud.status(request_token))).await)
     }
 }
 
@@ -125,7 +132,8 @@ impl Provider for CloudControlProvider<'_> {
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let Context { cloud, secrets, .. } = self.0;
-            let response = cloud.delete_since(address.type_name, address.identifier, since).await;
+            let response =
+                cloud.find_delete_request_since(address.type_name, address.identifier, since).await;
             // Without a call (`None`), `masked` leaves the model out.
             secrets.mask_response(response, |found_delete| {
                 found_delete.map(|progress| self.0.masked(progress, None))
@@ -136,5 +144,5 @@ impl Provider for CloudControlProvider<'_> {
 
 /// Returns the property that an operation of a JSON patch removes, or `None` if it is not a `remove`.
 fn removed_property(patch_operation: &Value) -> Option<String> {
-    if patch_operation["op"] == "remove" { schema::patched(patch_operation) } else { None }
+    if patch_operation["op"] == "remove" { schema::patched_property(patch_operation) } else { None }
 }

@@ -54,7 +54,7 @@ impl<'s> CustomProvider<'s> {
         };
 
         if progress.status != Status::InProgress
-            && let Some(response_key) = custom::key_of(&progress.request_token)
+            && let Some(response_key) = custom::response_key_in_token(&progress.request_token)
         {
             // The key of a response ends with the client token of its call.
             let client_token = response_key.rsplit('/').next().unwrap_or_default();
@@ -152,7 +152,7 @@ impl Provider for CustomProvider<'_> {
             let stack_id = self.stack_id(&call.intent.address);
             let response = self
                 .handlers
-                .ask(&secrets.reader, call.intent, &session.run, &stack_id, &session.key.region)
+                .send_request(&secrets.reader, call.intent, &session.run, &stack_id, &session.key.region)
                 .await?;
             self.mask_handler_response(Some(call), response).await
         })
@@ -184,7 +184,7 @@ impl Provider for CustomProvider<'_> {
             let Some(key) = self.final_response_keys.borrow_mut().remove(&intent.client_token) else {
                 return;
             };
-            if let Err(error) = self.handlers.forget_response(&key).await {
+            if let Err(error) = self.handlers.delete_response(&key).await {
                 tracing::warn!(
                     key,
                     error = error.message(),
@@ -196,9 +196,9 @@ impl Provider for CustomProvider<'_> {
 }
 
 /// Returns the properties of all resources in a record that have an `Environment`, as Lambda functions do.
-/// `lifted` parses the references to secrets in them.
+/// `parsed_properties` parses the references to secrets in them.
 fn properties_of_functions(record: &Record) -> Vec<Node> {
     let functions =
         record.resource_states().filter(|(_, state)| state.properties().get("Environment").is_some());
-    functions.map(|(_, state)| state.lifted()).collect()
+    functions.map(|(_, state)| state.parsed_properties()).collect()
 }

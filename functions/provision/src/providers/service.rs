@@ -14,7 +14,7 @@ use cdkd_core::provider::{
 use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 
-use crate::context::{Context, rate, schedule};
+use crate::context::{Context, limiter_for_changes, schedule};
 
 pub(crate) struct ServiceProvider<'s>(pub &'s Context<'s>);
 
@@ -57,7 +57,10 @@ impl Provider for ServiceProvider<'_> {
                     (None, _) => services.carry_out(&task).await,
                 }
             };
-            Ok(self.0.request(rate(ProviderKind::Service, type_name), Some(call), Box::pin(request)).await)
+            Ok(self
+                .0
+                .request(limiter_for_changes(ProviderKind::Service, type_name), Some(call), Box::pin(request))
+                .await)
         })
     }
 

@@ -39,7 +39,7 @@ use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use crate::context::{Context, READS, rate};
+use crate::context::{Context, READ_LIMITER, limiter_for_changes};
 
 pub(crate) struct StackProvider<'s> {
     context: &'s Context<'s>,
@@ -58,7 +58,11 @@ impl Provider for StackProvider<'_> {
             let desired = call.states()?.desired;
             let type_name = &call.intent.type_name;
             let response = Box::pin(self.begin(call.intent.clone(), &desired)).await?;
-            self.context.note_rate(rate(ProviderKind::SingleResourceStack, type_name), sent_at, &response);
+            self.context.report_throttling(
+                limiter_for_changes(ProviderKind::SingleResourceStack, type_name),
+                sent_at,
+                &response,
+            );
             if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &response {
                 self.remember_wait_condition(type_name, &desired, request_token).await;
             }
@@ -84,7 +88,9 @@ impl Provider for StackProvider<'_> {
                 Some(unadopted_address) => {
                     self.unadopted_resource(unadopted_address).read(address.type_name).await
                 }
-                None => self.context.stacks().read(address.type_name, address.identifier).await,
+                None => {
+                    self.context.single_resource_stacks().read(address.type_name, address.identifier).await
+                }
             };
             self.context.secrets.mask_response(response, |model| model)
         })
@@ -107,7 +113,10 @@ impl Provider for StackProvider<'_> {
                 return Ok(None);
             }
             secrets.mask_response(
-                self.context.stacks().find_delete(address.type_name, address.identifier).await,
+                self.context
+                    .single_resource_stacks()
+                    .find_delete(address.type_name, address.identifier)
+                    .await,
                 |found| found.map(|status| secrets.mask_status(status)),
             )
         })
@@ -141,7 +150,7 @@ impl Provider for StackProvider<'_> {
         Box::pin(async move {
             self.has_deploy_failed.set(true);
             for (_, url) in self.waiting_handle_urls.take() {
-                self.context.stacks().stop_waiting(&url).await;
+                self.context.single_resource_stacks().fail_wait_condition(&url).await;
             }
         })
     }
@@ -158,7 +167,11 @@ impl<'s> StackProvider<'s> {
     }
 
     fn unadopted_resource<'a>(&'a self, address: unadopted::Address<'a>) -> UnadoptedResource<'a> {
-        UnadoptedResource { stacks: self.context.stacks(), address, turn: &self.turn }
+        UnadoptedResource {
+            stacks: self.context.single_resource_stacks(),
+            address,
+            template_lock: &self.turn,
+        }
     }
 
     /// Polls the operation that a request token names. The resource's attributes are read only if `call` is given.
@@ -178,7 +191,7 @@ impl<'s> StackProvider<'s> {
                 }
                 response
             }
-            None => self.context.stacks().follow(request_token).await,
+            None => self.context.single_resource_stacks().follow(request_token).await,
         };
 
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
@@ -257,7 +270,7 @@ impl<'s> StackProvider<'s> {
             return Ok(self.unadopted_resource(address).refuse_new_wait());
         }
 
-        match self.context.stacks().send(&intent, desired, handle_resource.as_ref()).await {
+        match self.context.single_resource_stacks().send(&intent, desired, handle_resource.as_ref()).await {
             Ok(progress) => self.revert_manual_changes(&intent, progress).await,
             refused => Ok(refused),
         }
@@ -284,7 +297,7 @@ impl<'s> StackProvider<'s> {
 
         // The import is skipped if the resource has a stack already, for example from an earlier try.
         if state.stack().is_none() {
-            match self.context.stacks().import(intent, desired, &state).await {
+            match self.context.single_resource_stacks().import(intent, desired, &state).await {
                 Ok(stack) => state.set_stack(&stack),
                 Err(refused) => return Ok(Err(refused)),
             }
@@ -294,7 +307,7 @@ impl<'s> StackProvider<'s> {
         }
 
         intent.identifier = state.stack().map(PhysicalId::from);
-        Ok(self.context.stacks().check_update(intent, &state, desired).await)
+        Ok(self.context.single_resource_stacks().check_update(intent, &state, desired).await)
     }
 
     /// If the unadopted resource is a custom resource, returns its properties for the template of its original stack.
@@ -302,7 +315,7 @@ impl<'s> StackProvider<'s> {
         if !schema::is_custom(&intent.type_name) {
             return None;
         }
-        let properties = intent.new_state()?.lifted();
+        let properties = intent.new_state()?.parsed_properties();
         unadopted::handler_properties(&properties, address.stack, &self.context.record.borrow())
     }
 
@@ -345,7 +358,7 @@ impl<'s> StackProvider<'s> {
 
         // Patch the resource back, or create it again if somebody has deleted it.
         let body = if let Some(live) = &live_model {
-            single_resource_stack::rollback_patch(&intent.body, live)
+            single_resource_stack::drift_revert_patch(&intent.body, live)
         } else {
             let desired = direct_calls::patched(state.properties(), &intent.body);
             single_resource_stack::properties_to_recreate(&schema, desired, identifier)
@@ -362,7 +375,12 @@ impl<'s> StackProvider<'s> {
         };
 
         let status = match response {
-            Ok(revert_progress) => self.context.stacks().wait(&self.context.cloud, revert_progress).await,
+            Ok(revert_progress) => {
+                self.context
+                    .single_resource_stacks()
+                    .wait_for_revert(&self.context.cloud, revert_progress)
+                    .await
+            }
             Err(refused) => Err(refused),
         };
 
@@ -384,8 +402,8 @@ impl<'s> StackProvider<'s> {
         }
         loop {
             let response = match unadopted::Address::parse(stack) {
-                Some(address) => self.unadopted_resource(address).leave().await.map(|()| true),
-                None => self.context.stacks().leave_resource(stack).await,
+                Some(address) => self.unadopted_resource(address).remove_and_retain().await.map(|()| true),
+                None => self.context.single_resource_stacks().delete_stack_retaining_resource(stack).await,
             };
 
             match response {
@@ -461,7 +479,7 @@ impl<'s> StackProvider<'s> {
         schema: &TypeSchema,
         identifier: &PhysicalId,
     ) -> ProviderResult<serde_json::Map<String, Value>> {
-        self.context.wait_for_turn(READS).await;
+        self.context.wait_for_turn(READ_LIMITER).await;
         let model = match self.context.cloud.read(type_name, identifier).await {
             Ok(Some(model)) => model,
             Err(refused) if refused.is_retryable() => return Err(refused),

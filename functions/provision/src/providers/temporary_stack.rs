@@ -32,7 +32,11 @@ impl TemporaryStackProvider<'_> {
     /// Returns the object that sends the requests for a call. It sends nothing yet.
     fn stack_update<'a>(&'a self, call: Sent<'a>) -> Result<StackUpdate<'a>> {
         let stack = TemporaryStack::new(&self.0.session.key.stack, call.intent)?;
-        Ok(StackUpdate { stacks: self.0.stacks(), stack, client_token: &call.intent.client_token })
+        Ok(StackUpdate {
+            stacks: self.0.single_resource_stacks(),
+            stack,
+            client_token: &call.intent.client_token,
+        })
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) async fn judge(reader: &Reader, run: &Run, stacks: &[StackRef]) -> Re
     let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
     let plan = Box::pin(rounds::run::deploy(reader, &view, &as_dry_run, &config, stacks)).await?;
     // This reads what the checks need, and runs them. Despite its name, it is not the action `survey`.
-    survey_and_judge(reader, &view, &plan, Timing::Ahead).await?.check()?;
+    survey_and_judge(reader, &view, &plan, Timing::PredictedValue).await?.check()?;
     Ok(run.clone().into())
 }
 
@@ -102,7 +102,7 @@ async fn survey_stack(
 
         for (read, models) in reads.iter().zip(resources.read(key, &reads).await) {
             match models {
-                Some(Ok(models)) => stack_survey.note(&read.id, models),
+                Some(Ok(models)) => stack_survey.store_read_result(&read.id, models),
                 // The stack's own role may be the only one allowed to read the resource, and this function cannot
                 // assume it.
                 Some(Err(_)) if deployment.stack.stack.inputs.config.role.is_some() => {}

@@ -48,7 +48,7 @@ async fn try_check(
         stacks.iter().map(|stack| stack.clone().with_journal(NO_JOURNAL)).collect();
     let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
     let plan = Box::pin(rounds::run::deploy(reader, &view, &as_dry_run, &config, &without_journals)).await?;
-    let unchanged = Box::pin(rounds::run::unchanged(reader, run, &plan, stacks)).await;
+    let unchanged = Box::pin(rounds::run::find_unchanged_stacks(reader, run, &plan, stacks)).await;
 
     let has_work = plan.stacks.iter().any(is_unfinished) || unchanged.stacks.len() < stacks.len();
     if has_work
@@ -68,7 +68,7 @@ async fn try_check(
 }
 
 async fn is_refused(reader: &Reader, view: &View<'_>, plan: &RunPlan<'_>) -> Result<bool> {
-    let verdict = survey_and_judge(reader, view, plan, Timing::Ahead).await?;
+    let verdict = survey_and_judge(reader, view, plan, Timing::PredictedValue).await?;
     Ok(verdict.check().is_err())
 }
 

@@ -37,7 +37,7 @@ pub(crate) async fn deploy(
         }
     };
 
-    let survey = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
+    let survey = Box::pin(reader.survey(&view, &plan, Timing::PredictedValue)).await?;
     let verdict = Box::pin(judge_with_review(reader, &survey, &plan)).await;
     // `survey` has what the checks need from outside the plan. This is another survey: the result of the action
     // `survey`, which reads the resources of an adoption.
@@ -87,8 +87,8 @@ pub(crate) async fn destroy(reader: &Reader, writer: &Writer, run: &Run) -> Resu
     let config = reader.config(run).await?;
     reader.refuse_lost_records(&config.stacks()).await?;
     let plan = Box::pin(rounds::run::destroy(reader, &config)).await?;
-    let view = reader.view();
-    let survey = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
+    let view = reader.view_without_cloudformation();
+    let survey = Box::pin(reader.survey(&view, &plan, Timing::PredictedValue)).await?;
     let verdict = Box::pin(judge_with_review(reader, &survey, &plan)).await;
 
     let refusals = verdict.refusals.iter().map(|refusal| Cause::from(&refusal.error)).collect();

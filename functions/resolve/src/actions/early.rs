@@ -70,7 +70,8 @@ pub(crate) async fn plan_round(
         prepared_stack.enforce(&mut deployment)?;
 
         // The history entry needs the whole plan, so it is made before the plan is narrowed to the early creates.
-        let history_entry = StoredEntry::for_turn(&config, &deployment.stack, deployment.planned.plan())?;
+        let history_entry =
+            StoredEntry::for_stack_plan(&config, &deployment.stack, deployment.planned.plan())?;
         early_start.keep_only_early_creates(&mut deployment);
         let planned = deployment.planned.before_turn(prepared_stack);
 

@@ -29,12 +29,12 @@ pub(crate) async fn deploy(
     let config = reader.config(run).await?;
     let view = reader.view_ahead_of_run(run, config.deploy()?);
     let plan = Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await?;
-    let unchanged = Box::pin(rounds::run::unchanged(reader, run, &plan, stacks)).await;
+    let unchanged = Box::pin(rounds::run::find_unchanged_stacks(reader, run, &plan, stacks)).await;
 
     // The time is taken before the checks read the rollback alarms, so that no alarm can go off unnoticed between that
     // read and the monitoring.
     let watched_since = plan.watches_alarms().then(settings::now);
-    let verdict = survey_and_judge(reader, &view, &plan, Timing::Ahead).await?;
+    let verdict = survey_and_judge(reader, &view, &plan, Timing::PredictedValue).await?;
     verdict.check()?;
 
     let judged = JudgedDeploy { plan, verdict, unchanged, watched_since, may_start_early };
@@ -57,7 +57,9 @@ pub(crate) async fn destroy(
     let plan = Box::pin(rounds::run::destroy(reader, &config)).await?;
     // In the *handshake* below, the stacks mark their exports as withdrawn, and then look for importers.
     // `BeforeHandshake` leaves that search out of the checks.
-    survey_and_judge(reader, &reader.view(), &plan, Timing::BeforeHandshake).await?.check()?;
+    survey_and_judge(reader, &reader.view_without_cloudformation(), &plan, Timing::BeforeHandshake)
+        .await?
+        .check()?;
 
     let results = writer.destroy_handshake(run, stacks, task).await?;
 

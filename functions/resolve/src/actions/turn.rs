@@ -83,7 +83,7 @@ pub(crate) async fn deploy(
     // In the handshake, the stack writes its new imports and withdrawals into its record, and then checks other records for conflicts.
     // An idle stack skips it: its imports are already recorded, no export changes, and no step can use an imported value.
     let mut stack = stack.clone();
-    if !unplanned.is_idle(&planned) {
+    if !unplanned.can_skip_handshake(&planned) {
         let intent = DeployIntent { planned: &planned, config: &unplanned.stack.inputs.config };
         // Unchanged stacks get no turn and keep their imports, so the handshake treats them as outside of the run.
         let members = stacks_with_turns(&config, prepared);
@@ -99,7 +99,7 @@ pub(crate) async fn deploy(
         planned = planned.among_other_stacks();
     }
 
-    let history_entry = StoredEntry::for_turn(&config, &unplanned, planned.plan())?;
+    let history_entry = StoredEntry::for_stack_plan(&config, &unplanned, planned.plan())?;
     let document = planned.document(&run.execution).with_deleted_paths(&unplanned);
     let (resolved, (), ()) = futures::try_join!(
         writer.write_plan_once(run, &stack, document),
@@ -111,7 +111,9 @@ pub(crate) async fn deploy(
 
 /// Checks the plan of a run that has skipped `prepare` because it has only one stack.
 async fn judge_alone(reader: &Reader, plan: RunPlan<'_>) -> Result<(Deployment, PreparedStack)> {
-    let mut verdict = survey_and_judge(reader, &reader.view(), &plan, Timing::BeforeHandshake).await?;
+    let mut verdict =
+        survey_and_judge(reader, &reader.view_without_cloudformation(), &plan, Timing::BeforeHandshake)
+            .await?;
     verdict.check()?;
 
     let no_stack_error =

@@ -44,7 +44,7 @@ impl Reader {
     }
 
     /// Returns the last entry in the history of a stack. Returns `None` if there is none, or if it cannot be read.
-    pub async fn last_run(&self, stack: &RecordKey) -> Option<(EntryKey, StoredEntry)> {
+    pub async fn last_history_entry(&self, stack: &RecordKey) -> Option<(EntryKey, StoredEntry)> {
         let revisions = self.invocation.state.revisions(stack);
         let last = revisions.history().await.unwrap_or_default().entries.pop()?;
         let stored = revisions.read_entry(&last).await.ok()?;

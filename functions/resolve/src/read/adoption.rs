@@ -57,7 +57,7 @@ impl<'r> AdoptedResources<'r> {
         let schedule = Schedule::from_state(&read.state);
         let mut models = Vec::new();
         // Most resources have one part, but an `AWS::IAM::Policy`, for example, has one for each role.
-        for (type_name, identifier) in &read.addresses {
+        for (type_name, identifier) in &read.typed_identifiers {
             models.push(self.read_with_retries(&live, type_name, identifier, schedule.as_ref()).await?);
         }
         Ok(models)
@@ -78,7 +78,7 @@ impl<'r> AdoptedResources<'r> {
             let sent_at = settings::now();
             let response = live.read(type_name, identifier, schedule).await;
             let is_throttled = response.as_ref().is_err_and(|refused| refused.throttled);
-            self.rates.note(region, sent_at, is_throttled);
+            self.rates.record_response(region, sent_at, is_throttled);
 
             let is_retryable = response.as_ref().is_err_and(|refused| refused.is_retryable());
             if attempt == MAX_TRIES || !is_retryable {

@@ -69,7 +69,7 @@ impl Reader {
 
     /// Adds to an error the construct path of the resource that it is about.
     pub async fn locate(&self, run: &Run, error: Error) -> Error {
-        self.documents(run).locate(error).await
+        self.documents(run).with_construct_path(error).await
     }
 
     /// Returns the progress of the stacks that a stack depends on, while it creates resources ahead of them.
@@ -108,7 +108,7 @@ impl Reader {
     /// Reads the *staged* outputs of the stacks before this one: their new outputs, which only this run can see so far.
     async fn staged_outputs(&self, run: &Run, config: &RunConfig, stack: &StackRef) -> Result<PlannedStacks> {
         let documents = self.documents(run);
-        let earlier_stacks = config.before(&stack.key());
+        let earlier_stacks = config.stacks_before(&stack.key());
         let staged_documents =
             Error::collect(each(&earlier_stacks, |key| documents.read_own_for_stack::<Staged>(key)).await)?;
 

@@ -73,7 +73,7 @@ impl Reader {
             let remaining_time = time_limit.saturating_sub(system::since(started_at));
             let response = system::timeout(remaining_time, read).await.ok()?;
             let Ok(Some(model)) = response else { return None };
-            Some(wanted.taken(key, &model))
+            Some(wanted.name_taken_error(key, &model))
         });
         let taken: Vec<Error> = conflicts.await.into_iter().flatten().collect();
 

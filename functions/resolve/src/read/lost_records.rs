@@ -16,7 +16,7 @@ impl Reader {
     /// Fails if the record of one of these stacks, or of a stack that is nested in one, is lost.
     pub async fn refuse_lost_records(&self, keys: &[RecordKey]) -> Result<()> {
         let lost_records = self.invocation.state.lost_records();
-        Error::collect(each(keys, |key| lost_records.refuse(key)).await).map(drop)
+        Error::collect(each(keys, |key| lost_records.refuse_if_lost(key)).await).map(drop)
     }
 
     /// Fails if a resource that the plan creates may really be moving from another stack, whose record is lost. Moves
@@ -46,12 +46,12 @@ impl Reader {
         let lost_records = self.invocation.state.lost_records();
         let answers = each(&plan.stacks, |stack| async move {
             let traces = lost_records.traces(stack.key()).await?;
-            // A run that the record does not reflect may have changed nothing, so this is only a suspicion. `refuse`
+            // A run that the record does not reflect may have changed nothing, so this is only a suspicion. `refuse_if_lost`
             // examines the S3 versions, and fails only if the record is really lost.
             if traces.contradict(Some(stack.record())) {
-                lost_records.refuse(stack.key()).await?;
+                lost_records.refuse_if_lost(stack.key()).await?;
             }
-            Ok(traces.has_failure())
+            Ok(traces.has_failure_marker())
         });
         Ok(Error::collect(answers.await)?.contains(&true))
     }

@@ -52,7 +52,11 @@ impl Reader {
     ///
     /// # Errors
     /// Returns `CannotAdopt` if the plan needs the name of a retained resource that another stack has taken over since.
-    pub async fn retained(&self, stack: &UnplannedStack, plan: &Plan) -> Result<RetainedInAws> {
+    pub async fn retained_resources_for_creates(
+        &self,
+        stack: &UnplannedStack,
+        plan: &Plan,
+    ) -> Result<RetainedInAws> {
         let mut retained_in_aws = RetainedInAws::default();
         let key = stack.key();
 

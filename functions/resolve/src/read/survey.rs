@@ -28,9 +28,9 @@ use super::hotfixes::FoundHotfixes;
 use crate::each;
 
 /// The facts that were read. The core borrows them as an [`ExternalState`], which documents each field. This is not the
-/// core's `Survey`, which has the resources of an adoption.
+/// core's `AccountSurvey`, which has the resources of an adoption.
 #[derive(Default)]
-pub(crate) struct Survey<'v> {
+pub(crate) struct AccountSurvey<'v> {
     regions: Vec<Rc<RegionReferences>>,
     locks: Vec<(&'v RecordKey, Result<&'v Lock, &'v Error>)>,
     importers: BTreeMap<RecordKey, Result<Scan>>,
@@ -43,7 +43,7 @@ pub(crate) struct Survey<'v> {
     alarm: Option<Result<AlarmProblem>>,
 }
 
-impl Survey<'_> {
+impl AccountSurvey<'_> {
     pub fn external_state(&self) -> ExternalState<'_> {
         ExternalState {
             records: self.regions.iter().flat_map(|region| region.iter()).collect(),
@@ -74,13 +74,13 @@ impl Reader {
         view: &'v View<'_>,
         plan: &RunPlan<'_>,
         timing: Timing,
-    ) -> Result<Survey<'v>> {
+    ) -> Result<AccountSurvey<'v>> {
         // A resource that the plan creates may really be moving from a stack whose state record is lost.
         Box::pin(self.refuse_lost_sources(plan)).await?;
 
         let required = plan.required_reads(timing);
         let not_imported = self.not_imported_by_cloudformation(&required.handed_over).await?;
-        let mut survey = Survey { not_imported, ..Survey::default() };
+        let mut survey = AccountSurvey { not_imported, ..AccountSurvey::default() };
 
         // Another tool that holds a lock may be about to record an import. The locks are read before the records, so
         // that a tool which finishes between the two reads is seen in at least one of them.
@@ -89,9 +89,9 @@ impl Reader {
         }
         survey.regions = read_references(view, plan, &required).await?;
 
-        // CloudFormation stacks can import the exports that cdkd repeats in a proxy stack. `proxied` has those whose
+        // CloudFormation stacks can import the exports that cdkd repeats in a proxy stack. `proxy_exports_to_check` has those whose
         // importers the verdict needs.
-        for (key, exports) in required.proxied {
+        for (key, exports) in required.proxy_exports_to_check {
             let importers = self.invocation.cloudformation.importers(&key, exports).await;
             survey.importers.insert(key, propagate_if_retryable(importers)?);
         }
@@ -244,7 +244,7 @@ async fn read_references(
         // A stack whose record somebody has deleted is still deployed, so the imports of its last record count too.
         let regions_of_run: BTreeSet<_> = plan.stacks.iter().map(|stack| &stack.key().region).collect();
         for region in regions_of_run {
-            references.push(view.missing_extracts(region).await?);
+            references.push(view.extracts_of_deleted_records(region).await?);
         }
     }
     Ok(references)

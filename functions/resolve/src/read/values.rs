@@ -16,7 +16,7 @@ use super::Reader;
 
 impl Reader {
     /// Returns a view of the other stacks that does not ask CloudFormation for exports.
-    pub fn view(&self) -> View<'_> {
+    pub fn view_without_cloudformation(&self) -> View<'_> {
         View::new(&self.invocation)
     }
 
@@ -33,7 +33,7 @@ impl Reader {
     }
 
     /// Gives the parameters of a stack their values. `previous` has those of the last deploy.
-    pub async fn bind(
+    pub async fn bind_parameters(
         &self,
         inputs: StackInputs,
         previous: &Record,
@@ -71,7 +71,8 @@ impl Reader {
             candidate.consumers = view.consumers(key, Some(&names)).await?.consumers;
             // CloudFormation stacks can import only the exports that cdkd repeats in a proxy stack there.
             let in_proxy = if stack.record.proxy().exports { names } else { Vec::new() };
-            candidate.importers = self.invocation.cloudformation.importers(key, in_proxy).await?.consumers;
+            candidate.cloudformation_importers =
+                self.invocation.cloudformation.importers(key, in_proxy).await?.consumers;
         }
         Ok(candidate)
     }

@@ -58,7 +58,7 @@ pub(super) async fn search(
 
     // The input may list moves that were not made. This fails for those that look like a mistake, and returns notes
     // about the others.
-    let unmade = mover.account_for_entries(account)?;
+    let unmade = mover.check_unmade_entries(account)?;
 
     // If automatic moves are off, a dry run or a run that may stop to ask the user still finds the moves that they
     // would make, to suggest them.
@@ -156,7 +156,7 @@ async fn find_newcomers(
 
         for (key, listing) in &listings {
             // This plans nothing. It stores the outputs and exports, so that the next stacks can import them.
-            planned_stacks.plan(key, listing);
+            planned_stacks.set_planned(key, listing);
         }
     }
     Ok(newcomers)
@@ -174,12 +174,12 @@ async fn trial_plans(reader: &Reader, view: &View<'_>, stacks: &[UnplannedStack]
         match stack::plan(reader, stack, &imported).await {
             Ok(planned) => {
                 for (path, part) in &planned.parts {
-                    planned_stacks.plan(&path.record_key(stack.key()), &part.listing);
+                    planned_stacks.set_planned(&path.record_key(stack.key()), &part.listing);
                 }
                 plans.push(planned.into_plan());
             }
             Err(error) if error.kind() == Kind::Retryable => return Err(error),
-            Err(_) => planned_stacks.fail(stack.key()),
+            Err(_) => planned_stacks.set_failed(stack.key()),
         }
     }
     Ok(plans)

@@ -73,7 +73,7 @@ async fn plan_in_rounds<'c>(
         let stacks_to_plan: Vec<&StackRef> =
             stacks.iter().filter(|stack| !feedback.leaves_out(&stack.key())).collect();
         let reads = each(&stacks_to_plan, |stack| {
-            stack::unplanned(reader, run, stack, config, feedback.lookups(config, &stack.key()))
+            stack::load_for_planning(reader, run, stack, config, feedback.lookups(config, &stack.key()))
         });
 
         let mut unplanned = Error::collect(reads.await)?;
@@ -138,7 +138,7 @@ async fn plan_stacks<'c>(
             Ok(mut imported) => {
                 // Only the stacks that already import a retired export may go on using it, so the plan has to know
                 // which exports are retired.
-                planner.note_retired(stack.key(), &mut imported);
+                planner.add_retired_exports(stack.key(), &mut imported);
                 stack::plan(reader, &stack, &imported).await
             }
             Err(error) => Err(error),
@@ -163,7 +163,7 @@ async fn find_retired_exports(
     planned_stacks: &PlannedStacks,
     stacks: &mut [UnplannedStack],
 ) -> Result<DroppedExports> {
-    let export_names_per_stack = exports_that_may_stay(stacks, planned_stacks, task.retires());
+    let export_names_per_stack = exports_that_may_stay(stacks, planned_stacks, task.retires_exports());
 
     let mut importers_per_stack = Vec::new();
     for (stack, names) in stacks.iter().zip(export_names_per_stack) {
@@ -185,7 +185,7 @@ async fn construct_paths(reader: &Reader, run: &Run, stacks: &[UnplannedStack]) 
 }
 
 /// Returns the unchanged stacks, which can skip their deploy steps.
-pub(crate) async fn unchanged(
+pub(crate) async fn find_unchanged_stacks(
     reader: &Reader,
     run: &Run,
     plan: &RunPlan<'_>,
@@ -210,7 +210,7 @@ pub(crate) async fn destroy<'c>(reader: &Reader, config: &'c RunConfig) -> Resul
     let settings = reader.settings();
     let keys = config.stacks();
     let needs_paths = config.run.dry_run
-        || settings.rules.apply_to(&keys)
+        || settings.rules.concern_any_of(&keys)
         || !config.destroy()?.conditions.allow_data_loss.is_empty();
     let stacks_to_destroy = each(&keys, |key| reader.stack_to_destroy(key, needs_paths)).await;
     RunPlan::for_destroy(config, &settings.rules, &settings.account, Error::collect(stacks_to_destroy)?)

@@ -1,4 +1,4 @@
-//! Plans one stack, in two stages. [`unplanned`] loads its templates, state record and parameter values. [`plan()`] then
+//! Plans one stack, in two stages. [`load_for_planning`] loads its templates, state record and parameter values. [`plan()`] then
 //! compares them, given the values that the stack imports. `run` calls the two for all stacks of a run, and
 //! [`plan_alone`] combines them for one stack just before it is deployed.
 
@@ -22,7 +22,7 @@ use crate::read::Reader;
 
 /// Gathers everything that the plan of a stack is made from, except the values of other stacks. SSM parameters that do not exist are
 /// an error, unless `lookups` allow them.
-pub(super) async fn unplanned(
+pub(super) async fn load_for_planning(
     reader: &Reader,
     run: &Run,
     stack: &StackRef,
@@ -54,7 +54,8 @@ pub(super) async fn unplanned(
     lookups.extend(task.stack(&key)?.adopted.iter().flat_map(AdoptedStack::lookups));
     let empty_record = Record::new(&key);
     let previous_record = repaired_record.as_ref().or(baseline.record()).unwrap_or(&empty_record);
-    let with_parameter_values = reader.bind(inputs, previous_record, &baseline.stack_id, lookups).await?;
+    let with_parameter_values =
+        reader.bind_parameters(inputs, previous_record, &baseline.stack_id, lookups).await?;
     let mut stack =
         baseline.into_unplanned(with_parameter_values, run, task, settings.routing(&key, Some(config)))?;
 
@@ -89,7 +90,7 @@ pub(super) async fn plan(reader: &Reader, stack: &UnplannedStack, imported: &Imp
     if planned.needs_resources_of_others() {
         facts.resources_of_others = others.listed().await?;
     }
-    facts.retained = Box::pin(reader.retained(stack, planned.plan())).await?;
+    facts.retained = Box::pin(reader.retained_resources_for_creates(stack, planned.plan())).await?;
 
     Ok(planned.with_facts(facts))
 }
@@ -106,7 +107,7 @@ pub(crate) async fn plan_alone(
     staged: &PlannedStacks,
     dropped: &DroppedExports,
 ) -> Result<Deployment> {
-    let mut stack = Box::pin(unplanned(reader, run, stack, config, Lookups::default())).await?;
+    let mut stack = Box::pin(load_for_planning(reader, run, stack, config, Lookups::default())).await?;
     follow_prepared(&mut stack, prepared);
 
     let view = reader.view_for_run(run, config.deploy()?);

@@ -102,7 +102,7 @@ impl Writer {
             // These stacks were released to CloudFormation, so their consumers lose nothing and must not stop the run.
             if task.hand_over {
                 for intent in &mut intents {
-                    intent.takes = ExportLoss::Nothing;
+                    intent.export_loss = ExportLoss::Nothing;
                 }
             }
 
@@ -184,7 +184,7 @@ impl<'a> Participant<'a> {
     async fn update_index(&self) {
         // A stack that had no record before the handshake is not in the index yet, so it needs no update.
         if !self.records_before.is_empty() {
-            self.records.lock().await.index().await;
+            self.records.lock().await.update_export_index().await;
         }
     }
 }
@@ -228,8 +228,8 @@ impl EffectHandler for HandshakeEffects<'_> {
                     let participant = self.participant(&key)?;
                     let saved = match draft {
                         Draft::Intent => participant.write_intent().await,
-                        // `Found` stands for the records as they were before the handshake.
-                        Draft::Found => participant.undo_intent().await,
+                        // `BeforeIntent` stands for the records as they were before the handshake.
+                        Draft::BeforeIntent => participant.undo_intent().await,
                     };
                     saved.inspect_err(|_| self.has_failed_save.set(true))
                 }

@@ -11,7 +11,7 @@
 //!
 //! - `Journal` writes only the changes in the journal.
 //! - `JournalWithoutClaims` also gives up the export names that the run has reserved for new exports.
-//! - `Attempt` does both, and records the state in which the failed deploy has left the stack.
+//! - `FailedDeploy` does both, and records the state in which the failed deploy has left the stack.
 
 use std::rc::Rc;
 
@@ -38,7 +38,7 @@ use serde::{Deserialize, Serialize};
 use crate::ending::finish::write_result;
 use crate::ending::steps::steps_to_report;
 use crate::ending::tidy::tidy;
-use crate::locking::line::{self, held_by};
+use crate::locking::line::{self, nonce_of_own_lock};
 use crate::saving::templates;
 use crate::{all_of, each, ignore_if_changed};
 
@@ -76,8 +76,8 @@ pub(crate) struct AbortResponse {
 impl AbortResponse {
     /// Creates the response for a whole run, with the summaries of its stacks.
     pub fn new(error: &Error, summaries: &[StackSummary]) -> Self {
-        // `CAUSE` is the maximum length of the text.
-        let cause = finish::cause(error, summaries, finish::CAUSE);
+        // `MAX_CAUSE_LENGTH` is the maximum length of the text.
+        let cause = finish::cause(error, summaries, finish::MAX_CAUSE_LENGTH);
         Self { error: error.code().name(), cause, outcome: None, stack: None }
     }
 }
@@ -85,7 +85,7 @@ impl AbortResponse {
 /// Ends a run that has failed, in one stack or in all.
 pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<AbortResponse> {
     let run = &payload.run;
-    let error = payload.error.explain();
+    let error = payload.error.to_error();
 
     if let Some(stack) = payload.stack {
         let EndedStack { summary, stack, error } = end_stack(invocation, run, stack, error).await?;
@@ -94,9 +94,9 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
     }
 
     // The run also leaves the queue of runs that wait for locks.
-    let error = invocation.runs.documents(run).locate(error).await;
+    let error = invocation.runs.documents(run).with_construct_path(error).await;
     let leave_queue = line::remove_execution(invocation, &run.execution);
-    let (config, left_queue) = futures::join!(config(invocation, run), leave_queue);
+    let (config, left_queue) = futures::join!(config_if_readable(invocation, run), leave_queue);
     let config = config?;
     left_queue?;
 
@@ -137,7 +137,7 @@ pub(crate) async fn end_stack(
     if !Cause::from(&error).details.contains_key("stack") {
         error = error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str());
     }
-    let error = documents.locate(error).await;
+    let error = documents.with_construct_path(error).await;
 
     // A commit whose response was lost, or an earlier try of this step, has already ended the stack. Its result counts.
     if let Some((ended, stack)) = documents.read_earlier_try::<Ended>(&stack).await? {
@@ -239,7 +239,7 @@ async fn read_progress(
 
 /// Returns the run's configuration, if this execution has written it and it can still be read. Its digest is checked
 /// only if `run` has one.
-pub(crate) async fn config(invocation: &Invocation, run: &Run) -> Result<Option<Rc<RunConfig>>> {
+pub(crate) async fn config_if_readable(invocation: &Invocation, run: &Run) -> Result<Option<Rc<RunConfig>>> {
     let documents = invocation.runs.documents(run);
     if run.documents.contains_key(RunConfig::NAME) {
         return ignore_if_changed(documents.read().await);
@@ -262,7 +262,7 @@ pub(crate) async fn close_unfinished(
     keep: Keep,
 ) -> Result<()> {
     let key = stack.key();
-    let Some(nonce) = held_by(invocation, run, &key).await? else {
+    let Some(nonce) = nonce_of_own_lock(invocation, run, &key).await? else {
         // The run does not hold the lock, so there is no nonce. An earlier try may have removed the lock, but died
         // before it removed the old S3 versions of the lock.
         return unlock_stack(invocation, &key, &run.execution, "").await;
@@ -286,18 +286,18 @@ pub(crate) async fn close_unfinished(
 
 /// Writes the actual state of the stack to its records.
 async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
-    // `session.found` is the journal as this invocation found it. `record_of_any_run` returns the records with the
+    // `session.found` is the journal as this invocation found it. `record_checking_absence` returns the records with the
     // changes of that journal applied, so saving them is all that `Keep::Journal` needs. `failed_state` is `None` if no
     // failed deploy has to be recorded.
     let failed_state = match keep {
         Keep::Journal if session.found.changes.is_empty() => return Ok(()),
-        Keep::Journal => return session.record_of_any_run().await?.save().await.map(drop),
+        Keep::Journal => return session.record_checking_absence().await?.save().await.map(drop),
         Keep::JournalWithoutClaims => None,
-        Keep::Attempt(state) => Some(state),
+        Keep::FailedDeploy(state) => Some(state),
     };
 
     // Remove the nested stacks that this run has added but left empty.
-    let mut records = session.record_of_any_run().await?;
+    let mut records = session.record_checking_absence().await?;
     let nested = remove_empty_nested(&records.record, &session.found.open);
     session.change(&mut records, nested).await?;
 
@@ -312,8 +312,8 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
 
     // This is the core's function, which changes the records only in memory. If it restores exports, the index needs them again.
     let closed = abort::close_unfinished(&mut records, failed_state, begun.as_ref(), &session.found.open);
-    if closed.exports_again {
-        records.index().await;
+    if closed.has_restored_exports {
+        records.update_export_index().await;
     }
 
     let revisions = session.invocation.state.revisions(&session.key);
@@ -354,7 +354,7 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
 async fn keep_attempt(session: &Session, records: &StackRecordStore) -> Result<()> {
     let invocation = &session.invocation;
     let run = &session.run;
-    if let Ok(Some(config)) = config(invocation, run).await
+    if let Ok(Some(config)) = config_if_readable(invocation, run).await
         && let Ok(inputs) = invocation.runs.documents(run).inputs(&config, &session.key).await
     {
         templates::keep_attempted(invocation, records, &inputs).await?;

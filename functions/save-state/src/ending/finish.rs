@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::each;
 use crate::ending::abort::AbortResponse;
-use crate::ending::log::{note_completion, note_confirmation, with_way_back};
+use crate::ending::log::{log_if_complete, log_if_unchanged, with_rollback_hint};
 use crate::ending::steps::steps_to_report;
 use crate::ending::tidy::tidy;
 use crate::saving::alarm_monitoring;
@@ -76,7 +76,7 @@ pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<
         conclude(invocation, &run, &config, &summaries, ends, error).await
     };
 
-    let update_log = note_completion(invocation, &run, &summaries);
+    let update_log = log_if_complete(invocation, &run, &summaries);
     let (response, responses_deleted, ()) =
         futures::join!(Box::pin(write_conclusion), delete_responses, Box::pin(update_log));
     responses_deleted.and(response)
@@ -107,10 +107,10 @@ async fn conclude(
 ) -> Result<FinishResponse> {
     let stacks = summaries.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
     let ending = Ending { run, config: Some(config), stacks, cdkd_version: cdkd_version::RELEASE };
-    if let Some(error) = error.as_ref().map(CaughtError::explain) {
+    if let Some(error) = error.as_ref().map(CaughtError::to_error) {
         // The error also tells how a rollback after an alarm went, and how to roll back what is still live.
-        let error = Box::pin(alarm_monitoring::report(invocation, run, error, summaries)).await?;
-        let error = Box::pin(with_way_back(invocation, run, summaries, error)).await;
+        let error = Box::pin(alarm_monitoring::report_rollback(invocation, run, error, summaries)).await?;
+        let error = Box::pin(with_rollback_hint(invocation, run, summaries, error)).await;
         write_result(invocation, run, Some(config), &ending.failed(Cause::from(&error))).await?;
         return Ok(FinishResponse::Failed(AbortResponse::new(&error, summaries)));
     }
@@ -118,7 +118,7 @@ async fn conclude(
     let (response, result) = ending.succeeded();
     let (written, ()) = futures::join!(
         Box::pin(write_result(invocation, run, Some(config), &result)),
-        Box::pin(note_confirmation(invocation, config, summaries))
+        Box::pin(log_if_unchanged(invocation, config, summaries))
     );
     written?;
     Ok(FinishResponse::Succeeded { response: Box::new(response) })

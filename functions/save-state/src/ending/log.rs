@@ -18,8 +18,8 @@ use cdkd_core::{Error, Result};
 use serde_json::json;
 
 /// Marks a deploy as complete in the log if at least one stack has published changes, and all others have too or are
-/// unchanged. A deploy in which all stacks are unchanged is logged by `note_confirmation` instead.
-pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summaries: &[StackSummary]) {
+/// unchanged. A deploy in which all stacks are unchanged is logged by `log_if_unchanged` instead.
+pub(crate) async fn log_if_complete(invocation: &Invocation, run: &Run, summaries: &[StackSummary]) {
     if run.operation == RunOperation::Deploy
         && is_complete(summaries)
         && let Err(error) = invocation.state.log_completion(&run.name).await
@@ -33,7 +33,7 @@ pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summarie
 }
 
 /// Logs a deploy that has changed nothing, so that a later rollback does not go back past this version of the app.
-pub(crate) async fn note_confirmation(
+pub(crate) async fn log_if_unchanged(
     invocation: &Invocation,
     config: &RunConfig,
     summaries: &[StackSummary],
@@ -56,14 +56,17 @@ pub(crate) async fn note_confirmation(
 
 /// Adds a hint on how to roll back what is still live: stacks that finished before a cancellation, or the changes of an
 /// earlier deploy that failed halfway.
-pub(crate) async fn with_way_back(
+pub(crate) async fn with_rollback_hint(
     invocation: &Invocation,
     run: &Run,
     summaries: &[StackSummary],
     mut error: Error,
 ) -> Error {
-    let finished_before_cancel =
-        if cancellation::is_cause_of(&error) { cancellation::to_roll_back(summaries) } else { Vec::new() };
+    let finished_before_cancel = if cancellation::is_cause_of(&error) {
+        cancellation::stacks_to_roll_back(summaries)
+    } else {
+        Vec::new()
+    };
     let has_rolled_back_stack = summaries.iter().any(|summary| summary.outcome == Outcome::RolledBack);
     // The hint is only for a run that was cancelled after some stacks had finished, or that has rolled a stack back.
     // Any other error stays as it is.

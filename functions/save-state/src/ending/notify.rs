@@ -13,7 +13,7 @@ use cdkd_core::run::Run;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::ending::abort::config;
+use crate::ending::abort::config_if_readable;
 use crate::scheduled::sweep::{is_ours, wait_for_end};
 
 #[derive(Deserialize)]
@@ -58,7 +58,7 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
     }
 
     // A run that was refused early has no configuration, and one that destroys has no `notificationArns`.
-    let config = config(invocation, &run).await?;
+    let config = config_if_readable(invocation, &run).await?;
     let stacks = config.as_ref().map(|config| config.stacks()).unwrap_or_default();
     let Some(notice) = Notice::for_run(&run, &ended, &stacks) else { return Ok(Notified { notified: 0 }) };
 

@@ -32,7 +32,7 @@ pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey])
 
 async fn delete_unawaited_responses(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
     let handlers = Handlers::new(invocation);
-    let responses = handlers.responses(run, keys.iter().map(|key| &key.region).collect()).await?;
+    let responses = handlers.list_response_keys(run, keys.iter().map(|key| &key.region).collect()).await?;
     if responses.is_empty() {
         return Ok(());
     }
@@ -54,5 +54,5 @@ async fn delete_unawaited_responses(invocation: &Invocation, run: &Run, keys: &[
             obsolete.push(object_key);
         }
     }
-    each(&obsolete, |key| handlers.forget_response(key)).await.into_iter().collect()
+    each(&obsolete, |key| handlers.delete_response(key)).await.into_iter().collect()
 }

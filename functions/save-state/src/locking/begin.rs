@@ -156,8 +156,9 @@ async fn begin_deploy(
     // - A stack that leaves the app depends on another such stack through a third one.
     let imports = imports_among_stacks(invocation, &locked).await;
     let move_dependencies = task.edges_of_emptied_stacks(config.order());
-    let indirect_dependencies = shortcuts(&View::new(invocation), &task.leaving_stacks()).await;
-    let clean_up_order = imports.and(move_dependencies).and(indirect_dependencies);
+    let indirect_dependencies =
+        indirect_dependencies_among(&View::new(invocation), &task.leaving_stacks()).await;
+    let clean_up_order = imports.with_edges(move_dependencies).with_edges(indirect_dependencies);
 
     let recover = locked.iter().any(|stack| stack.recover);
     let reviews = task.needs_preparing() || locked.iter().any(LockedStack::concerns_other_stacks);
@@ -207,7 +208,8 @@ async fn begin_destroy(
     let timeout = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
     let line = Line::read(invocation, Position { started, execution: run.execution.clone() }).await?;
     // A destroy that may wait in line may name stacks which a deploy before it is going to create.
-    let awaited_stacks = if input.lock_wait_seconds > 0 { line.awaited_stacks() } else { Vec::new() };
+    let awaited_stacks =
+        if input.lock_wait_seconds > 0 { line.stacks_of_earlier_deploys() } else { Vec::new() };
     let (run, config) = Box::pin(write_run_documents(invocation, &run, input, &awaited_stacks)).await?;
 
     let keys = config.stacks();
@@ -438,11 +440,11 @@ async fn imports_among_stacks(invocation: &Invocation, locked: &[LockedStack]) -
 
 /// Returns the indirect dependencies among the stacks that are being removed: A imports from a stack that stays, which
 /// imports from B. Like [`imports_among_stacks`], it ignores unreadable records.
-pub(super) async fn shortcuts(view: &View<'_>, leaving: &[RecordKey]) -> Vec<Edge> {
+pub(super) async fn indirect_dependencies_among(view: &View<'_>, leaving: &[RecordKey]) -> Vec<Edge> {
     if leaving.len() < 2 {
         return Vec::new();
     }
     let extracts_by_region = Box::pin(view.all_extracts()).await.unwrap_or_default();
     let records: Vec<Extract<'_>> = extracts_by_region.iter().flat_map(|region| region.iter()).collect();
-    Edges::on_record(&records).shortcuts(leaving)
+    Edges::on_record(&records).indirect_dependencies_among(leaving)
 }

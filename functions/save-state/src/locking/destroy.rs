@@ -4,7 +4,7 @@
 //! It also refuses the destroy early, before anything is locked, if other stacks (*consumers*) still import from these
 //! stacks. CloudFormation stacks can do so through a *proxy stack*, in which cdkd repeats a stack's exports.
 
-use super::begin::shortcuts;
+use super::begin::indirect_dependencies_among;
 use crate::each;
 use crate::locking::line::{holds_any, lock_refusal, with_blocking_run};
 use cdkd_aws::references::View;
@@ -57,7 +57,7 @@ pub(super) async fn write_run_documents(
 
     let mut refusals = Vec::new();
     let mut warnings = input.warnings.clone();
-    let view = View::over(invocation, &catalog);
+    let view = View::with_catalog(invocation, &catalog);
     // A dry run skips this, because the verdict on its plan reports the same refusals and readers.
     if !run.dry_run {
         warnings.extend(Box::pin(check_other_stacks(invocation, &view, &input, &keys, &records)).await?);
@@ -83,7 +83,7 @@ pub(super) async fn write_run_documents(
     let readable = records.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
     let uses = Uses::on_record(keys.iter().cloned(), readable, RunOperation::Destroy);
     // A stack may also depend on another one through a third stack that is not destroyed.
-    let uses = uses.and(shortcuts(&view, &keys).await);
+    let uses = uses.with_edges(indirect_dependencies_among(&view, &keys).await);
 
     let describe_level = |level: Vec<Needs<'_>>| {
         level.into_iter().map(|(key, needs)| StackOfLevel::new(key, needs)).collect::<Vec<_>>()
@@ -218,7 +218,7 @@ async fn find_stack(
         let lost_records = invocation.state.lost_records();
         for region in lost_records.regions_with_traces(name).await? {
             if asked_region.is_none_or(|asked_region| *asked_region == region) {
-                lost_records.refuse(&RecordKey::new(name.clone(), region)).await?;
+                lost_records.refuse_if_lost(&RecordKey::new(name.clone(), region)).await?;
             }
         }
     }

@@ -36,7 +36,7 @@ pub(crate) async fn await_consumers(payload: Payload, invocation: &Invocation) -
     let documents = invocation.runs.documents(&run);
     let config = documents.read::<RunConfig>().await?;
     let mut consumers = config.stacks();
-    consumers.retain(|other| config.before(other).contains(&stack.key()));
+    consumers.retain(|other| config.stacks_before(other).contains(&stack.key()));
     let started = Error::collect(each(&consumers, |key| documents.has_started_early(key)).await)?;
 
     // Do not wait for a consumer that has not started: it may itself be waiting for this stack's concurrency slot.
@@ -56,6 +56,7 @@ pub(crate) async fn signal_producers(invocation: &Invocation, run: &Run, stack: 
     // The record is written before the first call, and deleted only when no resource and no open call is left.
     let is_gone = invocation.state.records().tree(&key, &[]).await?.merged().is_none();
     // A rollback reverses the order, so the stacks that wait here are those that are deployed before this one.
-    let turn = Turn { phase: Phase::Undo, followers: config.before(&key).iter().map(id_in_run).collect() };
+    let turn =
+        Turn { phase: Phase::Undo, followers: config.stacks_before(&key).iter().map(id_in_run).collect() };
     turn.signal(invocation, run, stack, is_gone).await
 }

@@ -24,7 +24,7 @@ use cdkd_core::{Code, Error, Result, format};
 use crate::{all_of, each};
 
 /// The stacks that a run has locked, each with its lock.
-pub(crate) type Held = Vec<(RecordKey, Taken)>;
+pub(crate) type HeldLocks = Vec<(RecordKey, Taken)>;
 
 /// What came of an attempt to lock the stacks of a run.
 pub(crate) enum Attempt<T> {
@@ -110,7 +110,7 @@ impl Line {
     }
 
     /// Returns the stacks that the deploys before this run are going to create or to change.
-    pub fn awaited_stacks(&self) -> Vec<RecordKey> {
+    pub fn stacks_of_earlier_deploys(&self) -> Vec<RecordKey> {
         let deploys =
             self.earlier_runs.iter().filter(|other| other.document.operation == RunOperation::Deploy);
         deploys.flat_map(|other| other.document.stacks.clone()).collect()
@@ -127,13 +127,13 @@ impl Line {
         run: &Run,
         stacks: Vec<RecordKey>,
         timeout: LockTimeout,
-    ) -> Result<Attempt<Held>> {
+    ) -> Result<Attempt<HeldLocks>> {
         let fresh_entry =
             WaitingRun::new(self.position.clone(), run.operation, stacks, timeout, settings::now());
-        // Each try of `begin` computes a new deadline. `continuing` keeps the stored one if the run has already waited
+        // Each try of `begin` computes a new deadline. `merged_with_stored` keeps the stored one if the run has already waited
         // for locks, and also keeps the mark that a newer run has superseded this one.
         let this_run = match &self.own_document {
-            Some(earlier) => fresh_entry.continuing(earlier),
+            Some(earlier) => fresh_entry.merged_with_stored(earlier),
             None => fresh_entry,
         };
 
@@ -216,7 +216,7 @@ impl Line {
     /// have finished before they poll again.
     async fn supersede(&self, invocation: &Invocation, this_run: &WaitingRun) -> Result<()> {
         let replaced: Vec<_> =
-            self.earlier_runs.iter().filter(|other| this_run.replaces(&other.document)).collect();
+            self.earlier_runs.iter().filter(|other| this_run.supersedes(&other.document)).collect();
         let writes = each(&replaced, |other| {
             mark_superseded(invocation, other.document.clone(), other.etag.clone(), &this_run.position)
         });
@@ -322,12 +322,16 @@ async fn write_waiting_run(
 
 /// Whether the run holds the lock of any of these stacks.
 pub(crate) async fn holds_any(invocation: &Invocation, run: &Run, stacks: &[RecordKey]) -> Result<bool> {
-    let nonces = each(stacks, |key| held_by(invocation, run, key)).await;
+    let nonces = each(stacks, |key| nonce_of_own_lock(invocation, run, key)).await;
     Ok(nonces.into_iter().collect::<Result<Vec<_>>>()?.iter().any(Option::is_some))
 }
 
 /// Returns the nonce (the random id) of the lock if the run holds it.
-pub(crate) async fn held_by(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Option<String>> {
+pub(crate) async fn nonce_of_own_lock(
+    invocation: &Invocation,
+    run: &Run,
+    key: &RecordKey,
+) -> Result<Option<String>> {
     let lock = invocation.state.records().read_lock(key).await?;
     let own_lock = lock.filter(|lock| lock.execution() == Some(run.execution.as_str()));
     Ok(own_lock.map(|lock| lock.nonce().unwrap_or_default().to_owned()))
@@ -375,10 +379,10 @@ fn is_soon_free(refused: &Error) -> bool {
 /// They are usually free, so all are tried at once. If any is not, those that were taken are removed, and
 /// all are taken in the order of their keys. So two runs that need the same stacks cannot block each other,
 /// and the refusal names the first locked stack.
-async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> Result<Held> {
+async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> Result<HeldLocks> {
     if keys.len() > 1 {
         let attempts = each(&keys, |key| lock_one(invocation, run, key)).await;
-        let mut held: Held = Vec::new();
+        let mut held: HeldLocks = Vec::new();
         for (key, attempt) in keys.iter().zip(attempts) {
             if let Ok(taken) = attempt {
                 held.push((key.clone(), taken));

@@ -62,7 +62,7 @@ pub(crate) async fn watch(
     }
 
     // If an alarm has already interrupted a stack, CloudWatch need not be asked.
-    let mut alarm = error.map(|error| error.explain()).filter(|error| error.code() == Code::AlarmTriggered);
+    let mut alarm = error.map(|error| error.to_error()).filter(|error| error.code() == Code::AlarmTriggered);
     if alarm.is_none() {
         let problem = alarms::first_problem(invocation, &triggers, prepared.watched_since).await?;
         alarm = problem.map(|problem| problem.during_deploy());
@@ -77,7 +77,7 @@ pub(crate) async fn watch(
 
 /// If the run has rolled itself back after an alarm, starts a second execution that only reports this rollback. Returns
 /// the error with the rollback's outcome added.
-pub(crate) async fn report(
+pub(crate) async fn report_rollback(
     invocation: &Invocation,
     run: &Run,
     error: Error,

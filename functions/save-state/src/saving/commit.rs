@@ -23,7 +23,7 @@ use cdkd_core::run::documents::result::{Ended, Outcome, StackReport, StackSummar
 use cdkd_core::run::stack::PlannedStack;
 use cdkd_core::run::steps::alarm_monitoring::error_after_alarm;
 use cdkd_core::run::steps::commit::{self, Committed, check_destroyed};
-use cdkd_core::run::steps::publish::{self, Evaluation, importable};
+use cdkd_core::run::steps::publish::{self, Evaluation, stored_exports};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::state::tree::stabilizing_resources;
@@ -70,12 +70,13 @@ pub(crate) struct CommitResponse {
 /// exports that other stacks of the run still import stay visible until the clean-up.
 pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef) -> Result<PublishResponse> {
     let ((), journal) =
-        Session::work_on(invocation, run, &stack, async |session| publish_in(session, &stack).await).await?;
+        Session::work_on(invocation, run, &stack, async |session| publish_in_session(session, &stack).await)
+            .await?;
     Ok(PublishResponse { stack: stack.with_journal(journal) })
 }
 
 /// Does the work of [`publish()`], for a caller that has already opened a `Session` on the locked stack.
-pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()> {
+pub(crate) async fn publish_in_session(session: &Session, stack: &StackRef) -> Result<()> {
     let Session { invocation, run, .. } = session;
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let mut records = session.record().await?;
@@ -93,12 +94,12 @@ pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()
     }
 
     publish::publish(&mut records, &plan, &evaluation);
-    // `importable` looks only at the records as they are stored in S3, so it still returns the old exports here, and
+    // `stored_exports` looks only at the records as they are stored in S3, so it still returns the old exports here, and
     // the new ones after the save.
-    let exports_before = importable(&records);
+    let exports_before = stored_exports(&records);
     let changed = records.save().await?;
-    if changed && exports_before != importable(&records) {
-        records.index().await;
+    if changed && exports_before != stored_exports(&records) {
+        records.update_export_index().await;
     }
     Ok(())
 }
@@ -279,7 +280,7 @@ async fn commit_deploy(
 
     // The revision has to exist before the record names it.
     let revisions = session.invocation.state.revisions(key);
-    let migrated = begun.migrated();
+    let migrated = begun.version_change_text();
     let saving = async {
         if let Some(revision) = evaluation.revision_to_write(plan, &records, begun.revision.as_ref()) {
             revisions.write(revision).await?;
@@ -319,12 +320,12 @@ async fn save_and_index(
     warnings: &mut Vec<String>,
 ) -> Result<bool> {
     // Both values describe the records as they are stored in S3, without the changes that were made in memory.
-    let exports_before = importable(records);
+    let exports_before = stored_exports(records);
     let records_before = records.all_stored().clone();
 
     // List the resources that have not stabilized yet in a document, for the scheduled check. This comes before the
     // save, because a retry after the save would find no change.
-    stabilization::note(&session.invocation, &session.key, &records.record).await?;
+    stabilization::write_stabilizing_resources(&session.invocation, &session.key, &records.record).await?;
     let changed = records.save().await?;
     if is_migrated && !changed {
         // The first deploy after an upgrade raises the version of a record, even if nothing else changes.
@@ -332,10 +333,10 @@ async fn save_and_index(
     }
 
     // `publish` may have failed to update the index, so it is updated even if this save has not changed the exports. If
-    // that fails again, `index` returns a warning.
-    let concerns_index = !exports_before.is_empty() || !importable(records).is_empty();
+    // that fails again, `update_export_index` returns a warning.
+    let concerns_index = !exports_before.is_empty() || !stored_exports(records).is_empty();
     if concerns_index && (changed || is_migrated) {
-        warnings.extend(records.index().await);
+        warnings.extend(records.update_export_index().await);
     }
     Ok(changed && records.differs_besides_revision(&records_before))
 }
@@ -362,7 +363,7 @@ async fn commit_destroy(
     let warning_of_index = delete_records(session, &mut records).await?;
 
     let mut warnings = plan.warnings.clone();
-    warnings.extend(plan.retained_unreported(&records.record, &steps));
+    warnings.extend(plan.warnings_about_retained(&records.record, &steps));
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
     warnings.extend(warning_of_index);
 
@@ -385,5 +386,5 @@ async fn delete_records(session: &Session, records: &mut StackRecordStore) -> Re
     }
 
     records.delete().await?;
-    Ok(records.index().await)
+    Ok(records.update_export_index().await)
 }

@@ -14,7 +14,7 @@ use cdkd_core::run::documents::alarms::RolledBackStack;
 use cdkd_core::run::documents::begun::Begun;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::plan::PlanDocument;
-use cdkd_core::run::moves::expiring_stacks::note_inherited;
+use cdkd_core::run::moves::expiring_stacks::set_inherited_expiry;
 use cdkd_core::run::moves::{Move, changes};
 use cdkd_core::run::steps::begin::note_first_deploy;
 use cdkd_core::run::steps::prepare::Prepared;
@@ -23,10 +23,10 @@ use cdkd_core::state::ResourceState;
 use cdkd_core::{Error, Result};
 
 use crate::each;
-use crate::locking::line::held_by;
+use crate::locking::line::nonce_of_own_lock;
 
 /// Makes the moves that `prepare` has decided. A retry continues where this try has stopped.
-pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
+pub(crate) async fn make_moves(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
     let involved = involved_stacks(stacks, &prepared.moves);
     depart_and_arrive(invocation, run, &prepared, &involved, &prepared.moves).await
@@ -58,11 +58,11 @@ pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[Stac
 /// Finishes the reversed moves in the records of one stack, and removes the nested stacks that only the moves have added.
 async fn finish_reversed_moves(session: &Session, stack: &StackRef, reversed_moves: &[Move]) -> Result<()> {
     let mut records = session.record().await?;
-    let finishing_changes = changes::returns(&session.key, &records.record, reversed_moves);
+    let finishing_changes = changes::finish_reversed_moves(&session.key, &records.record, reversed_moves);
     session.change(&mut records, finishing_changes).await?;
 
     let begun = session.invocation.runs.documents(&session.run).read_of::<Begun>(stack).await?;
-    let nested_stack_removals = changes::abandoned_stacks(&records.record, &begun);
+    let nested_stack_removals = changes::empty_nested_stack_removals(&records.record, &begun);
     session.change(&mut records, nested_stack_removals).await?;
 
     // A new stack that was never started has a record only because of the moves, and that record is empty now. Such a
@@ -85,7 +85,7 @@ async fn may_move_back(invocation: &Invocation, run: &Run, stack: &StackRef) -> 
     // If an earlier run left moves unfinished, the old addresses do not match the deployed templates, so moving back is
     // not safe.
     let begun = invocation.runs.documents(run).read_of::<Begun>(stack).await?;
-    Ok(!begun.is_moving && held_by(invocation, run, &stack.key()).await?.is_some())
+    Ok(!begun.is_moving && nonce_of_own_lock(invocation, run, &stack.key()).await?.is_some())
 }
 
 /// Returns the stacks that a move leaves or enters.
@@ -151,13 +151,13 @@ async fn save_arrivals(
     if let Some(expires_at) = prepared.for_stack(&session.key).inherited_expiry {
         let config = session.invocation.runs.documents(&session.run).read::<RunConfig>().await?;
         note_first_deploy(&mut records, &session.stack_id);
-        note_inherited(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);
+        set_inherited_expiry(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);
     }
 
     // A destroy moves resources back to the stack whose record has all their dependencies. The arrivals become
     // final, so that another destroy does not move them again.
     if session.run.operation == RunOperation::Destroy {
-        records.record.publish_arrivals();
+        records.record.mark_arrivals_published();
     }
     save(session, &mut records).await
 }

@@ -114,7 +114,7 @@ async fn plan_restore(invocation: &Invocation, root: &RecordKey, accept: bool) -
     let mut planned = Vec::new();
     for lost in lost_records {
         let restored_record = if accept {
-            RestoredRecord::from_present(&lost, is_in_other_stack)
+            RestoredRecord::by_accepting_current(&lost, is_in_other_stack)
         } else {
             RestoredRecord::from_last_version(&lost, is_in_other_stack)
         };

@@ -13,9 +13,13 @@ use cdkd_core::{Result, format};
 
 use crate::{all_of, each};
 
-/// Writes the document that lists the resources of a stack on which AWS still works, if there are any. [`follow`]
+/// Writes the document that lists the resources of a stack on which AWS still works, if there are any. [`check_stabilizing_resources`]
 /// checks them later.
-pub(crate) async fn note(invocation: &Invocation, key: &RecordKey, record: &Record) -> Result<()> {
+pub(crate) async fn write_stabilizing_resources(
+    invocation: &Invocation,
+    key: &RecordKey,
+    record: &Record,
+) -> Result<()> {
     match StabilizingStack::from_record(key, record) {
         Some(stack) => write(invocation, &stack).await,
         None => Ok(()),
@@ -23,7 +27,7 @@ pub(crate) async fn note(invocation: &Invocation, key: &RecordKey, record: &Reco
 }
 
 /// Asks Cloud Control about the resources in the documents of all stacks, and reports those whose create has failed.
-pub(crate) async fn follow(invocation: &Invocation) -> Result<()> {
+pub(crate) async fn check_stabilizing_resources(invocation: &Invocation) -> Result<()> {
     let settings = &invocation.settings;
     let listed = invocation.aws.store.list(&settings.state_bucket, &folder(&settings.prefix)).await?;
     all_of(each(&listed, |object| follow_stack(invocation, &object.key)).await)

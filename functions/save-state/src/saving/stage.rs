@@ -10,7 +10,7 @@ use cdkd_core::run::steps::stage::{self, Staged};
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::{Code, Result};
 
-use crate::saving::commit::{evaluate, publish_in};
+use crate::saving::commit::{evaluate, publish_in_session};
 use crate::{all_of, each};
 
 /// Stages the outputs of a stack. Returns the stack reference with the digest of their document.
@@ -45,7 +45,7 @@ async fn publish(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result
     let published = Session::work_on(invocation, run, stack, async |session| {
         let run_in_rollback = session.found.run_in_rollback.as_ref();
         let is_half_rolled_back = run_in_rollback.is_some_and(|found| found.execution == run.execution);
-        if is_half_rolled_back { Ok(()) } else { publish_in(session, stack).await }
+        if is_half_rolled_back { Ok(()) } else { publish_in_session(session, stack).await }
     });
 
     match published.await {

@@ -12,7 +12,9 @@ use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::render::notice::Notice;
-use cdkd_core::run::expiry::{destroy_of, ending, is_over, unused, warning_marker};
+use cdkd_core::run::expiry::{
+    destroy_of, destroyable_groups, expiring_or_expired, is_expired_and_unprotected, warning_marker,
+};
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Error, Result};
 use serde_json::json;
@@ -27,7 +29,7 @@ pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
     let now = settings::now();
 
     // These are the stacks that expire within a day, or have expired.
-    let expiring_stacks = ending(&records, now);
+    let expiring_stacks = expiring_or_expired(&records, now);
     let outcomes = each(&expiring_stacks, |key| warn_and_decide(invocation, key, now)).await;
 
     let mut expiry_times = BTreeMap::new();
@@ -42,10 +44,10 @@ pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
         }
     }
 
-    // `unused` leaves out the stacks that another stack still needs, and groups the others. Each group gets one
+    // `destroyable_groups` leaves out the stacks that another stack still needs, and groups the others. Each group gets one
     // destroy. A group has several stacks only if they use each other in a cycle.
     let expired_stacks: BTreeSet<RecordKey> = expiry_times.keys().cloned().collect();
-    let groups = Vec::from_iter(unused(&expired_stacks, &records));
+    let groups = Vec::from_iter(destroyable_groups(&expired_stacks, &records));
     results.extend(each(&groups, |group| start_destroy(invocation, group, &expiry_times, now)).await);
     all_of(results)
 }
@@ -72,7 +74,7 @@ async fn warn_and_decide(invocation: &Invocation, key: &RecordKey, now: Timestam
     if was_warned {
         // Besides the date, this checks that the stack has no termination protection, and no deploy that has not
         // finished monitoring its alarms.
-        let may_be_destroyed = is_over(&deploy, now);
+        let may_be_destroyed = is_expired_and_unprotected(&deploy, now);
         return Ok(if may_be_destroyed {
             Verdict::Destroy { expired_at: expires_at }
         } else {

@@ -23,7 +23,7 @@ use cdkd_core::schedule::backoff_from;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::ending::abort::{abort_all, close_unfinished, config};
+use crate::ending::abort::{abort_all, close_unfinished, config_if_readable};
 use crate::ending::tidy::tidy;
 use crate::locking::line;
 use crate::saving::stabilization;
@@ -155,7 +155,7 @@ async fn do_housekeeping(invocation: &Invocation) -> Vec<Error> {
     errors.extend(macros::sweep(invocation).await.err());
     errors.extend(line::remove_ended(invocation).await.err());
     // This reports the creates that have failed after their deploy stopped waiting for them.
-    errors.extend(stabilization::follow(invocation).await.err());
+    errors.extend(stabilization::check_stabilizing_resources(invocation).await.err());
     errors.extend(Box::pin(expiry::sweep(invocation)).await.err());
     errors.extend(Box::pin(log::trim(invocation)).await.err());
     errors
@@ -180,7 +180,7 @@ async fn sweep_run(
 ) -> Result<usize> {
     // The run's document names all of its stacks, also those without a lock. They belong in the result, and
     // `tidy` has to delete the responses that their custom resources have left in S3.
-    let config = config(invocation, run).await?;
+    let config = config_if_readable(invocation, run).await?;
     if config.is_none() && locked_stacks.is_empty() {
         return Ok(0);
     }

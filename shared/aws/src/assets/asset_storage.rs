@@ -18,7 +18,7 @@ use crate::store::{Condition, Written};
 
 /// The parts of a region's storage that cdkd has created, and so may delete or clean.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct MadeStorage {
+pub struct PartsCreatedByCdkd {
     pub bucket: bool,
     pub repository: bool,
 }
@@ -87,11 +87,15 @@ impl AssetStorage {
 
     /// Finds out which parts cdkd has created (requirement U2). Storage with a default name was created by cdkd, or by the
     /// npm tool of the same name. Storage with another name has a tag if cdkd has created it.
-    pub async fn made_storage(&self, region: &Region, storage: &Storage) -> Result<MadeStorage> {
+    pub async fn parts_created_by_cdkd(
+        &self,
+        region: &Region,
+        storage: &Storage,
+    ) -> Result<PartsCreatedByCdkd> {
         let default_names = marker::default_storage(&self.settings.account, region);
         let bucket = self.bucket(&storage.bucket, region);
         let repository = Repository::new(self, &storage.repository, region);
-        Ok(MadeStorage {
+        Ok(PartsCreatedByCdkd {
             bucket: storage.bucket == default_names.bucket || bucket.is_tagged().await?,
             repository: storage.repository == default_names.repository || repository.is_tagged().await?,
         })

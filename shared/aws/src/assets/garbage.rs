@@ -9,7 +9,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_core::Result;
-use cdkd_core::garbage::documents::{self, ReadDocuments, StateObject, hashes_in_document, run_at_work};
+use cdkd_core::garbage::documents::{
+    self, HashesByDocument, StateObject, hashes_in_document, lock_holder_needing_assets,
+};
 use cdkd_core::garbage::hashes::ShortHash;
 use cdkd_core::garbage::marks::{self, Marks, PublishAgain};
 use cdkd_core::name::{RecordKey, Region};
@@ -72,10 +74,10 @@ impl GarbageStore {
     /// name of an asset is the key of the object, or [`tagged_name`](cdkd_core::assets::images::tagged_name). Returns
     /// the assets that are being deleted at this moment. They have to be published after the returned time, even if they
     /// seem to be there.
-    pub async fn keep_published(&self, region: &Region, assets: &[String]) -> Result<PublishAgain> {
+    pub async fn unmark_needed_assets(&self, region: &Region, assets: &[String]) -> Result<PublishAgain> {
         let mut publish_again = PublishAgain::default();
         self.change_marks(region, |marks| {
-            publish_again = marks.keep(assets.iter().map(String::as_str), settings::now());
+            publish_again = marks.unmark_needed(assets.iter().map(String::as_str), settings::now());
         })
         .await?;
         Ok(publish_again)
@@ -136,9 +138,9 @@ impl GarbageStore {
         margin: Duration,
     ) -> Result<Option<BTreeSet<ShortHash>>> {
         let bucket = &self.settings.state_bucket;
-        let cache_key = documents::READ;
+        let cache_key = documents::CACHE_KEY;
         let stored_cache = self.aws.store.get(bucket, cache_key).await?;
-        let mut cache = stored_cache.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
+        let mut cache = stored_cache.map(|object| HashesByDocument::parse(&object.body)).unwrap_or_default();
 
         let mut document_keys = BTreeSet::new();
         let mut to_read = Vec::new();
@@ -166,7 +168,7 @@ impl GarbageStore {
     async fn hashes_in_run(&self, run: &RunFolder, margin: Duration) -> Result<Option<BTreeSet<ShortHash>>> {
         let listed = self.aws.store.list(&run.bucket, &run.folder).await?;
         let to_read: Vec<&Listed> = listed.iter().collect();
-        let mut documents_of_run = ReadDocuments::default();
+        let mut documents_of_run = HashesByDocument::default();
         let has_read_all = self.read_documents(&run.bucket, &to_read, &mut documents_of_run, margin).await?;
         Ok(has_read_all.then(|| documents_of_run.hashes()))
     }
@@ -207,7 +209,7 @@ impl GarbageStore {
         let Some(object) = self.aws.store.get(&self.settings.state_bucket, object_key).await? else {
             return Ok(LockHolder::Gone);
         };
-        let run = run_at_work(&Lock::parse(&object.body, key)?, key, settings::now())?;
+        let run = lock_holder_needing_assets(&Lock::parse(&object.body, key)?, key, settings::now())?;
         Ok(run.map_or(LockHolder::Irrelevant, LockHolder::Run))
     }
 
@@ -229,7 +231,7 @@ impl GarbageStore {
         &self,
         bucket: &str,
         listed: &[&Listed],
-        read_so_far: &mut ReadDocuments,
+        read_so_far: &mut HashesByDocument,
         margin: Duration,
     ) -> Result<bool> {
         let memory = Semaphore::new(MAX_KILOBYTES_IN_MEMORY as usize);

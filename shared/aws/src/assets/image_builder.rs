@@ -87,7 +87,7 @@ impl ImageBuilder {
     }
 
     /// Returns the latest builds, at most a hundred.
-    pub async fn latest(&self) -> Result<Vec<Build>> {
+    pub async fn latest_builds(&self) -> Result<Vec<Build>> {
         // The newest come first by default. CodeBuild refuses `sortOrder` for a project with more than a hundred builds.
         let input = json!({"projectName": self.project});
         let ids = self.call("ListBuildsForProject", &input).await?["ids"].take();
@@ -210,7 +210,7 @@ fn text_or_empty(value: &Value) -> String {
 }
 
 /// Returns the line of a log that says why a build failed: the last one that begins with `ERROR`.
-pub fn reason(lines: &[String]) -> Option<&str> {
+pub fn last_error_line(lines: &[String]) -> Option<&str> {
     lines.iter().rev().map(String::as_str).find(|line| line.starts_with("ERROR"))
 }
 
@@ -239,6 +239,6 @@ mod tests {
         }
         let lines =
             ["#5 ERROR: x", "ERROR: failed: exit code: 1", "[Container] Phase complete"].map(str::to_owned);
-        assert_eq!(reason(&lines), Some("ERROR: failed: exit code: 1"));
+        assert_eq!(last_error_line(&lines), Some("ERROR: failed: exit code: 1"));
     }
 }

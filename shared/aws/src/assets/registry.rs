@@ -15,7 +15,7 @@ use aws_sdk_ecr::types::{
 };
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assets::marker::MADE_BY;
-use cdkd_core::garbage::images::{INDEX_TYPES, Image, parts};
+use cdkd_core::garbage::images::{INDEX_TYPES, Image, digests_in_index};
 use cdkd_core::name::Region;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
@@ -216,7 +216,7 @@ impl<'a> Repository<'a> {
         let response = self.check(response, "read the image indexes of")?;
         for image in response.images.unwrap_or_default() {
             let digest = image.image_id.and_then(|id| id.image_digest).unwrap_or_default();
-            parts_by_index.insert(digest, parts(&image.image_manifest.unwrap_or_default())?);
+            parts_by_index.insert(digest, digests_in_index(&image.image_manifest.unwrap_or_default())?);
         }
         match digests.iter().find(|digest| !parts_by_index.contains_key(*digest)) {
             None => Ok(()),

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use cdkd_core::Result;
 use cdkd_core::assembly::archive::parts;
 use cdkd_core::assembly::archive::parts::{Parts, ZipObject};
-use cdkd_core::assembly::archive::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
+use cdkd_core::assembly::archive::zip::{TAIL, ZipIndex, inflate, locate_directory, read_directory};
 
 use crate::Invocation;
 
@@ -35,7 +35,7 @@ impl<'a> UploadedZip<'a> {
         }
 
         // A range request finds nothing if the object is missing, but also if it is empty.
-        let Some(empty) = store.find(bucket, key).await? else { return Ok(None) };
+        let Some(empty) = store.head(bucket, key).await? else { return Ok(None) };
         let object = ZipObject { key: key.to_owned(), etag: empty.etag, size: 0 };
         Self::with_tail(invocation, bucket, object, Vec::new()).await.map(Some)
     }
@@ -55,10 +55,10 @@ impl<'a> UploadedZip<'a> {
         mut tail: Vec<u8>,
     ) -> Result<Self> {
         let mut tail_offset = object.size.saturating_sub(TAIL);
-        let directory_range = locate_end(&tail, object.size)?;
+        let directory_range = locate_directory(&tail, object.size)?;
         // The range reaches from the start of the directory to the end of the object. If a large directory begins
         // before the tail, that range becomes the tail.
-        if !directory_range.within(tail.len() as u64) {
+        if !directory_range.fits_in_tail(tail.len() as u64) {
             tail_offset = directory_range.offset;
             tail = read_range(invocation, bucket, &object, tail_offset, directory_range.len).await?;
         }
@@ -82,7 +82,7 @@ impl<'a> UploadedZip<'a> {
 
     /// Returns the list of further zips, if the assembly was uploaded in several parts.
     pub async fn parts(&self) -> Result<Parts> {
-        match self.document(parts::LIST).await? {
+        match self.document(parts::PARTS_FILE).await? {
             Some(list) => Parts::parse(&list),
             None => Ok(Parts::default()),
         }

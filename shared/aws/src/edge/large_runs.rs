@@ -93,7 +93,7 @@ struct WavePayload {
 pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value> {
     let WavePayload { run, phase, results, watch, postpones_deletes } = parse_payload(payload, "save-state")?;
     let mut queue: WaveQueue = invocation.runs.documents(&run).read_by_digest().await?;
-    queue.note_ends(results)?;
+    queue.record_wave_results(results)?;
 
     let stacks_per_wave = invocation.settings.stacks_per_wave;
 

@@ -59,7 +59,7 @@ impl CaughtError {
     /// Converts this back to the error with which a function has failed. `cause` is either the JSON of that error, or
     /// Lambda's error object, which has that JSON as a string in `errorMessage`. Any other failure, such as a timeout,
     /// becomes an `InternalError`.
-    pub fn explain(&self) -> Error {
+    pub fn to_error(&self) -> Error {
         let cause: Value = serde_json::from_str(&self.cause).unwrap_or_default();
         if cause["code"].is_string() {
             return Error::from_cause(&cause);
@@ -214,10 +214,10 @@ mod tests {
         let own = CaughtError::from(&failed);
         let lambda = json!({ "errorType": "StackLocked", "errorMessage": own.cause }).to_string();
         for caught in [own, caught("StackLocked", &lambda)] {
-            assert_eq!(caught.explain(), failed);
+            assert_eq!(caught.to_error(), failed);
         }
         for cause in ["", "no JSON", r#"{"errorType":"Runtime.ExitError","errorMessage":"signal: killed"}"#] {
-            let error = caught("Runtime.ExitError", cause).explain();
+            let error = caught("Runtime.ExitError", cause).to_error();
             assert_eq!(error.code(), Code::InternalError);
             assert!(error.message().contains("Runtime.ExitError"), "{error}");
         }

@@ -1,6 +1,6 @@
 //! Limits the rate at which one invocation calls each AWS service, to avoid throttling.
 //!
-//! Callers await [`CallRates::wait_for_turn`] before a call, and report with [`CallRates::note`] whether it was throttled. The core's
+//! Callers await [`CallRates::wait_for_turn`] before a call, and report with [`CallRates::record_response`] whether it was throttled. The core's
 //! [`CallRate`] adapts the rate to these reports.
 
 use std::cell::RefCell;
@@ -61,7 +61,7 @@ impl CallRates {
     }
 
     /// Notes whether a service has throttled a call that was made at the time `sent`.
-    pub fn note(&self, service: &str, sent: Timestamp, throttled: bool) {
+    pub fn record_response(&self, service: &str, sent: Timestamp, throttled: bool) {
         self.queue(service).rate.borrow_mut().answered(sent, settings::now(), throttled);
     }
 }

@@ -137,7 +137,7 @@ impl CloudControl {
 
     /// Returns the newest request to delete a resource, if Cloud Control has accepted any since the time
     /// `since`. Cloud Control keeps requests for seven days.
-    pub async fn delete_since(
+    pub async fn find_delete_request_since(
         &self,
         type_name: &ResourceType,
         identifier: &PhysicalId,

@@ -4,8 +4,8 @@
 //! region, the URL points to a bucket in that region if `bootstrap` has created one, because a handler in a VPC without internet access
 //! reaches only the S3 of its own region.
 //!
-//! The function `provision` sends the request with `Handlers::ask`, and polls with `Handlers::handler_response`. A
-//! response stays at `answers/{run}/{client token}` until its outcome is in the journal. `Handlers::forget_response`
+//! The function `provision` sends the request with `Handlers::send_request`, and polls with `Handlers::handler_response`. A
+//! response stays at `answers/{run}/{client token}` until its outcome is in the journal. `Handlers::delete_response`
 //! then deletes it (requirement S20).
 //!
 //! Sources: AWS CloudFormation User Guide, "Custom resource request objects", "Custom resource response
@@ -103,9 +103,9 @@ impl Ticket {
     }
 }
 
-/// Returns the key of the response that a request token stands for, as `Handlers::forget_response` takes it. It is
+/// Returns the key of the response that a request token stands for, as `Handlers::delete_response` takes it. It is
 /// `None` if the token is not that of a custom resource.
-pub fn key_of(request_token: &str) -> Option<&str> {
+pub fn response_key_in_token(request_token: &str) -> Option<&str> {
     request_token.strip_prefix(TICKET_PREFIX)?.splitn(3, ':').nth(2)
 }
 
@@ -129,7 +129,7 @@ impl<'i> Handlers<'i> {
     ///
     /// If the handler cannot be invoked, that is the inner error, which concerns only this call. The outer error is a failure of
     /// cdkd's own work, such as reading from S3.
-    pub async fn ask(
+    pub async fn send_request(
         &self,
         secrets: &SecretReader,
         intent: &Intent,
@@ -196,7 +196,7 @@ impl<'i> Handlers<'i> {
         (self.invocation.settings.runs_bucket.clone(), key)
     }
 
-    /// Returns the progress of the call for which `ask` has returned this request token. It is `InProgress` until the
+    /// Returns the progress of the call for which `send_request` has returned this request token. It is `InProgress` until the
     /// handler responds or its time is up. The inner result is always `Ok`.
     pub async fn handler_response(&self, request_token: &str) -> Result<ProviderResult<Progress>> {
         let Some(ticket) = Ticket::parse(request_token) else {
@@ -240,14 +240,14 @@ impl<'i> Handlers<'i> {
     }
 
     /// Deletes all versions of a response whose outcome is in the journal.
-    pub async fn forget_response(&self, key: &str) -> Result<()> {
+    pub async fn delete_response(&self, key: &str) -> Result<()> {
         let (bucket, key) = self.locate(key);
         let keeps_current_version = false;
         self.invocation.aws.store.purge(&bucket, key, keeps_current_version).await
     }
 
     /// Lists the keys of the responses of a run that still exist. `regions` are those of its stacks.
-    pub async fn responses(&self, run: &Run, regions: BTreeSet<&Region>) -> Result<Vec<String>> {
+    pub async fn list_response_keys(&self, run: &Run, regions: BTreeSet<&Region>) -> Result<Vec<String>> {
         // The empty prefix stands for the runs bucket.
         let mut region_prefixes = vec![String::new()];
         for region in regions {
@@ -444,8 +444,8 @@ mod tests {
         assert_eq!(ticket.key, "answers/a:b/t");
         assert_eq!(Ticket::parse(&ticket.to_text()), Some(ticket.clone()));
         assert_eq!(ticket.client_token(), "t");
-        assert_eq!(key_of(&ticket.to_text()), Some("answers/a:b/t"));
-        assert_eq!(key_of("token"), None);
+        assert_eq!(response_key_in_token(&ticket.to_text()), Some("answers/a:b/t"));
+        assert_eq!(response_key_in_token("token"), None);
         for text in ["", "token", "answer:", "answer:create:soon:k", "answer:make:1:k"] {
             assert_eq!(Ticket::parse(text), None, "{text}");
         }

@@ -65,7 +65,7 @@ impl LiveResources<'_> {
             let sent = settings::now();
             let response = self.read(&resource.type_name, &resource.identifier, schedule).await;
             let throttled = response.as_ref().is_err_and(|refused| refused.throttled);
-            rates.note(region, sent, throttled);
+            rates.record_response(region, sent, throttled);
             if !throttled || retries == MAX_RETRIES {
                 return response.map_err(|refused| refused.error);
             }

@@ -52,7 +52,7 @@ pub async fn expand(
     let first_expansion = runner.expand_once(planning_run, expansion);
     // The counterpart is the same expansion with other placeholders. There is none if the template has no placeholders,
     // or only macros of AWS, which compute nothing from them.
-    let Some(counterpart) = expansion.counterpart() else { return first_expansion.await };
+    let Some(counterpart) = expansion.with_other_placeholders() else { return first_expansion.await };
 
     // A second expansion with other placeholders shows whether a macro computes something from them. Both run to their end even if
     // one fails, because each has an empty stack to delete.

@@ -18,13 +18,13 @@ use aws_smithy_types::date_time::Format;
 use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
 use cdkd_core::direct_calls::{
-    MARK, Next, Refusal, ServiceRequest, ServiceResult, Task, next, next_of_existence_check, next_to_find,
+    MARK, Next, Refusal, ServiceRequest, ServiceResult, Task, next, next_of_existence_check, next_of_read,
     region_of_existence_check,
 };
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, PhysicalId, Region, ResourceType, RoleArn};
 use cdkd_core::provider::diagnosis::secret_arns;
-use cdkd_core::provider::{Progress, ProviderResult, call_service, reading};
+use cdkd_core::provider::{Progress, ProviderResult, call_service, task_for_read};
 use cdkd_core::resource_types::Service;
 use cdkd_http as http;
 use cdkd_http::stacks::StackDriver;
@@ -122,8 +122,8 @@ impl ServiceApis {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Value>> {
-        let task = reading(account, region, type_name, identifier, &Value::Null);
-        let progress = self.send_requests(&task, next_to_find).await?;
+        let task = task_for_read(account, region, type_name, identifier, &Value::Null);
+        let progress = self.send_requests(&task, next_of_read).await?;
         Ok(progress.model.filter(|model| !model.is_null()))
     }
 
@@ -137,7 +137,7 @@ impl ServiceApis {
         desired: &Value,
     ) -> ProviderResult<Option<PhysicalId>> {
         let region = region_of_existence_check(type_name, desired).unwrap_or_else(|| region.clone());
-        let task = reading(account, &region, type_name, PhysicalId::unknown(), desired);
+        let task = task_for_read(account, &region, type_name, PhysicalId::unknown(), desired);
         let progress = self.send_requests(&task, next_of_existence_check).await?;
         Ok(progress.identifier.filter(|identifier| !identifier.is_empty()))
     }
@@ -590,8 +590,8 @@ mod tests {
             identifier: "i",
             before: &Value::Null,
             desired,
-            again: false,
-            latest: None,
+            is_repeat: false,
+            latest_version_before: None,
             mark: "m",
             checkpoint: None,
         };

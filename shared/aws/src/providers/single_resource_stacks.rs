@@ -5,7 +5,7 @@
 //! description contains the mark, so a retry can recognize a stack that an earlier try has created.
 //!
 //! The function `provision` begins an operation with `send`, and polls it with `follow`. Before an update, it calls
-//! `import` if the resource has no stack yet, and then `check_update`. `leave_resource` deletes the stack of a resource
+//! `import` if the resource has no stack yet, and then `check_update`. `delete_stack_retaining_resource` deletes the stack of a resource
 //! that is retained.
 
 use std::time::Duration;
@@ -76,7 +76,8 @@ impl SingleResourceStacks<'_> {
         let mut operation = intent.operation;
         if let Some((handle_address, handle_state)) = handle {
             let handle_template = self.template_of_handle(handle_address, handle_state);
-            template = single_resource_stack::with_condition(handle_template, &template, mark(client_token));
+            template =
+                single_resource_stack::with_wait_condition(handle_template, &template, mark(client_token));
             // The stack of the handle exists already, so adding the condition is an update of that stack.
             operation = Operation::Update;
         }
@@ -169,7 +170,7 @@ impl SingleResourceStacks<'_> {
             let Err(failure) = &response else { return Ok(response) };
 
             // If CloudFormation refuses an output because the type lacks that attribute, the request is repeated without it.
-            match single_resource_stack::without_refused(template, &failure.message) {
+            match single_resource_stack::without_refused_output(template, &failure.message) {
                 Some(without_output) => template = without_output,
                 None => return Ok(response),
             }
@@ -362,7 +363,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Makes a wait condition fail, by sending a signal to the URL of its handle.
-    pub async fn stop_waiting(&self, url: &str) {
+    pub async fn fail_wait_condition(&self, url: &str) {
         let reason = "another resource of the deploy has failed";
         let signal = json!({ "Status": "FAILURE", "UniqueId": "cdkd", "Data": "", "Reason": reason });
         // The URL is signed for a request without a content type.
@@ -390,7 +391,7 @@ impl SingleResourceStacks<'_> {
 
     /// Deletes a stack but retains its resource. If the stack stayed, whoever deleted it later would delete the resource too. Returns
     /// `false` if the time has run out, and the next invocation has to continue.
-    pub async fn leave_resource(&self, stack: &str) -> ProviderResult<bool> {
+    pub async fn delete_stack_retaining_resource(&self, stack: &str) -> ProviderResult<bool> {
         let doing =
             format!("retain the resource that cdkd provisions through the CloudFormation stack `{stack}`");
         let mut has_sent_retaining_update = false;
@@ -473,7 +474,11 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Waits for a request to Cloud Control that reverts the drift of a resource in a single-resource stack.
-    pub async fn wait(&self, cloud: &CloudControl, mut progress: Progress) -> ProviderResult<Status> {
+    pub async fn wait_for_revert(
+        &self,
+        cloud: &CloudControl,
+        mut progress: Progress,
+    ) -> ProviderResult<Status> {
         while progress.status == Status::InProgress {
             if !self.has_time() {
                 // The next invocation sends the same request again.

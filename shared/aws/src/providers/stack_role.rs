@@ -48,6 +48,6 @@ impl Invocation {
             known_locks: RefCell::default(),
             config,
         };
-        Ok(self.with(aws, settings))
+        Ok(self.with_clients(aws, settings))
     }
 }

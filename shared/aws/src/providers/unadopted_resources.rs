@@ -9,7 +9,7 @@ use std::time::Duration;
 use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
 use cdkd_core::direct_calls::Operation;
 use cdkd_core::name::ResourceType;
-use cdkd_core::protocol::stack_status::{failure_in, has_failed_rollback, is_busy};
+use cdkd_core::protocol::stack_status::{failure_in_stack_status, has_failed_rollback, is_busy};
 use cdkd_core::provider::single_resource_stack::{self};
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
 use cdkd_core::references::proxy::{self, Proxy};
@@ -35,7 +35,7 @@ pub struct UnadoptedResource<'a> {
     pub stacks: SingleResourceStacks<'a>,
     pub address: Address<'a>,
     /// Held from reading the template until the next template is sent, so that concurrent calls do not overwrite each other.
-    pub turn: &'a Mutex<()>,
+    pub template_lock: &'a Mutex<()>,
 }
 
 /// The current description and template of the CloudFormation stack that has the resource.
@@ -115,7 +115,7 @@ impl UnadoptedResource<'_> {
     pub async fn send(&self, intent: &Intent, desired: &Value) -> ProviderResult<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
         let call = Call { operation: *operation, type_name, address: self.address, mark: mark(client_token) };
-        let _turn = self.turn.lock().await;
+        let _turn = self.template_lock.lock().await;
         if *operation == Operation::Delete {
             self.remove_from_template("Delete").await?;
         } else {
@@ -150,7 +150,7 @@ impl UnadoptedResource<'_> {
             let Err(refusal) = self.begin_update(&stack, intent.denies_replacement).await else {
                 return Ok(());
             };
-            match single_resource_stack::without_refused(resource_template, &refusal.message) {
+            match single_resource_stack::without_refused_output(resource_template, &refusal.message) {
                 Some(without_output) => resource_template = without_output,
                 None => return Err(refusal),
             }
@@ -164,7 +164,7 @@ impl UnadoptedResource<'_> {
         let mut last_sent_resources = None;
         while let Some(mut stack) = self.changeable_stack_with_resource().await? {
             // This makes the next of the two edits: it sets the policy, or removes the resource if that has the policy already.
-            stack.unadopted.take_out(logical_id, deletion_policy);
+            stack.unadopted.advance_removal(logical_id, deletion_policy);
 
             // If the edit gives the same resources as in the last round, CloudFormation has rolled that update back.
             if last_sent_resources.as_ref() == Some(&stack.unadopted) {
@@ -183,8 +183,8 @@ impl UnadoptedResource<'_> {
 
     /// Removes the resource from the stack, and retains it in AWS. This does nothing if the stack is no proxy stack, as
     /// when it is being released to CloudFormation.
-    pub async fn leave(&self) -> ProviderResult<()> {
-        let _turn = self.turn.lock().await;
+    pub async fn remove_and_retain(&self) -> ProviderResult<()> {
+        let _turn = self.template_lock.lock().await;
         let Some(stack) = self.wait_until_idle().await? else { return Ok(()) };
         if !proxy::is_proxy(&stack.template) {
             return Ok(());
@@ -202,10 +202,10 @@ impl UnadoptedResource<'_> {
         self.delete_if_empty().await
     }
 
-    /// Locks `turn`, and deletes the stack if nothing is left in it. A caller that holds `turn` already has to use
+    /// Locks `template_lock`, and deletes the stack if nothing is left in it. A caller that holds `template_lock` already has to use
     /// `delete_if_empty`.
     pub async fn delete_empty_stack(&self) -> ProviderResult<()> {
-        let _turn = self.turn.lock().await;
+        let _turn = self.template_lock.lock().await;
         self.delete_if_empty().await
     }
 
@@ -224,13 +224,15 @@ impl UnadoptedResource<'_> {
                 return Ok(call.progress(Status::Success, None));
             }
             let no_status = "";
-            return Ok(call.progress(failure_in(no_status, self.failure_reason().await), None));
+            return Ok(call.progress(failure_in_stack_status(no_status, self.failure_reason().await), None));
         };
         if stack.is_busy() {
             return Ok(call.progress(Status::InProgress, None));
         }
         if !self.has_succeeded(call, &stack).await? {
-            return Ok(call.progress(failure_in(stack.status(), self.failure_reason().await), None));
+            return Ok(
+                call.progress(failure_in_stack_status(stack.status(), self.failure_reason().await), None)
+            );
         }
 
         // The template was read after the status, so it may be that of an update that is still under way. Therefore
@@ -284,7 +286,7 @@ impl UnadoptedResource<'_> {
         Ok(attributes)
     }
 
-    /// Deletes the stack if nothing is left in it. The caller must hold `turn`.
+    /// Deletes the stack if nothing is left in it. The caller must hold `template_lock`.
     async fn delete_if_empty(&self) -> ProviderResult<()> {
         if self.wait_until_idle().await?.is_some_and(|stack| stack.is_empty()) {
             self.with_context(self.driver().delete().await)?;

@@ -7,7 +7,7 @@
 
 use aws_config::SdkConfig;
 use cdkd_core::name::Region;
-use cdkd_core::template::{LookupResult, TAGS};
+use cdkd_core::template::{LookupResult, TAG_ATTRIBUTE_PREFIX};
 use cdkd_core::{Code, Error, Result};
 
 use crate::clients::ssm::ParameterStore;
@@ -170,7 +170,7 @@ impl<'a> AccountResources<'a> {
 
         let listing = listing_for_type(type_name)?;
         let filters = [(listing.filter_name, value)];
-        if let Some(tag_key) = attribute.strip_prefix(TAGS) {
+        if let Some(tag_key) = attribute.strip_prefix(TAG_ATTRIBUTE_PREFIX) {
             let tag_value = self.tag_value(listing, &filters, tag_key).await?;
             return Ok(LookupResult::List(tag_value.into_iter().collect()));
         }

@@ -14,7 +14,7 @@ use aws_sdk_cloudformation::Client;
 use aws_sdk_cloudformation::types::{Export, Stack, StackStatus};
 use cdkd_core::Result;
 use cdkd_core::name::{ExportName, RecordKey, Region};
-use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
+use cdkd_core::template::for_cloudformation::{MAX_TEMPLATE_BODY_BYTES, in_ascii};
 use cdkd_http::stacks::{StackMessage, TemplateSource};
 use serde_json::Value;
 
@@ -35,7 +35,7 @@ impl RunsBucket {
     /// to the runs bucket under `key`, and passed by its URL.
     pub(crate) async fn template_source(&self, key: &str, template: &Value) -> Result<TemplateSource> {
         let template = in_ascii(template);
-        if template.len() <= LONGEST_BODY {
+        if template.len() <= MAX_TEMPLATE_BODY_BYTES {
             return Ok(TemplateSource::Body(template));
         }
         self.write_text(key, template).await?;

@@ -108,7 +108,7 @@ impl IndexStore {
     /// Creates the index of a region from its records.
     async fn index_from_records(&self, region: &Region) -> Result<Index> {
         let (catalog, cached_references) =
-            futures::join!(self.catalog.list(), self.catalog.references(region));
+            futures::join!(self.catalog.list(), self.catalog.read_references_cache(region));
         let extracts =
             self.catalog.extracts(region, catalog?.records_in_region(region), cached_references).await;
         index_of(&extracts)
@@ -117,16 +117,16 @@ impl IndexStore {
     /// Rebuilds the index of a region, updates `references.json`, and deletes the old versions of both documents. A
     /// scrub calls this, because they may still have secrets that the records no longer have. Records that
     /// `references.json` has cached are not read again.
-    pub async fn correct(&self, region: &Region) -> Result<()> {
+    pub async fn rebuild_and_purge(&self, region: &Region) -> Result<()> {
         let listed_records = self.catalog.list().await?.records_in_region(region);
-        let cached_references = self.catalog.references(region).await;
+        let cached_references = self.catalog.read_references_cache(region).await;
         let extracts = self.catalog.extracts(region, listed_records, cached_references).await;
         self.change(region, async |index| {
             *index = index_of(&extracts)?;
             Ok(())
         })
         .await?;
-        self.catalog.change_references(region, &extracts.extracts, DeletedRecords::AllOthers).await?;
+        self.catalog.update_references_cache(region, &extracts.extracts, DeletedRecords::AllOthers).await?;
         for object_key in [
             index::object_key(&self.settings.prefix, region),
             extract::object_key(&self.settings.prefix, region),

@@ -34,7 +34,7 @@ use cdkd_core::references::export_state::{self, DroppedExports};
 use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::imported::{Foreign, Imported};
 use cdkd_core::references::index::{Index, IndexEntry};
-use cdkd_core::references::planned_stacks::{Ahead, PlannedStacks};
+use cdkd_core::references::planned_stacks::{PlannedStacks, PredictedValue};
 use cdkd_core::references::readers::Outputs;
 use cdkd_core::references::resolve::{self, Resolver};
 use cdkd_core::references::scan::{self, Scan};
@@ -174,7 +174,7 @@ impl<'a> View<'a> {
     }
 
     /// Creates a view that uses an existing listing of the records and locks.
-    pub fn over(invocation: &'a Invocation, catalog: &StackCatalog) -> Self {
+    pub fn with_catalog(invocation: &'a Invocation, catalog: &StackCatalog) -> Self {
         Self { catalog: OnceCell::new_with(Some(catalog.clone())), ..Self::new(invocation) }
     }
 
@@ -217,10 +217,10 @@ impl<'a> View<'a> {
         let mut not_in_run = IndexMap::new();
         for (name, locations) in &reads.exports {
             match planned_stacks.export(own, name) {
-                Some(Ahead::Value(found)) => {
+                Some(PredictedValue::Value(found)) => {
                     imported.exports.insert(name.clone(), found);
                 }
-                Some(Ahead::After(producer)) => {
+                Some(PredictedValue::After(producer)) => {
                     imported.later_exports.insert(name.clone(), producer);
                 }
                 None => {
@@ -250,10 +250,10 @@ impl<'a> View<'a> {
         let mut by_role: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
         for read in reads.outputs.keys() {
             match (self.planned_output(own, read, planned_stacks)?, &read.role) {
-                (Some(Ahead::Value(found)), _) => {
+                (Some(PredictedValue::Value(found)), _) => {
                     imported.outputs.insert(read.clone(), found);
                 }
-                (Some(Ahead::After(producer)), _) => {
+                (Some(PredictedValue::After(producer)), _) => {
                     imported.later_outputs.insert(read.clone(), producer);
                 }
                 (None, Some(role)) => by_role.entry((role, &read.source)).or_default().push(read),
@@ -278,13 +278,13 @@ impl<'a> View<'a> {
         own: &RecordKey,
         read: &OutputRead,
         planned_stacks: &PlannedStacks,
-    ) -> Result<Option<Ahead>> {
+    ) -> Result<Option<PredictedValue>> {
         // All stacks that this run deploys are in this account.
         if read.other_account(self.invocation.settings.account.as_str()).is_none() {
             return planned_stacks.output(own, &read.source, &read.output);
         }
         if self.are_pending_outputs_unknown && self.is_pending_output(read) {
-            return Ok(Some(Ahead::After(read.source.clone())));
+            return Ok(Some(PredictedValue::After(read.source.clone())));
         }
         Ok(None)
     }
@@ -640,7 +640,7 @@ impl<'a> View<'a> {
                 return Ok(Rc::clone(cached));
             }
             let (catalog, references) =
-                futures::join!(self.catalog(), self.invocation.catalog.references(region));
+                futures::join!(self.catalog(), self.invocation.catalog.read_references_cache(region));
             let listed = catalog?.records_in_region(region);
             let extracts = Rc::new(self.invocation.catalog.extracts(region, listed, references).await);
             self.extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
@@ -737,14 +737,17 @@ impl<'a> View<'a> {
     async fn extracts_for_scan(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
         scan::check_locks(producer, self.locks().await?, settings::now())?;
         let (mut extracts_by_region, lost_extracts) =
-            futures::try_join!(self.all_extracts(), self.missing_extracts(&producer.region))?;
+            futures::try_join!(self.all_extracts(), self.extracts_of_deleted_records(&producer.region))?;
         extracts_by_region.push(lost_extracts);
         Ok(extracts_by_region)
     }
 
     /// Returns the extracts of the region's records that somebody has deleted, from their last versions. These stacks
     /// are still deployed, so their imports still count.
-    pub fn missing_extracts<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
+    pub fn extracts_of_deleted_records<'f>(
+        &'f self,
+        region: &'f Region,
+    ) -> Pending<'f, Result<Rc<RegionReferences>>> {
         Box::pin(async move {
             if let Some(cached) = self.lost_extracts.borrow().get(region) {
                 return Ok(Rc::clone(cached));
@@ -774,7 +777,7 @@ impl<'a> View<'a> {
         for (key, extract) in extracts.iter() {
             readable_extracts.push((key, extract.map_err(Clone::clone)?));
         }
-        export_state::conflicts(own, names, dropped, readable_extracts)
+        export_state::check_name_conflicts(own, names, dropped, readable_extracts)
     }
 }
 

@@ -123,7 +123,7 @@ impl ProxyStack<'_> {
 
     /// Fails with `DeployedByCloudFormation` if CloudFormation has a stack of this name that is not a proxy stack of
     /// this installation.
-    pub async fn check(&self) -> Result<()> {
+    pub async fn refuse_if_name_is_taken(&self) -> Result<()> {
         self.read_when_idle().await.map(drop)
     }
 

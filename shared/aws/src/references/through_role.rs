@@ -25,7 +25,7 @@ const CREDENTIALS_LIFETIME_SECONDS: i32 = 900;
 
 /// The credentials of a role, and the time until which they are used.
 #[derive(Clone)]
-pub(crate) struct Assumed {
+pub(crate) struct AssumedRole {
     credentials: Credentials,
     usable_until: Timestamp,
 }
@@ -56,7 +56,7 @@ impl Invocation {
             known_locks: std::cell::RefCell::default(),
             config,
         };
-        Ok(self.with(aws, settings))
+        Ok(self.with_clients(aws, settings))
     }
 
     /// Returns the settings that locate the state records in the account of a role.
@@ -71,7 +71,7 @@ impl Invocation {
         role_settings
     }
 
-    async fn assume_unless_cached(&self, role: &RoleArn) -> Result<Assumed> {
+    async fn assume_unless_cached(&self, role: &RoleArn) -> Result<AssumedRole> {
         let cached = self.aws.roles.borrow().get(role).cloned();
         if let Some(cached) = cached
             && cached.usable_until > settings::now()
@@ -83,7 +83,7 @@ impl Invocation {
         Ok(assumed)
     }
 
-    async fn assume(&self, role: &RoleArn) -> Result<Assumed> {
+    async fn assume(&self, role: &RoleArn) -> Result<AssumedRole> {
         let asked_at = settings::now();
         let client = aws_sdk_sts::Client::new(&clients::retrying(&self.aws.config, &self.settings.region));
         let response = client
@@ -111,7 +111,7 @@ impl Invocation {
 
         // The cache gives up the credentials a minute before they expire, so that reads that have begun can finish.
         let usable_for = Duration::from_secs((CREDENTIALS_LIFETIME_SECONDS - 60).unsigned_abs().into());
-        Ok(Assumed { credentials, usable_until: asked_at + usable_for })
+        Ok(AssumedRole { credentials, usable_until: asked_at + usable_for })
     }
 }
 

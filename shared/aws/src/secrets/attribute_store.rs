@@ -85,7 +85,7 @@ impl SecretReader {
 
     /// Resolves the references in a text. Each must refer to a value in an attribute store that was concealed only as a precaution, and
     /// is not known to be a credential. Any other secret is an error.
-    pub async fn reveal(&self, text: &Text) -> Result<String> {
+    pub async fn reveal_non_credentials(&self, text: &Text) -> Result<String> {
         if let Some(secret) = text.secrets().find(|secret| !is_kept_on_suspicion(secret)) {
             return Err(super::masked_value_error(secret));
         }

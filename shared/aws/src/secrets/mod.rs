@@ -621,7 +621,7 @@ impl LookupService {
     ) -> Result<BoundStack> {
         let mut parameters = inputs.bind(record)?;
         let region = &inputs.key.region;
-        self.evaluate(region, &lookups, || parameters.fill(&inputs.template, &lookups)).await?;
+        self.evaluate(region, &lookups, || parameters.fill_from_ssm(&inputs.template, &lookups)).await?;
         BoundStack::new(inputs, parameters, lookups, &self.settings.account, stack_id)
     }
 
@@ -650,7 +650,7 @@ impl LookupService {
     /// Fails with `ParameterNotFound`, which names the reference or the parameter, or if a service does not
     /// answer.
     pub async fn look_up(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
-        let asked = lookups.take_asked();
+        let asked = lookups.take_unanswered();
         let reads = asked.iter().map(|lookup| self.answer_unless_missing(region, lookup, lookups));
         let answers = try_concurrently(CONCURRENT_READS, reads).await?;
         lookups.extend(answers.into_iter().flatten());
@@ -662,7 +662,7 @@ impl LookupService {
     ///
     /// Fails as [`Self::look_up`], and with `InternalError` if the evaluation has asked for anything else.
     pub async fn look_up_references(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
-        let asked = lookups.take_asked();
+        let asked = lookups.take_unanswered();
         let has_lookups = !asked.is_empty();
         for lookup in asked {
             let Lookup::Token(text) = &lookup else {
@@ -686,7 +686,7 @@ impl LookupService {
         match self.answer_lookup(region, lookup).await {
             Ok(answer) => Ok(Some((lookup.clone(), answer))),
             Err(error) if error.code() == Code::ParameterNotFound => {
-                let is_tolerated = lookups.note_missing(lookup);
+                let is_tolerated = lookups.try_mark_missing(lookup);
                 if is_tolerated { Ok(None) } else { Err(error) }
             }
             Err(error) => Err(error),

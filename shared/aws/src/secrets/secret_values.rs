@@ -207,7 +207,11 @@ impl SecretValues {
     /// Answers the lookups of `{{resolve:ssm:…}}` references that the evaluation of a template has asked for. This
     /// sends no request: a parameter that `read_all` has not read gets no answer, and neither does any other kind of
     /// lookup.
-    pub fn looked_up(&self, asked: &BTreeSet<Lookup>, region: &Region) -> Vec<(Lookup, LookupResult)> {
+    pub fn answer_ssm_lookups(
+        &self,
+        asked: &BTreeSet<Lookup>,
+        region: &Region,
+    ) -> Vec<(Lookup, LookupResult)> {
         let mut answers = Vec::new();
         for lookup in asked {
             if let Lookup::Token(token) = lookup
@@ -339,7 +343,7 @@ fn locate(secret: &Secret, region: &Region) -> Result<Option<ReferenceTarget>> {
     }
     // A *kept* value is in an attribute store, the secret in which cdkd keeps attributes of a custom resource. One
     // that is not known to be a credential is skipped: it may be harmless, and the handler may return it again.
-    if attribute_store::is_kept(secret) && !attribute_store::is_kept_credential(secret) {
+    if attribute_store::is_in_attribute_store(secret) && !attribute_store::is_kept_credential(secret) {
         return Ok(None);
     }
 

@@ -44,7 +44,7 @@ pub struct StackCatalog {
 /// The key of a record, its `ETag`, and its extract or the error of reading it. Without an `ETag`, the extract is not
 /// cached. That is so if the record could not be read, is at the old location of format version 1, or may not be the
 /// version that cdkd wrote last.
-pub type Read = (RecordKey, Option<String>, Result<RecordReferences>);
+pub type ExtractRead = (RecordKey, Option<String>, Result<RecordReferences>);
 
 /// The extract of a record that was read successfully.
 struct Extract {
@@ -80,7 +80,7 @@ pub struct RegionReferences {
     /// The number of records that had to be read, because `references.json` did not have them.
     uncached_count: usize,
     /// One element for each record, in the order of their keys.
-    pub extracts: Vec<Read>,
+    pub extracts: Vec<ExtractRead>,
 }
 
 impl RegionReferences {
@@ -164,7 +164,7 @@ impl CatalogStore {
 
     /// Reads the `references.json` of a region. A failure counts as a missing document, because the records
     /// themselves can be read instead.
-    pub async fn references(&self, region: &Region) -> Option<Object> {
+    pub async fn read_references_cache(&self, region: &Region) -> Option<Object> {
         let bucket = &self.settings.state_bucket;
         let object_key = extract::object_key(&self.settings.prefix, region);
         self.aws.store.get(bucket, &object_key).await.ok().flatten()
@@ -189,7 +189,7 @@ impl CatalogStore {
             let mut extracts = Vec::with_capacity(listed.len());
             let mut uncached_keys = Vec::new();
             for (key, etag) in listed {
-                match cached_extracts.take(&key.stack, &etag) {
+                match cached_extracts.take_if_current(&key.stack, &etag) {
                     Some(extract) => extracts.push((key, Some(etag), Ok(extract))),
                     None => uncached_keys.push(key),
                 }
@@ -203,7 +203,7 @@ impl CatalogStore {
     }
 
     /// Reads records, and keeps only what they say about references, so that a whole region fits into memory.
-    pub fn read_extracts(&self, mut keys: Vec<RecordKey>) -> Pending<'_, Vec<Read>> {
+    pub fn read_extracts(&self, mut keys: Vec<RecordKey>) -> Pending<'_, Vec<ExtractRead>> {
         Box::pin(async move {
             let mut extracts = Vec::with_capacity(keys.len());
             let mut in_flight = IN_FLIGHT;
@@ -243,7 +243,7 @@ impl CatalogStore {
         let loaded = match self.state.other_records().read(key).await {
             Ok(Some(loaded)) => loaded,
             Ok(None) => return Ok(None),
-            Err(error) => return Err(Box::pin(self.state.lost_records().with_remedy(key, error)).await),
+            Err(error) => return Err(Box::pin(self.state.lost_records().with_restore_hint(key, error)).await),
         };
 
         // Nothing suggests that somebody has overwritten this record, so its versions need not be listed.
@@ -267,10 +267,10 @@ impl CatalogStore {
     /// content.
     ///
     /// An outdated entry does no harm, because its `ETag` no longer matches the record.
-    pub async fn change_references(
+    pub async fn update_references_cache(
         &self,
         region: &Region,
-        read_records: &[Read],
+        read_records: &[ExtractRead],
         deleted: DeletedRecords<'_>,
     ) -> Result<References> {
         let object_key = extract::object_key(&self.settings.prefix, region);
@@ -316,7 +316,7 @@ impl CatalogStore {
 }
 
 /// Puts the records that were read into the cache, and removes the deleted ones. Returns whether anything has changed.
-fn update_cache(cache: &mut References, read_records: &[Read], deleted: DeletedRecords<'_>) -> bool {
+fn update_cache(cache: &mut References, read_records: &[ExtractRead], deleted: DeletedRecords<'_>) -> bool {
     let mut has_changed = false;
     for (key, etag, extract) in read_records {
         has_changed |= match (etag, extract) {

@@ -43,13 +43,13 @@ pub(super) async fn enter(
     Ok(EnteredStack { entered, records: effects.into_records() })
 }
 
-/// Enters a stack for the first time after the run has `taken` its lock. If the stack had a lock (`taken.over`) or a
+/// Enters a stack for the first time after the run has `taken` its lock. If the stack had a lock (`taken.was_already_locked`) or a
 /// journal already, an earlier invocation may still have a write of the records under way. The records are then
 /// rewritten, so that this write fails.
 pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, taken: &Taken) -> Result<EnteredStack> {
     let journal_hint = None;
     let effects = EnteringEffects::new(invocation, lease, Mode::TakeOver, journal_hint);
-    let entered = drive(&effects, TakeOver::new(lease.clone(), taken.over)).await?;
+    let entered = drive(&effects, TakeOver::new(lease.clone(), taken.was_already_locked)).await?;
     Ok(EnteredStack { entered, records: effects.into_records() })
 }
 
@@ -117,7 +117,7 @@ impl<'a> EnteringEffects<'a> {
     /// Writes the records again. Their new `ETag`s make any late write of the previous lock holder fail.
     async fn rewrite_records(&self) -> Result<()> {
         let mut records_guard = self.records.lock().await;
-        let (records, stack_id) = records_guard.as_mut().ok_or_else(|| unknown(&Effect::Rewrite))?;
+        let (records, stack_id) = records_guard.as_mut().ok_or_else(|| unknown(&Effect::RewriteRecords))?;
         // An earlier run may have died before it wrote any record, so that its resources are only in the journal. This
         // write then creates the record, which has to be marked as cdkd's and not as that of another tool.
         note_first_deploy(records, stack_id);
@@ -149,7 +149,7 @@ impl EffectHandler for EnteringEffects<'_> {
                     *self.records.lock().await = Some((records, stack_id));
                     Ok(Reply::Done)
                 }
-                Effect::Rewrite => {
+                Effect::RewriteRecords => {
                     self.rewrite_records().await?;
                     Ok(Reply::Done)
                 }

@@ -287,14 +287,14 @@ impl Writer {
     /// If the fence has ended during that wait, the lock is checked too. A renewal normally fails if anybody else has
     /// written to the journal. But another run may have locked the stack, finished and removed the journal, and then
     /// the renewal succeeds.
-    pub(super) async fn resume(&self) -> Result<()> {
+    pub(super) async fn renew_after_idling(&self) -> Result<()> {
         let fence_end = self.fence_end.get();
         self.renew_if_due().await?;
         if settings::now() < fence_end {
             return Ok(());
         }
         let effects = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
-        drive(&effects, self.lease.hold()).await.map(drop)
+        drive(&effects, self.lease.lock_check()).await.map(drop)
     }
 
     /// Renews the fence whenever that is due. It returns only if a renewal fails or is too late, with the error. The

@@ -60,17 +60,22 @@ impl<'a> LostRecords<'a> {
         Ok(Traces::new(key, &settings.prefix, objects))
     }
 
-    /// Fails if one of the records in `tree` is lost. It calls `refuse` only if the cheap evidence raises a doubt. If
+    /// Fails if one of the records in `tree` is lost. It calls `refuse_if_lost` only if the cheap evidence raises a doubt. If
     /// `traces` is `None`, only the records themselves can raise one.
-    pub async fn check(self, key: &RecordKey, tree: &RecordTree, traces: Option<&Traces>) -> Result<()> {
+    pub async fn refuse_if_doubtful_and_lost(
+        self,
+        key: &RecordKey,
+        tree: &RecordTree,
+        traces: Option<&Traces>,
+    ) -> Result<()> {
         if raises_doubt(tree, traces) {
-            return self.refuse(key).await;
+            return self.refuse_if_lost(key).await;
         }
         Ok(())
     }
 
-    /// Fails if the record of a stack, or of one that is nested in it, is lost. Unlike `check`, this always reads the S3 versions.
-    pub async fn refuse(self, root: &RecordKey) -> Result<()> {
+    /// Fails if the record of a stack, or of one that is nested in it, is lost. Unlike `refuse_if_doubtful_and_lost`, this always reads the S3 versions.
+    pub async fn refuse_if_lost(self, root: &RecordKey) -> Result<()> {
         match self.in_stack(root).await?.first() {
             Some(lost) => Err(lost.to_error()),
             None => Ok(()),
@@ -165,7 +170,7 @@ impl<'a> LostRecords<'a> {
         Ok(try_concurrently(CONCURRENT_STACKS, examinations).await?.concat())
     }
 
-    /// Writes a restored record as the latest version of a lost one. If the stack is to have no record (`is_deleted`),
+    /// Writes a restored record as the latest version of a lost one. If the stack is to have no record (`is_deleted_after_write`),
     /// an empty version is written and deleted again. That version tells later runs that the absence is intended. The
     /// caller holds the lock.
     pub async fn replace(self, lost: &LostRecord, restored_record: &RestoredRecord) -> Result<()> {
@@ -180,11 +185,11 @@ impl<'a> LostRecords<'a> {
             None => Condition::Absent,
         };
         let has_succeeded = match store.put(bucket, &object_key, record.to_bytes(), condition).await? {
-            Written::Yes(etag) if restored_record.is_deleted => {
+            Written::Yes(etag) if restored_record.is_deleted_after_write => {
                 store.delete_matching(bucket, &object_key, &etag).await?
             }
             Written::Yes(_) => true,
-            Written::Lost | Written::Gone => false,
+            Written::ConditionFailed | Written::Gone => false,
         };
         if has_succeeded {
             return Ok(());
@@ -205,7 +210,7 @@ impl<'a> LostRecords<'a> {
         // This writes an empty record and deletes it again, so the version that cdkd wrote last has no resources.
         let removed = LostRecord { key: key.clone(), loss: Loss::Missing, current: None, last_written: None };
         // The closure says whether a resource is in another stack, but an empty record has no resource to ask about.
-        let empty_record = RestoredRecord::from_present(&removed, |_| false)?;
+        let empty_record = RestoredRecord::by_accepting_current(&removed, |_| false)?;
         self.replace(&removed, &empty_record).await
     }
 
@@ -219,7 +224,7 @@ impl<'a> LostRecords<'a> {
         let doubtful = match read {
             Ok(Some(loaded)) if loaded.is_doubtful => loaded,
             Ok(found) => return Ok(found),
-            Err(error) => return Err(self.with_remedy(key, error).await),
+            Err(error) => return Err(self.with_restore_hint(key, error).await),
         };
 
         let versions = match self.read_versions(key).await {
@@ -235,7 +240,7 @@ impl<'a> LostRecords<'a> {
     }
 
     /// Adds a hint to the error for an invalid record. The hint depends on whether an earlier version can be restored.
-    pub(crate) async fn with_remedy(self, key: &RecordKey, error: Error) -> Error {
+    pub(crate) async fn with_restore_hint(self, key: &RecordKey, error: Error) -> Error {
         if error.code() != Code::InvalidState {
             return error;
         }
@@ -310,7 +315,7 @@ impl<'a> LostRecords<'a> {
     async fn read_version(self, key: &RecordKey, listed: &StoredObject) -> Result<Option<StoredVersion>> {
         let bucket = &self.state.settings.state_bucket;
         let version_id = listed.version.as_deref().unwrap_or_default();
-        let found = self.state.aws.store.get_listed(bucket, &listed.key, version_id).await?;
+        let found = self.state.aws.store.get_listed_version(bucket, &listed.key, version_id).await?;
         Ok(found.map(|object| StoredVersion::parse(key, object.etag, &object.body)))
     }
 
@@ -344,7 +349,7 @@ impl<'a> LostRecords<'a> {
 
         for lock in locks.iter().filter(|lock| !lock.current).take(MAX_EARLIER_VERSIONS) {
             let version = lock.version.as_deref().unwrap_or_default();
-            let found = self.state.aws.store.get_listed(bucket, &lock.key, version).await?;
+            let found = self.state.aws.store.get_listed_version(bucket, &lock.key, version).await?;
             if found.is_some_and(|object| lost::is_lock_for_removal(&object.body)) {
                 return Ok(Some(lock.modified));
             }

@@ -134,7 +134,7 @@ pub enum Written {
     /// The object was written, and has this `ETag`.
     Yes(String),
     /// Another writer was faster (412).
-    Lost,
+    ConditionFailed,
     /// The object that was to be replaced is gone (404).
     Gone,
 }
@@ -223,7 +223,7 @@ impl Store {
     }
 
     /// Reads a version that a listing has shown. Returns `None` if it was deleted since.
-    pub async fn get_listed(&self, bucket: &str, key: &str, version: &str) -> Result<Option<Object>> {
+    pub async fn get_listed_version(&self, bucket: &str, key: &str, version: &str) -> Result<Option<Object>> {
         for tries in 0.. {
             let found = self.get_version(bucket, key, Some(version)).await?;
             if found.is_some() {
@@ -247,7 +247,7 @@ impl Store {
     }
 
     /// Reads a version of an object, or the current one if `version` is `None`. Returns `None` after the first 404,
-    /// even if the object is only hidden. `get` and `get_listed` check for that, and are right for most callers.
+    /// even if the object is only hidden. `get` and `get_listed_version` check for that, and are right for most callers.
     pub async fn get_version(
         &self,
         bucket: &str,
@@ -335,7 +335,7 @@ impl Store {
     }
 
     /// Returns the size, the `ETag` and the time of an object without reading it, or `None` if S3 answers 404.
-    pub async fn find(&self, bucket: &str, key: &str) -> Result<Option<Listed>> {
+    pub async fn head(&self, bucket: &str, key: &str) -> Result<Option<Listed>> {
         match request!(self.head(bucket, key)).await {
             Ok(object) => Ok(Some(object)),
             Err(failure) if failure.status == Some(404) => Ok(None),
@@ -374,7 +374,7 @@ impl Store {
                         // The SDK may have repeated a request that had succeeded. The object then has this nonce.
                         return Ok(match self.etag_if_written_with(bucket, key, &nonce).await? {
                             Some(etag) => Written::Yes(etag),
-                            None => Written::Lost,
+                            None => Written::ConditionFailed,
                         });
                     }
                     Some(404)
@@ -456,7 +456,7 @@ impl Store {
                     pause(CONFLICT_PAUSE, tries).await;
                 }
                 Some(412 | 404) if failure.code != "NoSuchBucket" => {
-                    return Ok(self.find(bucket, key).await?.is_none());
+                    return Ok(self.head(bucket, key).await?.is_none());
                 }
                 _ => return Err(object_error(failure, "delete", bucket, key)),
             }

@@ -12,7 +12,7 @@ use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{
     ChecksumAlgorithm, CompletedMultipartUpload, CompletedPart, MetadataDirective, TaggingDirective,
 };
-use cdkd_core::assets::published::are_abandoned;
+use cdkd_core::assets::published::is_upload_abandoned;
 use cdkd_core::run::documents::assets::upload_changed;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -182,7 +182,7 @@ impl Store {
             let began = upload.initiated.and_then(from_sdk).unwrap_or(now);
             let (Some(upload_key), Some(upload_id)) = (upload.key, upload.upload_id) else { continue };
             // The listing also has the uploads of longer keys that begin with this one.
-            if upload_key == key && are_abandoned(began, now) {
+            if upload_key == key && is_upload_abandoned(began, now) {
                 let parts = Parts {
                     s3: s3.clone(),
                     account: self.s3.account.clone(),

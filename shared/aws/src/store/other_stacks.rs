@@ -4,7 +4,7 @@
 //! comparison with the template must not take them for drift, so it asks [`OtherStacks`] who owns them.
 
 use cdkd_core::Result;
-use cdkd_core::stack_plan::live::owners::listed_in;
+use cdkd_core::stack_plan::live::owners::list_item_resources;
 use cdkd_core::stack_plan::live::resource::Resource;
 use tokio::sync::OnceCell;
 
@@ -39,7 +39,7 @@ impl<'a> OtherStacks<'a> {
         let mut listed = Vec::new();
         for batch in keys.chunks(RECORDS_PER_BATCH) {
             for (_, record) in self.invocation.state.other_records().read_all(batch.to_vec()).await {
-                listed.extend(listed_in(&record?));
+                listed.extend(list_item_resources(&record?));
             }
         }
         Ok(listed)

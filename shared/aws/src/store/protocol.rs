@@ -78,7 +78,7 @@ impl EffectHandler for LockAndJournal<'_> {
                     self.write(&self.lock_key(), lock.to_bytes(), Condition::Matches(&etag)).await
                 }
                 Effect::DeleteLock { etag } => self.delete_lock(&etag).await,
-                Effect::ForgetLocks => self.delete_old_lock_versions().await,
+                Effect::DeleteOldLockVersions => self.delete_old_lock_versions().await,
                 Effect::AskExecution(execution) => {
                     Ok(Reply::Execution(invocation.aws.executions.liveness(&execution).await?))
                 }
@@ -88,7 +88,9 @@ impl EffectHandler for LockAndJournal<'_> {
                     self.write(&self.journal_key(number), journal::to_bytes(&entries), Condition::Absent)
                         .await
                 }
-                Effect::RemoveEntry { number } => self.delete_all_versions(&self.journal_key(number)).await,
+                Effect::RemoveJournalObject { number } => {
+                    self.delete_all_versions(&self.journal_key(number)).await
+                }
                 Effect::RemoveJournal => self.delete_all_versions(&self.journal_folder()).await,
                 Effect::Wait { until } => {
                     system::sleep(until.since(settings::now())).await;
@@ -143,7 +145,7 @@ impl LockAndJournal<'_> {
         let folder = self.journal_folder();
         let listed = self.invocation.aws.store.list(self.bucket(), &folder).await?;
         let numbers = listed.iter().filter_map(|object| journal::number(&folder, &object.key));
-        Ok(Reply::Last(numbers.max()))
+        Ok(Reply::LastJournalObject(numbers.max()))
     }
 
     async fn delete_all_versions(&self, prefix: &str) -> Result<Reply> {
@@ -156,7 +158,7 @@ impl LockAndJournal<'_> {
     async fn write(&self, object_key: &str, body: Vec<u8>, condition: Condition<'_>) -> Result<Reply> {
         let etag = match self.invocation.aws.store.put(self.bucket(), object_key, body, condition).await? {
             Written::Yes(etag) => Some(etag),
-            Written::Lost | Written::Gone => None,
+            Written::ConditionFailed | Written::Gone => None,
         };
         Ok(Reply::Written(etag))
     }

@@ -97,10 +97,10 @@ impl StateBucket {
         Records { state: self, parse: Record::parse }
     }
 
-    /// Returns a reader for the records of stacks that the run does not work on ([`Record::parse_other`]). Unlike `records`, it also
+    /// Returns a reader for the records of stacks that the run does not work on ([`Record::parse_read_only`]). Unlike `records`, it also
     /// accepts the known format versions of the npm tool `cdkd`.
     pub fn other_records(&self) -> Records<'_> {
-        Records { state: self, parse: Record::parse_other }
+        Records { state: self, parse: Record::parse_read_only }
     }
 }
 
@@ -135,7 +135,7 @@ impl Records<'_> {
             if let Some(object) = found {
                 let record = (self.parse)(&object.body, key)?;
                 let is_doubtful =
-                    lost::is_doubtful(key, &record, object.last_modified, object.nonce.is_some());
+                    lost::may_be_foreign_upload(key, &record, object.last_modified, object.nonce.is_some());
                 return Ok(Some(Loaded { record, etag: Some(object.etag), legacy: None, is_doubtful }));
             }
 

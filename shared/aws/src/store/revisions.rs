@@ -78,7 +78,7 @@ impl<'a> Revisions<'a> {
     /// match its record.
     pub async fn read_if_any(self, source: &'a RevisionSource, fetched: Fetched) -> Result<Option<Revision>> {
         match self.read(source, fetched).await {
-            Err(error) if revision::is_lacking(&error) => Ok(None),
+            Err(error) if revision::means_no_usable_revision(&error) => Ok(None),
             read => read.map(Some),
         }
     }

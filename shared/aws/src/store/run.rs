@@ -81,7 +81,7 @@ impl RunsBucket {
     /// it must not fail the run, and the next check follows soon.
     pub async fn cancelled_at(&self, run: &Run) -> Option<Timestamp> {
         let marker = run::cancellation::marker(&run.name);
-        match self.aws.store.find(&self.settings.uploads_bucket(), &marker).await {
+        match self.aws.store.head(&self.settings.uploads_bucket(), &marker).await {
             Ok(found) => found.map(|object| object.modified),
             Err(error) => {
                 tracing::warn!(
@@ -174,7 +174,7 @@ impl RunDocuments<'_> {
     }
 
     /// Adds the construct path to an error about a resource, if the path is known.
-    pub async fn locate(&self, error: Error) -> Error {
+    pub async fn with_construct_path(&self, error: Error) -> Error {
         Box::pin(self.constructs()).await.unwrap_or_default().locate(error)
     }
 

@@ -10,7 +10,7 @@
 //! *`. An invocation that loses either race stops before its next call (requirements L4, L8, L11).
 //!
 //! The entry points are `Session::take_over` for the run's first step on a stack, `work_on` for further steps, and
-//! `work_and_close` for the last. `alone` does all of that in one call.
+//! `work_and_close` for the last. `with_own_lock` does all of that in one call.
 //!
 //! An invocation *enters* a stack when it writes its fence, and *leaves* it when it writes its end to the journal.
 //! After that, the run still has the lock. Only *closing* removes the journal and the lock.
@@ -201,7 +201,8 @@ impl Session {
         if errors.is_empty() {
             // While the last stacks were entered, the leases of the first ones may have ended.
             let resumed =
-                concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.resume())).await;
+                concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.renew_after_idling()))
+                    .await;
             errors.extend(resumed.into_iter().filter_map(Result::err));
         }
         (sessions, errors)
@@ -217,7 +218,7 @@ impl Session {
     /// put on record first.
     ///
     /// Fails with `StackLocked` if another run holds the lock, with `EarlierInvocationAlive`, and with the errors of `work`.
-    pub async fn alone<T>(
+    pub async fn with_own_lock<T>(
         invocation: &Invocation,
         run: &Run,
         key: &RecordKey,
@@ -243,8 +244,8 @@ impl Session {
         .await?
     }
 
-    /// Does the same as [`Session::alone`], but waits up to [`LOCK_TIMEOUT`] for a stack that is locked.
-    pub async fn alone_when_free<T>(
+    /// Does the same as [`Session::with_own_lock`], but waits up to [`LOCK_TIMEOUT`] for a stack that is locked.
+    pub async fn with_own_lock_when_free<T>(
         invocation: &Invocation,
         run: &Run,
         key: &RecordKey,
@@ -252,7 +253,7 @@ impl Session {
     ) -> Result<T> {
         let wait_until = settings::now() + LOCK_TIMEOUT;
         loop {
-            match Box::pin(Self::alone(invocation, run, key, &work)).await {
+            match Box::pin(Self::with_own_lock(invocation, run, key, &work)).await {
                 Err(error) if error.code() == Code::StackLocked && settings::now() < wait_until => {
                     system::sleep(settings::jitter(Duration::from_secs(1))).await;
                 }
@@ -268,7 +269,7 @@ impl Session {
         let lock_nonce = stack.nonce.clone().unwrap_or_default();
         let lease = new_lease(invocation, run, stack.key(), lock_nonce, stack_id)?;
         let entered_stack = entering::enter(invocation, &lease, stack.journal).await?;
-        let has_renewed_lock = entered_stack.entered.renewed;
+        let has_renewed_lock = entered_stack.entered.has_renewed_lock;
         // `stack.revision` comes from the record that the stack had when it was locked, so it proves that there was
         // one. It is dropped once the stack is planned, and `had_record` is false in the later steps of a deploy.
         let had_record = stack.revision.is_some() || run.operation == RunOperation::Destroy;
@@ -321,7 +322,7 @@ impl Session {
 
     fn new(invocation: &Invocation, run: &Run, lease: Lease, entered_stack: EnteredStack) -> Self {
         let EnteredStack { entered, records } = entered_stack;
-        let Entered { found, now: journal_with_own_fence, next, until: fence_end, .. } = entered;
+        let Entered { found, with_own_fence: journal_with_own_fence, next, until: fence_end, .. } = entered;
         Self {
             invocation: invocation.clone(),
             key: lease.key.clone(),
@@ -347,7 +348,7 @@ impl Session {
 
     /// Does the same as [`Session::record`], but always checks whether a missing record is lost. This is for a step
     /// that does not know whether the stack had a record when the run began.
-    pub async fn record_of_any_run(&self) -> Result<StackRecordStore> {
+    pub async fn record_checking_absence(&self) -> Result<StackRecordStore> {
         let may_have_had_record = true;
         self.checked_record(may_have_had_record).await
     }
@@ -361,7 +362,7 @@ impl Session {
         };
         let may_be_deleted = may_have_had_record && records.stored(&StackPath::ROOT).is_none();
         if records.is_doubtful || may_be_deleted {
-            Box::pin(self.invocation.state.lost_records().refuse(&self.key)).await?;
+            Box::pin(self.invocation.state.lost_records().refuse_if_lost(&self.key)).await?;
         }
 
         // If the stack has resources but no stored record, its first record has to be marked as cdkd's.

@@ -81,7 +81,7 @@ impl StackRecordStore {
         let lost_records = invocation.state.lost_records();
         let (tree, traces) =
             futures::try_join!(invocation.state.records().tree(key, changes), lost_records.traces(key))?;
-        lost_records.check(key, &tree, Some(&traces)).await?;
+        lost_records.refuse_if_doubtful_and_lost(key, &tree, Some(&traces)).await?;
         // *Traces* are the revisions and history entries of earlier deploys. If the stack has some, and its record is
         // missing but not lost, the npm tool `cdkd` may have destroyed the stack.
         let has_only_traces = tree.root().is_none() && traces.contradict(None);
@@ -90,7 +90,7 @@ impl StackRecordStore {
         }
 
         Ok(Self {
-            has_failed_deploy: traces.has_failure(),
+            has_failed_deploy: traces.has_failure_marker(),
             is_doubtful: false,
             ..Self::new(invocation, key, tree, changes)
         })
@@ -172,7 +172,7 @@ impl StackRecordStore {
 
     /// Updates the index of exports with the records. The index is only a hint, so a failure is not an error: the
     /// result is the text of a warning, or `None` if there is nothing to warn about.
-    pub fn index(&self) -> Pending<'_, Option<String>> {
+    pub fn update_export_index(&self) -> Pending<'_, Option<String>> {
         Box::pin(async move {
             // `None` tells the index that a stack has no record.
             let mut records: Vec<(RecordKey, Option<&Record>)> = Vec::new();
@@ -196,7 +196,7 @@ impl StackRecordStore {
     async fn put(&mut self, path: &StackPath, mut record: Record) -> Result<Record> {
         let key = self.key_of(path);
         // A record of format version 1 may not name its region yet.
-        record.locate(&key);
+        record.add_missing_region(&key);
         record.touch(settings::now());
         let settings = &self.invocation.settings;
         let store = &self.invocation.aws.store;
@@ -206,7 +206,7 @@ impl StackRecordStore {
         let condition = record_etags.etag.as_deref().map_or(Condition::Absent, Condition::Matches);
         match put_or_confirm(store, &settings.state_bucket, &object_key, &record, condition).await? {
             Written::Yes(etag) => record_etags.etag = Some(etag),
-            Written::Lost | Written::Gone => return Err(state_conflict_error(&key)),
+            Written::ConditionFailed | Written::Gone => return Err(state_conflict_error(&key)),
         }
         if let Some(etag) = record_etags.legacy.take() {
             // The record is now at its current location, so the copy at the old one is deleted.

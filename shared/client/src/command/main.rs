@@ -167,7 +167,7 @@ impl Command {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     // During a synthesis, the CDK CLI may start this program only to report its environment.
-    if recorder::serve(env::args_os()) {
+    if recorder::report_environment_if_asked(env::args_os()) {
         return ExitCode::SUCCESS;
     }
 
@@ -191,8 +191,8 @@ async fn run(command: Command, config: &Config, terminal: &Terminal) -> Result<E
     if !config.quiet {
         // These sentences say which variables and settings have chosen the account or the region, and which settings
         // have no effect.
-        for sentence in config.choices().iter().chain(&config.notes) {
-            terminal.keeping_results_apart().announce(sentence);
+        for sentence in config.describe_profile_and_region_origins().iter().chain(&config.notes) {
+            terminal.with_progress_on_stderr().announce(sentence);
         }
     }
 

@@ -223,12 +223,12 @@ impl<'c> ReleasedStack<'c> {
                 .preview_update(&change_set, &template, previous_settings(description, &template))
                 .await?;
             self.delete_change_set(&change_set).await?;
-            // `probes::SECRET` is the temporary secret that the adoption has added to the stack, so its removal is expected.
+            // `probes::SECRET_LOGICAL_ID` is the temporary secret that the adoption has added to the stack, so its removal is expected.
             changed_resources = previewed
                 .into_iter()
                 .filter(|change| changes_resource(change, &template))
                 .filter_map(|change| change.logical_resource_id)
-                .filter(|logical_id| logical_id != probes::SECRET)
+                .filter(|logical_id| logical_id != probes::SECRET_LOGICAL_ID)
                 .collect();
             if changed_resources.is_empty() {
                 return Ok(template);

@@ -38,7 +38,7 @@ impl Client {
         let mut obstacles = Vec::new();
         for stacks in by_region.values() {
             let foreign_reads = self.foreign_reads(stacks).await?;
-            obstacles.extend(release::obstacles_of_handlers(stacks, &foreign_reads, accepted));
+            obstacles.extend(release::obstacles_of_custom_resources(stacks, &foreign_reads, accepted));
         }
         Ok(obstacles.into_iter().map(Into::into).collect())
     }

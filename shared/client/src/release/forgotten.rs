@@ -30,10 +30,14 @@ impl Client {
             let is_released = match self.in_cloudformation(&key).await? {
                 InCloudFormation::Nothing => false,
                 InCloudFormation::BeingAdopted => true,
-                // The stack came from cdkd if it once had a record, or still has the temporary template of a release (`deployed`).
+                // The stack came from cdkd if it once had a record, or still has the temporary template of a release (`deployed_from_import_template`).
                 InCloudFormation::Deployed => {
                     once_recorded.contains(&key)
-                        || self.released_stack(&key.region, name).deployed().await?.is_some()
+                        || self
+                            .released_stack(&key.region, name)
+                            .deployed_from_import_template()
+                            .await?
+                            .is_some()
                 }
             };
             if is_released {

@@ -12,7 +12,7 @@ use cdkd_http::stacks::{ChangeSetKind, StackSettings};
 use serde_json::Value;
 
 use super::change_sets::change_set_name;
-use super::stack::{PAUSE, is_complete, is_in_review};
+use super::stack::{PAUSE, has_status_of_successful_import, is_in_review};
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
@@ -67,7 +67,7 @@ impl ReleasedStack<'_> {
                 // The execution has not begun yet.
                 Some(description) if is_in_review(description) => {}
                 // The status may still be that of an earlier operation, so the template is checked too.
-                Some(description) if is_complete(description) => {
+                Some(description) if has_status_of_successful_import(description) => {
                     if self.template().await?.as_ref() == Some(template) {
                         return Ok(());
                     }
@@ -79,7 +79,7 @@ impl ReleasedStack<'_> {
     }
 
     /// Returns what cdkd had deployed, from the metadata of the import template. Returns `None` once the stack has the app's template.
-    pub(super) async fn deployed(&self) -> Result<Option<Deployed>> {
+    pub(super) async fn deployed_from_import_template(&self) -> Result<Option<Deployed>> {
         Ok(self.template().await?.as_ref().and_then(Deployed::from_template))
     }
 

@@ -130,7 +130,7 @@ impl ReleasedStack<'_> {
                     Err(failure) => return Err(restore_error(failure)),
                 };
             // This is the current policy plus the statements that it lacks, or `None` if it lacks none.
-            if let Some(policy) = added.completed(current_policy) {
+            if let Some(policy) = added.policy_with_missing_statements(current_policy) {
                 let input = json!({ "repositoryName": repository, "policyText": policy.to_string() });
                 self.call_ecr("SetRepositoryPolicy", input).await.map_err(restore_error)?;
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use aws_sdk_cloudformation::types::{Stack, TemplateStage};
 use cdkd_core::protocol::stack_events::StackOperation;
 use cdkd_core::protocol::stack_status::is_busy;
-use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
+use cdkd_core::template::for_cloudformation::{MAX_TEMPLATE_BODY_BYTES, in_ascii};
 use cdkd_http::Failure;
 use cdkd_http::stacks::{StackDriver, StackMessage, TemplateSource};
 use cdkd_http::validation::{FailedOperation, explain};
@@ -108,7 +108,7 @@ impl ReleasedStack<'_> {
     /// Returns a template in the form for a request: inline if it is small enough, and otherwise as the URL of an upload.
     pub(super) async fn template_source(&self, template: &Value) -> Result<TemplateSource> {
         let text = in_ascii(template);
-        if text.len() <= LONGEST_BODY {
+        if text.len() <= MAX_TEMPLATE_BODY_BYTES {
             return Ok(TemplateSource::Body(text));
         }
         Ok(TemplateSource::Url(self.upload(template).await?))
@@ -144,6 +144,6 @@ pub(super) fn is_in_review(stack: &Stack) -> bool {
 
 /// Whether the status is one with which a successful import can end. An import without resources is a create, or for a
 /// proxy stack an update (see `prepare_import`), so those statuses count too.
-pub(super) fn is_complete(stack: &Stack) -> bool {
+pub(super) fn has_status_of_successful_import(stack: &Stack) -> bool {
     ["CREATE_COMPLETE", "IMPORT_COMPLETE", "UPDATE_COMPLETE"].contains(&status(stack))
 }

@@ -13,7 +13,7 @@ use cdkd_core::release::{Deployed, HandBack};
 use cdkd_core::template::for_cloudformation::is_being_adopted;
 use serde_json::Value;
 
-use super::stack::{is_complete, is_in_review};
+use super::stack::{has_status_of_successful_import, is_in_review};
 use super::{ReleasedStack, refused};
 use crate::Client;
 use crate::error::Result;
@@ -118,7 +118,9 @@ impl Target<'_> {
             // If an earlier attempt has completed this very import, only the stack policy may be missing. Anything else
             // that an attempt has left is undone: a proxy stack returns to its proxy template, and any other stack is
             // deleted.
-            if self.template == self.with_proxy_content(&plan.template) && is_complete(description) {
+            if self.template == self.with_proxy_content(&plan.template)
+                && has_status_of_successful_import(description)
+            {
                 return stack.set_policy(DENY_ALL).await;
             }
             stack.roll_back_import().await?;

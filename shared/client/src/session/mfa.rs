@@ -20,7 +20,7 @@ pub(crate) const LONGEST_CHAIN: usize = 16;
 ///
 /// For example, `prod` has the `source_profile` `admin`, which has `mfa_serial` and the `source_profile` `base`. The
 /// result is `admin`, then `prod`, and the SDK provides the credentials of `base`.
-pub(crate) fn roles(profiles: &ProfileSet, name: &str) -> Vec<Profile> {
+pub(crate) fn roles_from_first_with_mfa(profiles: &ProfileSet, name: &str) -> Vec<Profile> {
     let chain =
         std::iter::successors(profiles.get_profile(name), |profile| source_profile(profiles, profile));
     let mut roles = Vec::new();
@@ -42,7 +42,7 @@ fn source_profile<'p>(profiles: &'p ProfileSet, profile: &Profile) -> Option<&'p
     if source_name == profile.name() { None } else { profiles.get_profile(source_name) }
 }
 
-/// A credentials provider that assumes `roles` in order, and returns the credentials of the last one.
+/// A credentials provider that assumes `roles_from_first_with_mfa` in order, and returns the credentials of the last one.
 #[derive(Debug)]
 pub(crate) struct RolesWithMfa {
     /// The configuration with the credentials that assume the first role.

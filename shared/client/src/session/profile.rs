@@ -28,7 +28,7 @@ use crate::session::mfa::{LONGEST_CHAIN, RolesWithMfa};
 use crate::session::profile_files::{ProfileFiles, is_quoted, name_for_sdk};
 
 /// How long a sign-in may take. A `credential_process` may wait for a person.
-pub(crate) const SIGN_IN: Duration = Duration::from_mins(10);
+pub(crate) const MAX_SIGN_IN_TIME: Duration = Duration::from_mins(10);
 
 /// How a profile was chosen.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,7 +110,7 @@ async fn load(name: &str, choice: ProfileChoice) -> SdkConfig {
     let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
         .http_client(http.clone())
         .timeout_config(crate::session::time_limits::ordinary())
-        .identity_cache(IdentityCache::lazy().load_timeout(SIGN_IN).build())
+        .identity_cache(IdentityCache::lazy().load_timeout(MAX_SIGN_IN_TIME).build())
         .profile_files(files_for_sdk.clone())
         .profile_name(name);
     if let Some(retries) = fallback_retries(profiles.get_profile(name)) {
@@ -142,7 +142,7 @@ async fn load(name: &str, choice: ProfileChoice) -> SdkConfig {
         )
     };
     // The SDK ignores `mfa_serial`, so roles that need MFA get a provider of their own.
-    let roles = if uses_profile { mfa::roles(&profiles, name) } else { Vec::new() };
+    let roles = if uses_profile { mfa::roles_from_first_with_mfa(&profiles, name) } else { Vec::new() };
     if let Some(first_role) = roles.first() {
         // The first role is assumed with the credentials of its source profile, with its own access keys, or with those of the
         // environment.

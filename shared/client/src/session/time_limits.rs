@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aws_config::timeout::TimeoutConfig;
 
-use crate::session::profile::SIGN_IN;
+use crate::session::profile::MAX_SIGN_IN_TIME;
 
 /// The base time for a response.
 const RESPONSE_TIME: Duration = Duration::from_secs(30);
@@ -35,6 +35,6 @@ fn timeouts(work_time: Duration) -> TimeoutConfig {
     TimeoutConfig::builder()
         .connect_timeout(Duration::from_secs(5))
         .read_timeout(RESPONSE_TIME + work_time)
-        .operation_attempt_timeout(SIGN_IN + RESPONSE_TIME + work_time)
+        .operation_attempt_timeout(MAX_SIGN_IN_TIME + RESPONSE_TIME + work_time)
         .build()
 }

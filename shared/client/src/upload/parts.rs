@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use aws_sdk_s3::primitives::DateTime;
 use cdkd_core::Code;
-use cdkd_core::assembly::archive::parts::{LIST, Parts, ZipObject, worth_a_part};
+use cdkd_core::assembly::archive::parts::{PARTS_FILE, Parts, ZipObject, worth_a_part};
 use cdkd_core::format;
 use flate2::Crc;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -131,7 +131,7 @@ impl Client {
             stream::iter(multipart).then(|lookup| self.upload_part_if_missing(bucket, lookup, report));
         let parts = small_uploads.chain(large_uploads).try_collect().await?;
 
-        rest.files.insert(LIST.to_owned(), list_file(&Parts { parts }));
+        rest.files.insert(PARTS_FILE.to_owned(), list_file(&Parts { parts }));
         Ok(Some(rest))
     }
 

@@ -99,7 +99,7 @@ impl StackDescription {
 
     /// Whether the policy of the stack or of a nested stack forbids to change resources in place.
     pub fn has_frozen_resources(&self) -> bool {
-        !stack_policy::frozen(&self.policy, &self.template).is_empty()
+        !stack_policy::ids_denied_modify(&self.policy, &self.template).is_empty()
             || self.nested.values().any(Self::has_frozen_resources)
     }
 
@@ -122,11 +122,11 @@ impl StackDescription {
 
     /// Marks each template as deployed by CloudFormation if it has a `CreationPolicy`, an `UpdatePolicy` or a `cfn-init` configuration.
     /// cdkd drops both policies from a marked template, so the record lacks them, and the next deploy adds them as a change.
-    pub fn note_cloudformation(&mut self) {
+    pub fn mark_as_deployed_by_cloudformation(&mut self) {
         if template_resources(&self.template).any(has_policy_or_cfn_init) {
             self.template["Metadata"][BY_CLOUDFORMATION] = json!(true);
         }
-        self.nested.values_mut().for_each(Self::note_cloudformation);
+        self.nested.values_mut().for_each(Self::mark_as_deployed_by_cloudformation);
     }
 
     /// Returns the nested stack at a path, or this stack for the root path.
@@ -139,7 +139,7 @@ impl StackDescription {
         for (logical_id, physical_id) in &self.resources {
             adopted.resources.insert(path.join(logical_id), physical_id.clone());
         }
-        let protected = stack_policy::protected(&self.policy, &self.template);
+        let protected = stack_policy::ids_denied_replace_or_delete(&self.policy, &self.template);
         adopted.protected.extend(protected.iter().map(|logical_id| path.join(logical_id)));
         adopted.handles.extend(handles_in_use(&self.template).map(|logical_id| path.join(logical_id)));
         adopted.fetched.extend(self.fetched.clone());
@@ -193,7 +193,7 @@ fn uses_stack_id(template: &Value) -> bool {
 /// This is false for the types that cdkd may neither deploy nor record, such as `AWS::CDK::Metadata`.
 fn is_managed(resource: &Value) -> bool {
     let type_name = resource["Type"].as_str().unwrap_or_default();
-    facts(type_name).plan.is_passed_over.is_none()
+    facts(type_name).plan.is_skipped.is_none()
 }
 
 /// Returns the logical ids of the `AWS::CloudFormation::WaitConditionHandle` resources to which the wait conditions of
@@ -206,7 +206,7 @@ fn handles_in_use(template: &Value) -> impl Iterator<Item = &str> {
 /// Finds the custom resources whose values are used as names, as credentials, or by another handler, and lists them in
 /// [`AdoptedStack::name_sources`]. A release would create them a second time, and a handler may then return another value, such as a
 /// new random suffix for the name of a bucket.
-pub fn note_name_sources(
+pub fn add_name_sources(
     descriptions: &BTreeMap<RecordKey, StackDescription>,
     adopted: &mut BTreeMap<RecordKey, AdoptedStack>,
 ) {

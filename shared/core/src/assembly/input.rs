@@ -44,7 +44,7 @@ pub struct DeployInput {
     pub parameters: StackValues,
     /// The physical ids of existing resources that become part of the stacks, by stack and logical id. They come from
     /// the field `adopt` if that is an object. `"adopt": true` is [`AssemblySource::CloudFormation`] instead.
-    pub existing: StackValues,
+    pub resources_to_import: StackValues,
     /// The logical ids of resources that leave the record but stay in AWS. They are allowed only with `redeploy`.
     pub forget: Vec<String>,
     pub moves: MoveResources,
@@ -234,7 +234,7 @@ impl DeployInput {
             stacks: checked_patterns(form, given.stacks.clone())?,
             region: parse_region(form, given.region.as_deref())?,
             parameters: StackValues::read("parameters", &given.parameters)?,
-            existing: match &given.adopt {
+            resources_to_import: match &given.adopt {
                 Some(Adoption::Resources(ids)) => StackValues::read("adopt", ids)?,
                 _ => StackValues::default(),
             },
@@ -415,7 +415,7 @@ impl StackValues {
         Ok(Self(values_by_stack))
     }
 
-    /// Does the same as `for_stack` for `DeployInput::existing`, whose values are the physical ids of the resources to import.
+    /// Does the same as `for_stack` for `DeployInput::resources_to_import`, whose values are the physical ids of the resources to import.
     pub fn resources_for(&self, names: [&str; 3]) -> IndexMap<ResourceAddress, PhysicalId> {
         self.for_stack(names).into_iter().map(|(address, id)| (address.into(), id.into())).collect()
     }
@@ -438,7 +438,12 @@ impl StackValues {
     ///
     /// # Errors
     /// Returns an error for the first such stack.
-    pub fn check(&self, selection: &AssemblySelection, code: Code, label: &str) -> Result<()> {
+    pub fn check_stacks_are_selected(
+        &self,
+        selection: &AssemblySelection,
+        code: Code,
+        label: &str,
+    ) -> Result<()> {
         let unselected_stack = self.0.keys().find(|key| *key != ALL_STACKS && !is_selected(key, selection));
         let Some(key) = unselected_stack else { return Ok(()) };
         let message =
@@ -773,7 +778,9 @@ mod tests {
         web["properties"]["stackName"] = json!("Web");
         web["displayName"] = json!("Prod/Web");
         let selection = open(&app(&json!({"ProdWeb": web})), request(&[])).unwrap();
-        let check = |values: &StackValues| values.check(&selection, Code::UnknownParameter, "parameters");
+        let check = |values: &StackValues| {
+            values.check_stacks_are_selected(&selection, Code::UnknownParameter, "parameters")
+        };
         for key in ["Web", "Prod/Web", "ProdWeb"] {
             let parameters = parse(json!({key: {"P": "hunter2"}}));
             assert_eq!(parameters.for_stack(selection.stacks[0].names())["P"], "hunter2");

@@ -1,6 +1,6 @@
 //! This module opens an assembly whose documents are in memory.
 
-use super::archive::zip::{TAIL, ZipIndex, inflate, locate_end, read_directory};
+use super::archive::zip::{TAIL, ZipIndex, inflate, locate_directory, read_directory};
 use super::reader::AssemblyReader;
 use super::stacks::select::Request;
 use super::stacks::selection::Selection;
@@ -16,7 +16,7 @@ pub trait Source {
 pub fn open(source: &impl Source, request: Request) -> Result<Selection> {
     let mut reader = AssemblyReader::new(request);
     loop {
-        let needed = reader.need();
+        let needed = reader.needed_paths();
         if needed.is_empty() {
             return reader.finish();
         }
@@ -38,10 +38,10 @@ impl<'a> ZipBytes<'a> {
     pub fn new(bytes: &'a [u8]) -> Result<Self> {
         let size = bytes.len() as u64;
         let mut tail = bytes_in_range(bytes, size.saturating_sub(TAIL), TAIL);
-        let directory = locate_end(tail, size)?;
+        let directory = locate_directory(tail, size)?;
         // The central directory, which lists the entries, is near the end of a zip. If it is too large for the last
         // `TAIL` bytes, the tail is read again from the directory's start.
-        if !directory.within(tail.len() as u64) {
+        if !directory.fits_in_tail(tail.len() as u64) {
             tail = bytes_in_range(bytes, directory.offset, directory.len);
         }
         Ok(Self { bytes, index: read_directory(tail, size)? })

@@ -6,7 +6,7 @@ use indexmap::IndexSet;
 use serde_json::{Value, json};
 
 use super::stacks::glob::glob_matches;
-use crate::json::listed;
+use crate::json::items_or_single;
 use crate::name::ResourceType;
 use crate::template::for_cloudformation::probes;
 use crate::template::for_cloudformation::{StackProtection, is_being_adopted};
@@ -39,7 +39,7 @@ const MODIFY: &str = "Update:Modify";
 /// attributes ([`probes`]), the update may delete it. The policy names the type of that secret, because a policy may
 /// name no logical id that its template lacks.
 pub fn for_rollback(adoption_template: &Value) -> String {
-    let Some(type_name) = adoption_template["Resources"][probes::SECRET].get("Type") else {
+    let Some(type_name) = adoption_template["Resources"][probes::SECRET_LOGICAL_ID].get("Type") else {
         return ONLY_MODIFY.to_owned();
     };
 
@@ -64,11 +64,11 @@ pub fn set_by_owner(current_policy: &str, template: &Value) -> String {
 }
 
 /// Returns the logical ids of the resources of a template that a policy keeps from being replaced or deleted.
-pub fn protected(policy: &str, template: &Value) -> Vec<String> {
+pub fn ids_denied_replace_or_delete(policy: &str, template: &Value) -> Vec<String> {
     denied(policy, template, &["Update:Replace", "Update:Delete"])
 }
 
-/// Returns a policy that keeps the `protected` logical ids from being replaced or deleted, and allows all else.
+/// Returns a policy that keeps the `ids_denied_replace_or_delete` logical ids from being replaced or deleted, and allows all else.
 ///
 /// If the ids make the policy too long, they are shortened to patterns such as `Orders*`, as little as possible. No pattern matches one
 /// of the `unprotected`. Returns `None` if even the shortest such patterns do not fit.
@@ -118,7 +118,7 @@ fn deny_replace_and_delete(resources: &IndexSet<String>) -> String {
 }
 
 /// Returns the logical ids of the resources of a template that a policy keeps from being changed in place.
-pub fn frozen(policy: &str, template: &Value) -> Vec<String> {
+pub fn ids_denied_modify(policy: &str, template: &Value) -> Vec<String> {
     denied(policy, template, &[MODIFY])
 }
 
@@ -146,7 +146,7 @@ fn parse_policy(text: &str) -> Value {
 /// Whether at least one statement applies to the action and the resource, and all statements that apply allow it.
 fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &ResourceType) -> bool {
     let mut is_allowed = false;
-    for statement in listed(&policy["Statement"]) {
+    for statement in items_or_single(&policy["Statement"]) {
         if applies(statement, action, logical_id, type_name) {
             if statement["Effect"] != "Allow" {
                 return false;
@@ -174,7 +174,7 @@ fn covers(statement: &Value, field: &str, name: &str) -> bool {
 }
 
 fn matches_any(patterns: &Value, name: &str) -> bool {
-    let mut patterns = listed(patterns).iter().filter_map(Value::as_str);
+    let mut patterns = items_or_single(patterns).iter().filter_map(Value::as_str);
     patterns.any(|pattern| glob_matches(pattern.trim_start_matches("LogicalResourceId/"), name))
 }
 
@@ -207,10 +207,16 @@ mod tests {
             ),
         ] {
             let policy = json!({ "Statement": statements }).to_string();
-            assert_eq!(protected(&policy, &template()), expected, "{policy}");
+            assert_eq!(ids_denied_replace_or_delete(&policy, &template()), expected, "{policy}");
         }
-        assert!(protected("", &template()).is_empty());
-        assert_eq!((frozen(DENY_ALL, &template()).len(), frozen(ONLY_MODIFY, &template()).len()), (2, 0));
+        assert!(ids_denied_replace_or_delete("", &template()).is_empty());
+        assert_eq!(
+            (
+                ids_denied_modify(DENY_ALL, &template()).len(),
+                ids_denied_modify(ONLY_MODIFY, &template()).len()
+            ),
+            (2, 0)
+        );
     }
 
     #[test]
@@ -235,7 +241,7 @@ mod tests {
             let (wanted, others) = ids.split_at(count);
             let policy = protecting(wanted, others).unwrap();
             assert!(policy.len() <= LONGEST_POLICY);
-            assert_eq!(protected(&policy, &json!({ "Resources": resources })), wanted);
+            assert_eq!(ids_denied_replace_or_delete(&policy, &json!({ "Resources": resources })), wanted);
         }
     }
 }

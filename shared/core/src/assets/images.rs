@@ -1,7 +1,7 @@
 //! This module lists the container images that a stack needs published, and where.
 //!
 //! An asset manifest names the repository of each image. If the region has asset storage of cdkd's own, `AssetRedirections` replaces the
-//! repository of `cdk bootstrap` by that of cdkd. Its method `fill` replaces placeholders such as `${AWS::Region}`.
+//! repository of `cdk bootstrap` by that of cdkd. Its method `fill_placeholders` replaces placeholders such as `${AWS::Region}`.
 
 use std::collections::BTreeSet;
 
@@ -110,13 +110,13 @@ fn images_for_asset(
     for destination in asset.destinations.values() {
         let region = match &destination.access.region {
             None => stack.region.clone(),
-            Some(region) => redirections.fill(region).parse().map_err(|error: Error| {
+            Some(region) => redirections.fill_placeholders(region).parse().map_err(|error: Error| {
                 Error::new(Code::InvalidAssembly, format!("the image `{title}`: {}", error.message()))
             })?,
         };
         let declared_name = ImageName {
-            repository: redirections.fill(&destination.repository),
-            tag: redirections.fill(&destination.tag),
+            repository: redirections.fill_placeholders(&destination.repository),
+            tag: redirections.fill_placeholders(&destination.tag),
         };
         let name = ImageName {
             repository: redirections

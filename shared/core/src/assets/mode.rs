@@ -22,7 +22,7 @@ pub const CDK_JSON: &str = "cdk.json";
 /// `cdk_json` is the content of the file at the root of the upload, if there is one.
 ///
 /// Fails with `InvalidAssembly` if the file is not JSON or the value is not a boolean.
-pub fn opted_out(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> {
+pub fn uses_cdk_bootstrap_assets(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> {
     if let Some(setting) = option {
         return Ok(setting);
     }
@@ -149,7 +149,8 @@ mod tests {
             (Some(true), Some("app".to_owned()), Ok(true)),
         ];
         for (option, file, expected) in table {
-            let found = opted_out(option, file.as_deref().map(str::as_bytes)).map_err(|error| error.code());
+            let found = uses_cdk_bootstrap_assets(option, file.as_deref().map(str::as_bytes))
+                .map_err(|error| error.code());
             assert_eq!(found, expected, "{option:?} {file:?}");
         }
     }

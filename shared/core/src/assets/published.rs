@@ -31,7 +31,7 @@ pub struct AssetToPublish {
     /// - If the size is unknown, it is the [`fingerprint`](super::archive::fingerprint) of the archive.
     /// - If the key is not a hash of the content, it is the name of the run. Every run then writes the object again,
     ///   but only once, even if its step is retried.
-    pub source: Option<String>,
+    pub content_marker: Option<String>,
 }
 
 /// The assets that cdkd has published to a bucket or a repository.
@@ -80,11 +80,11 @@ impl PublishedAssets {
 
     /// Whether the object or image with this `ETag` or digest is the one that cdkd has published for the asset. `name` is the
     /// key of the object, or the tag of the image.
-    pub fn has(&self, name: &str, etag_or_digest: &str, asset: &AssetToPublish) -> bool {
+    pub fn is_unchanged(&self, name: &str, etag_or_digest: &str, asset: &AssetToPublish) -> bool {
         self.assets.get(&hash(&[name])) == Some(&content_hash(etag_or_digest, asset))
     }
 
-    /// Whether cdkd has published anything under this name. Unlike `has`, this does not say that the object or image is
+    /// Whether cdkd has published anything under this name. Unlike `is_unchanged`, this does not say that the object or image is
     /// still the same.
     pub fn contains(&self, name: &str) -> bool {
         self.assets.contains_key(&hash(&[name]))
@@ -121,7 +121,12 @@ fn content_hash(etag_or_digest: &str, asset: &AssetToPublish) -> Hash {
     let as_text = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
     let size = as_text(asset.size);
     let crc32 = as_text(asset.crc32.map(u64::from));
-    hash(&[etag_or_digest.trim_matches('"'), &size, &crc32, asset.source.as_deref().unwrap_or_default()])
+    hash(&[
+        etag_or_digest.trim_matches('"'),
+        &size,
+        &crc32,
+        asset.content_marker.as_deref().unwrap_or_default(),
+    ])
 }
 
 /// Hashes a list of texts. Each is preceded by its length, so that different lists have different hashes.
@@ -148,7 +153,7 @@ pub fn is_content_addressed(key: &str) -> bool {
 /// Whether a multipart upload that `began` at this time is abandoned, so that nobody will complete it. That is assumed
 /// after a day: an invocation of a Lambda function ends after 15 minutes at the latest, and a day is enough for a
 /// manual upload with another tool.
-pub fn are_abandoned(began: Timestamp, now: Timestamp) -> bool {
+pub fn is_upload_abandoned(began: Timestamp, now: Timestamp) -> bool {
     const DAY: Duration = Duration::from_hours(24);
     now.since(began) > DAY
 }
@@ -187,19 +192,19 @@ mod tests {
             [(0, false), (15 * minute, false), (24 * 60 * minute, false), (24 * 60 * minute + 1, true)];
         for (ago, expected) in table {
             assert_eq!(
-                are_abandoned(Timestamp::from_millis(now - ago), Timestamp::from_millis(now)),
+                is_upload_abandoned(Timestamp::from_millis(now - ago), Timestamp::from_millis(now)),
                 expected,
                 "{ago}"
             );
         }
         assert!(
-            !are_abandoned(Timestamp::from_millis(now + minute), Timestamp::from_millis(now)),
+            !is_upload_abandoned(Timestamp::from_millis(now + minute), Timestamp::from_millis(now)),
             "a clock that is behind"
         );
     }
 
     fn asset(size: Option<u64>, crc32: Option<u32>, source: Option<&str>) -> AssetToPublish {
-        AssetToPublish { size, crc32, source: source.map(str::to_owned) }
+        AssetToPublish { size, crc32, content_marker: source.map(str::to_owned) }
     }
 
     #[test]
@@ -222,7 +227,11 @@ mod tests {
         let read = PublishedAssets::parse(&published.to_bytes());
         assert_eq!(read, published);
         for (name, etag_or_digest, asset, expected) in table {
-            assert_eq!(read.has(name, etag_or_digest, &asset), expected, "{name} {etag_or_digest} {asset:?}");
+            assert_eq!(
+                read.is_unchanged(name, etag_or_digest, &asset),
+                expected,
+                "{name} {etag_or_digest} {asset:?}"
+            );
         }
     }
 

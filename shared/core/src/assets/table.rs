@@ -200,7 +200,7 @@ impl AssetRedirections {
     }
 
     /// Replaces the placeholders in a text of an asset manifest.
-    pub fn fill(&self, text: &str) -> String {
+    pub fn fill_placeholders(&self, text: &str) -> String {
         match &self.placeholders {
             Some(placeholders) => placeholders.fill(text),
             None => text.to_owned(),
@@ -212,7 +212,7 @@ impl AssetRedirections {
     ///
     /// `region` is the region of the destination, if the manifest names one.
     pub fn address(&self, bucket: &str, key: &str, region: Option<&str>) -> (String, String) {
-        (self.redirect_name(StorageKind::Bucket, bucket, region), self.fill(key))
+        (self.redirect_name(StorageKind::Bucket, bucket, region), self.fill_placeholders(key))
     }
 
     /// Returns the repository that this run uses for the destination of an image. The tag never changes.
@@ -224,7 +224,7 @@ impl AssetRedirections {
 
     /// Returns the name that this run uses for a bucket or repository of a manifest. One in another region is not redirected.
     fn redirect_name(&self, kind: StorageKind, name: &str, region: Option<&str>) -> String {
-        let name = self.fill(name);
+        let name = self.fill_placeholders(name);
         if let Some(placeholders) = &self.placeholders
             && !is_in_own_region(placeholders, region)
         {

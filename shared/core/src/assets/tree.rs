@@ -7,7 +7,7 @@
 //!
 //! The function `publish-assets` adds the entries of the assembly to a [`FileTree`], and then looks up the folder of an
 //! asset and lists its files. `T` is whatever it needs to read a file, such as its entry in a zip. A link is added
-//! twice: `link` gets its target, so that it can be followed, and `entry` gets its `T`, so that an image build keeps
+//! twice: `add_link` gets its target, so that it can be followed, and `add_link_or_folder_entry` gets its `T`, so that an image build keeps
 //! it.
 
 use std::collections::BTreeMap;
@@ -67,18 +67,18 @@ impl<T> Default for FileTree<T> {
 
 impl<T> FileTree<T> {
     /// Adds a file. `path` is canonical.
-    pub fn file(&mut self, path: String, file: T) {
+    pub fn add_file(&mut self, path: String, file: T) {
         self.nodes.insert(path, Node::File(file));
     }
 
     /// Adds a symbolic link. `path` is canonical, and `content` is the target as the link has it.
-    pub fn link(&mut self, path: String, content: Vec<u8>) {
+    pub fn add_link(&mut self, path: String, content: Vec<u8>) {
         self.nodes.insert(path, Node::Link(content));
     }
 
     /// Adds the archive's own entry for a link or a folder. The path of a folder ends with a slash. The content of a
     /// link's entry is its target, and that of a folder's entry is empty.
-    pub fn entry(&mut self, path: String, entry: T) {
+    pub fn add_link_or_folder_entry(&mut self, path: String, entry: T) {
         self.link_and_folder_entries.insert(path, entry);
     }
 
@@ -267,8 +267,8 @@ mod tests {
         let mut tree = FileTree::default();
         for line in lines {
             match line.split_once(" -> ") {
-                Some((path, target)) => tree.link(path.to_owned(), target.as_bytes().to_vec()),
-                None => tree.file((*line).to_owned(), *line),
+                Some((path, target)) => tree.add_link(path.to_owned(), target.as_bytes().to_vec()),
+                None => tree.add_file((*line).to_owned(), *line),
             }
         }
         tree
@@ -339,11 +339,11 @@ mod tests {
         let mut tree = FileTree::default();
         for folder in 0..10 {
             for link in 0..10 {
-                tree.link(format!("x/{folder}/{link}"), format!("../../y/{}", folder + 1).into_bytes());
-                tree.link(format!("y/{folder}/{link}"), format!("../../y/{}", folder + 1).into_bytes());
+                tree.add_link(format!("x/{folder}/{link}"), format!("../../y/{}", folder + 1).into_bytes());
+                tree.add_link(format!("y/{folder}/{link}"), format!("../../y/{}", folder + 1).into_bytes());
             }
         }
-        tree.file("y/10/a".to_owned(), "");
+        tree.add_file("y/10/a".to_owned(), "");
         assert_eq!(tree.files_below("x").unwrap_err().code(), Code::AssemblyTooLarge);
     }
 

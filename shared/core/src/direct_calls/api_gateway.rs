@@ -112,7 +112,7 @@ impl MarkedType {
         input: Value,
         marked_description: &str,
     ) -> OrStop<String> {
-        if calls.task.again {
+        if calls.task.is_repeat {
             let existing = list(calls, self.list, (self.api_parameters)(properties))?;
             let from_earlier_try =
                 existing.iter().find(|item| item[self.description_field] == marked_description);

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::children::{is_placed_in, parent};
 use super::tests::{shown, variants};
 use super::{Next, Operation, Refusal, ServiceResult, Task, next, next_of_existence_check};
-use crate::provider::reading;
+use crate::provider::task_for_read;
 use crate::timestamp::Timestamp;
 
 const RESOURCE: &str = "AWS::ApiGateway::Resource";
@@ -99,9 +99,14 @@ impl Case {
     fn play_with(&self, next: fn(&Task<'_>, &[ServiceResult]) -> Next) -> (Vec<String>, Next) {
         let account = "123456789012".parse().unwrap();
         let region = "eu-west-1".parse().unwrap();
-        let read = reading(&account, &region, self.type_name, self.identifier, &self.desired);
-        let task =
-            Task { operation: self.operation, before: &self.before, again: self.again, mark: "m", ..read };
+        let read = task_for_read(&account, &region, self.type_name, self.identifier, &self.desired);
+        let task = Task {
+            operation: self.operation,
+            before: &self.before,
+            is_repeat: self.again,
+            mark: "m",
+            ..read
+        };
 
         let mut planned = self.responses.clone();
         let mut requests = Vec::new();

@@ -79,6 +79,6 @@ pub(crate) fn without_mark<'m>(type_name: &str, model: &'m Value) -> Cow<'m, Val
 
 /// Whether API Gateway limits the creates of a type far below its other changes (Amazon API Gateway Developer
 /// Guide, "Quotas"). Such a type gets its own rate limiter, while other types share that of their service.
-pub fn has_own_rate(type_name: &str) -> bool {
+pub fn has_own_rate_limit(type_name: &str) -> bool {
     [api_gateway_deployment::TYPE.name, api_gateway_resource::TYPE.name].contains(&type_name)
 }

@@ -40,7 +40,7 @@ pub(crate) fn preparation(type_name: &str, properties: &Value) -> Option<Value> 
 /// For a security group rule whose id was not recorded, returns the identifier that [`begin`] needs:
 /// `{group}|{permission as JSON}`. Returns `None` for any other type, for a physical id that does not begin with `sg-`,
 /// and for properties that cannot be converted.
-pub fn rule(type_name: &str, physical_id: &str, properties: &Value) -> Option<String> {
+pub fn rule_identifier(type_name: &str, physical_id: &str, properties: &Value) -> Option<String> {
     if !is_deleted_as(type_name, ServiceDelete::Rule) || !physical_id.starts_with("sg-") {
         return None;
     }
@@ -54,8 +54,8 @@ pub fn rule(type_name: &str, physical_id: &str, properties: &Value) -> Option<St
     Some(format!("{}|{permission}", group.as_str()?))
 }
 
-/// Whether an identifier has the form that [`rule`] returns.
-pub(crate) fn is_rule(type_name: &str, identifier: &str) -> bool {
+/// Whether an identifier has the form that [`rule_identifier`] returns.
+pub(crate) fn is_rule_identifier(type_name: &str, identifier: &str) -> bool {
     is_deleted_as(type_name, ServiceDelete::Rule) && identifier.contains("|{")
 }
 
@@ -77,7 +77,7 @@ pub fn takes_time(type_name: &str) -> bool {
 }
 
 /// Whether a final snapshot can be taken of resources of this type.
-pub(crate) fn takes_snapshot(type_name: &str) -> bool {
+pub(crate) fn supports_final_snapshot(type_name: &str) -> bool {
     is_deleted_as(type_name, ServiceDelete::Volume)
         || delete_action(type_name).is_some_and(|delete| delete.snapshot.is_some())
 }
@@ -117,7 +117,7 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
     }
 }
 
-/// `identifier` has the form that [`rule`] returns.
+/// `identifier` has the form that [`rule_identifier`] returns.
 fn revoke_rule_request(identifier: &str) -> ServiceRequest {
     let (group, permission) = identifier.split_once('|').unwrap_or_default();
     let permission: Value = serde_json::from_str(permission).unwrap_or_default();
@@ -150,7 +150,7 @@ fn delete_request(
         if let Some(snapshot_parameter) = delete.snapshot {
             input.insert(snapshot_parameter.to_owned(), json!(name));
         }
-    } else if let Some(skip_parameter) = delete.no_snapshot {
+    } else if let Some(skip_parameter) = delete.skip_snapshot_parameter {
         input.insert(skip_parameter.to_owned(), json!(true));
     }
 
@@ -258,7 +258,8 @@ mod tests {
             let identifier = if has_parts { "user|id0123456789abcdef" } else { "fs-0123456789" };
             let plain =
                 is_made_by_cloudformation(&name.into()).then(|| begin(name, identifier, None, &Value::Null));
-            let last = takes_snapshot(name).then(|| begin(name, identifier, Some("name"), &Value::Null));
+            let last =
+                supports_final_snapshot(name).then(|| begin(name, identifier, Some("name"), &Value::Null));
             let requests = [plain, last, poll_request(name, identifier, "name"), end(name, identifier)];
             let head = format!("\n# delete {name}\n");
             [head].into_iter().chain(requests.into_iter().flatten().map(asked))
@@ -313,7 +314,11 @@ mod tests {
 
     #[test]
     fn p12_a_service_tells_when_the_resource_is_gone_and_its_snapshot_complete() {
-        assert!(takes_snapshot(DATABASE) && takes_snapshot(VOLUME) && !takes_snapshot("AWS::EMR::Cluster"));
+        assert!(
+            supports_final_snapshot(DATABASE)
+                && supports_final_snapshot(VOLUME)
+                && !supports_final_snapshot("AWS::EMR::Cluster")
+        );
         assert_eq!(snapshot_name("My-Shop", "Db", "0a1b"), "myshop-db-0a1b");
 
         let refused = |code: &str| Err(Refusal { code: code.to_owned(), message: "no".to_owned() });

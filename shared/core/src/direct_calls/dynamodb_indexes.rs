@@ -8,7 +8,7 @@
 use serde_json::{Value, json};
 
 use super::ServiceRequest;
-use crate::json::listed;
+use crate::json::items_or_single;
 use crate::resource_types::Service;
 
 const INDEXES: &str = "GlobalSecondaryIndexes";
@@ -20,8 +20,8 @@ pub fn request(table: &str) -> ServiceRequest {
 
 /// Whether an update to the `desired` properties has to wait.
 pub fn are_changing(response: &Value, desired: &Value) -> bool {
-    let present = listed(&response["Table"][INDEXES]);
-    let wanted = listed(&desired[INDEXES]);
+    let present = items_or_single(&response["Table"][INDEXES]);
+    let wanted = items_or_single(&desired[INDEXES]);
     present.iter().any(|index| is_in_progress(index) && !is_backfill_cancelled(index, present, wanted))
 }
 

@@ -33,7 +33,7 @@ pub(super) fn create(
     properties: &Value,
 ) -> OrStop<Value> {
     // This is a repeated create, whose first try may have succeeded.
-    if calls.task.again {
+    if calls.task.is_repeat {
         let filter = json!({ "Name": format!("tag:{MARK}"), "Values": [calls.task.mark] });
         let found = calls.call(Ec2.idempotent(kind.describe), json!({ "Filters": [filter] }))?;
         if let Some(existing) = items(&found, kind.list).into_iter().next() {

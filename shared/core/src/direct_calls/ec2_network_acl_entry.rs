@@ -73,7 +73,7 @@ fn create(calls: &mut Calls<'_>, entry: &Value) -> OrStop<Value> {
 
 /// Entries have no tags. So a repeated create takes an existing entry for its own if that matches the request.
 fn is_from_earlier_try(calls: &mut Calls<'_>, identifier: &str, input: &Map<String, Value>) -> OrStop<bool> {
-    if !calls.task.again {
+    if !calls.task.is_repeat {
         return Ok(false);
     }
     let Some(existing) = describe_entry(calls, identifier)? else { return Ok(false) };

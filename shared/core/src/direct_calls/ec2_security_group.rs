@@ -292,7 +292,7 @@ fn add_rules(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions:
     }
     // EC2 adds all rules of a request or none. So in a repeat, a duplicate can mean that an earlier try has added them
     // all. In a first try it is a failure.
-    let tolerated_codes: &[&str] = if calls.task.again { DUPLICATE_RULE_CODES } else { &[] };
+    let tolerated_codes: &[&str] = if calls.task.is_repeat { DUPLICATE_RULE_CODES } else { &[] };
     let input = json!({ "GroupId": id, "IpPermissions": permissions });
     calls.call_tolerating(Ec2.action(action), input, tolerated_codes)
 }
@@ -357,8 +357,8 @@ mod tests {
             identifier: "sg-1",
             before: &json!({ EGRESS: before }),
             desired: &json!({ EGRESS: desired }),
-            again: false,
-            latest: None,
+            is_repeat: false,
+            latest_version_before: None,
             mark: "",
             checkpoint: None,
         };

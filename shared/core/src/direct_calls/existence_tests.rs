@@ -28,8 +28,8 @@ fn after(
         identifier: "",
         before: &Value::Null,
         desired,
-        again: false,
-        latest: None,
+        is_repeat: false,
+        latest_version_before: None,
         mark: "m",
         checkpoint: None,
     };

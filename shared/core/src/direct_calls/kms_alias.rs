@@ -54,7 +54,7 @@ fn create(calls: &mut Calls<'_>, alias: &Value) -> OrStop<Value> {
         return Ok(json!({}));
     }
     // Aliases have no tags. So a repeated create takes an existing alias for its own if that points to the same key.
-    let is_ours = calls.task.again && is_listed(calls, name, json!({ "KeyId": key }))?;
+    let is_ours = calls.task.is_repeat && is_listed(calls, name, json!({ "KeyId": key }))?;
     if is_ours { Ok(json!({})) } else { Err(made_by_others()) }
 }
 

@@ -31,7 +31,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
 
 fn create(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
     // A repeated create first looks for the key of its earlier try, whose response may have been lost.
-    let earlier_key_id = if calls.task.again { key_of_earlier_try(calls)? } else { None };
+    let earlier_key_id = if calls.task.is_repeat { key_of_earlier_try(calls)? } else { None };
     let key_id = match earlier_key_id {
         Some(existing) => existing,
         None => create_key(calls, key)?,

@@ -145,7 +145,7 @@ pub(crate) fn may_have_to_be_made_again(type_name: &str, properties: &Value) -> 
 
 /// Fails unless the function that exists with this name was made by an earlier try of this create.
 fn check_owner_of_existing(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
-    if !calls.task.again {
+    if !calls.task.is_repeat {
         return Err(made_by_others());
     }
 

@@ -79,7 +79,7 @@ fn publish(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
     // If the function has not changed, Lambda returns its last version, which somebody else may have published.
     // A new version has a higher number. `None`, for a function without versions, is lower than every number.
     let published_number = number_of(text(&published, "FunctionArn"));
-    let latest_number_before = calls.task.latest.and_then(number_of);
+    let latest_number_before = calls.task.latest_version_before.and_then(number_of);
     if published_number <= latest_number_before {
         let message = format!("{UNCHANGED_PREFIX_OF_CDKD}{}", text(&published, "Version"));
         return Err(refused(ALREADY_EXISTS, &message));

@@ -124,9 +124,9 @@ pub struct Task<'t> {
     pub desired: &'t Value,
     /// Whether this is a repeat: an earlier try may have begun the task, and its response was lost. It does not mean
     /// that [`next`] runs the code again with one more response.
-    pub again: bool,
+    pub is_repeat: bool,
     /// For the create of a Lambda version: the ARN of the function's latest version before the first try (see `may_return_latest`).
-    pub latest: Option<&'t str>,
+    pub latest_version_before: Option<&'t str>,
     /// The value of the tag `cdkd:token`. It tells whether a resource was made by an earlier try of the same create.
     pub mark: &'t str,
     /// The wait at which the previous poll has stopped. It is `None` until the task has stopped at a wait.
@@ -494,7 +494,7 @@ impl ServiceOnly {
 
 /// Like [`next`], but reads a resource whose type Cloud Control does not support. The final model is `Null` if it does
 /// not exist.
-pub fn next_to_find(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
+pub fn next_of_read(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     let Some(only) = ONLY.iter().find(|only| only.name == task.type_name) else {
         return Next::ByCloudControl;
     };
@@ -510,7 +510,7 @@ pub fn next_to_find(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
 
 /// Returns the identifier of a resource whose type Cloud Control does not support, or `None` for any other type. `physical_id` may be
 /// one that CloudFormation has made up.
-pub(crate) fn identifier_of_only_way(
+pub(crate) fn identifier_without_cloud_control(
     type_name: &str,
     physical_id: &str,
     properties: &Value,
@@ -522,7 +522,7 @@ pub(crate) fn identifier_of_only_way(
 pub fn patched(before: &Value, patch: &Value) -> Value {
     let mut after = before.as_object().cloned().unwrap_or_default();
     for operation in patch.as_array().into_iter().flatten() {
-        let Some(property) = schema::patched(operation) else { continue };
+        let Some(property) = schema::patched_property(operation) else { continue };
         if operation["op"] != "remove"
             && let Some(value) = operation.get("value")
         {
@@ -596,7 +596,7 @@ impl<'c> Calls<'c> {
     /// Whether a repeated create may have been refused because an earlier try has succeeded. A throttled create is
     /// simply sent again.
     fn may_hide_earlier_try(&self, refusal: &Refusal) -> bool {
-        self.task.again && handler_code(refusal) != "Throttling"
+        self.task.is_repeat && handler_code(refusal) != "Throttling"
     }
 
     /// Returns the result of a task whose code has run to its end.

@@ -50,7 +50,7 @@ impl<'d> Database<'d> {
     /// Returns the pending changes that an update of the `changed` properties would not cancel, each as a property and its pending
     /// value, such as `AllocatedStorage 200`. That is the result if the database has 100 GiB, 200 are pending, and
     /// `desired` asks for 100.
-    pub fn pending_against(&self, changed: &[String], desired: &Value) -> Vec<String> {
+    pub fn pending_despite_update(&self, changed: &[String], desired: &Value) -> Vec<String> {
         let mut uncancelled = Vec::new();
 
         for name in changed {
@@ -96,7 +96,7 @@ mod tests {
 
         for (name, wanted, expected) in table {
             let database = Database::in_response(&response);
-            let found = database.pending_against(&[name.to_owned()], &json!({ name: wanted }));
+            let found = database.pending_despite_update(&[name.to_owned()], &json!({ name: wanted }));
             assert_eq!(found, Vec::from_iter(expected), "{name} {wanted}");
         }
     }

@@ -122,7 +122,7 @@ fn create_unless_earlier_try_did(calls: &mut Calls<'_>, name: &str) -> OrStop<()
         Err(refusal) if refusal.code == "NoSuchBucket" => create_bucket(calls, name),
         // `EXISTENCE_CHECK` has found the name free before the earlier try. So that try has created this bucket, and
         // stopped before it set the tags.
-        Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.again => Ok(()),
+        Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.is_repeat => Ok(()),
         Err(refusal) if refusal.code == "NoSuchTagSet" => Err(made_by_others()),
         Err(refusal) => Err(error_for_refused_read(name, refusal)),
         Ok(tagging) => calls.must_be_from_earlier_try(&tagging["TagSet"]),
@@ -137,7 +137,7 @@ fn create_bucket(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
         input["CreateBucketConfiguration"] = json!({ "LocationConstraint": region });
     }
     match calls.call_or_refusal(S3.action("CreateBucket"), input)? {
-        Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" && calls.task.again => Ok(()),
+        Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" && calls.task.is_repeat => Ok(()),
         Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" => Err(made_by_others()),
         Err(refusal) if refusal.code == "BucketAlreadyExists" => {
             Err(refused(ALREADY_EXISTS, &refusal.message))

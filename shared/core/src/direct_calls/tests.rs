@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    Next, ONLY, Operation, Refusal, ServiceRequest, ServiceResult, Task, creates, next, next_to_find,
+    Next, ONLY, Operation, Refusal, ServiceRequest, ServiceResult, Task, creates, next, next_of_read,
     unknown_property,
 };
 use crate::schema;
@@ -91,8 +91,8 @@ fn carry_out(
         identifier,
         before,
         desired,
-        again: !refusals.is_empty(),
-        latest: None,
+        is_repeat: !refusals.is_empty(),
+        latest_version_before: None,
         mark: "m",
         checkpoint: None,
     };
@@ -136,7 +136,7 @@ fn only_code_and_settings_of_a_function_go_to_lambda_and_are_done_when_they_are_
     before["Arn"] = json!("arn:f");
     before["FunctionName"] = json!("f");
     let after = |desired: &Value, responses: &[ServiceResult]| {
-        let reading = crate::provider::reading(&account, &region, FUNCTION, "f", desired);
+        let reading = crate::provider::task_for_read(&account, &region, FUNCTION, "f", desired);
         next(&Task { operation: UPDATE, before: &before, ..reading }, responses)
     };
     let new = function("new.zip");
@@ -624,8 +624,8 @@ fn what_somebody_else_has_made_is_refused() {
         identifier: "",
         before: &Value::Null,
         desired: &queue,
-        again: false,
-        latest: None,
+        is_repeat: false,
+        latest_version_before: None,
         mark: "another",
         checkpoint: None,
     };
@@ -758,13 +758,13 @@ fn whether_a_resource_exists_that_cloud_control_cannot_read() {
             identifier,
             before: &Value::Null,
             desired: &Value::Null,
-            again: false,
-            latest: None,
+            is_repeat: false,
+            latest_version_before: None,
             mark: "",
             checkpoint: None,
         };
         let refusal = |code: &str| Refusal { code: code.to_owned(), message: String::new() };
-        let end = next_to_find(&task, &[response.map_err(refusal)]);
+        let end = next_of_read(&task, &[response.map_err(refusal)]);
         let Next::Done { model, .. } = end else { panic!("{identifier}: {end:?}") };
         assert_eq!(!model.is_null(), exists, "{identifier}");
     }
@@ -782,8 +782,8 @@ fn p20_a_subscription_that_nobody_has_confirmed_is_not_deleted() {
         identifier: "arn:s",
         before: &Value::Null,
         desired: &Value::Null,
-        again: false,
-        latest: None,
+        is_repeat: false,
+        latest_version_before: None,
         mark: "",
         checkpoint: None,
     };

@@ -7,14 +7,15 @@ use super::{
     Checkpoint, EVERYDAY_UPDATES, Next, Operation, Refusal, ServiceResult, TYPES, Task, next,
     next_of_existence_check,
 };
-use crate::provider::reading;
+use crate::provider::task_for_read;
 use crate::timestamp::Timestamp;
 
 /// Returns the actions of a task that gets these responses, with `…` for each wait, and what comes after them.
 fn play(task: (Operation, &str, &str), desired: &Value, responses: &[ServiceResult]) -> (String, Next) {
     let account = "123456789012".parse().unwrap();
     let region = "eu-west-1".parse().unwrap();
-    let task = Task { operation: task.0, mark: "new", ..reading(&account, &region, task.1, task.2, desired) };
+    let task =
+        Task { operation: task.0, mark: "new", ..task_for_read(&account, &region, task.1, task.2, desired) };
     let mut actions = Vec::new();
     let mut checkpoint = None;
     // A poll knows only its own responses.
@@ -84,7 +85,7 @@ fn a_poll_sends_new_code_once_the_new_settings_are_live() {
     let region = "eu-west-1".parse().unwrap();
     let before = json!({"Code": {"ImageUri": "old"}});
     let desired = json!({"Code": {"ImageUri": "new"}, "Timeout": 9});
-    let task = reading(&account, &region, "AWS::Lambda::Function", "f", &desired);
+    let task = task_for_read(&account, &region, "AWS::Lambda::Function", "f", &desired);
     let poll = |number: u32, note: &str, responses: &[ServiceResult]| {
         let checkpoint = Checkpoint { since: Timestamp::from_millis(0), number, note: note.to_owned() };
         next(
@@ -119,7 +120,7 @@ fn a_version_is_new_and_can_be_invoked() {
     let version = json!({"FunctionName": "f"});
     let account = "123456789012".parse().unwrap();
     let region = "eu-west-1".parse().unwrap();
-    let create = reading(&account, &region, task.1, task.2, &version);
+    let create = task_for_read(&account, &region, task.1, task.2, &version);
     let listed =
         ["$LATEST", "10", "9"].map(|version| json!({ "FunctionArn": format!("arn:function:f:{version}") }));
     let pages = [json!({"NextMarker": "6"}), json!({ "Versions": listed })].map(Ok);
@@ -131,7 +132,8 @@ fn a_version_is_new_and_can_be_invoked() {
     for (again, latest, is_new) in [(false, 7, false), (true, 7, false), (true, 10, false), (true, 6, true)] {
         let latest = format!("arn:function:f:{latest}");
         let made = json!({"FunctionArn": "arn:function:f:7", "Version": "7"});
-        let end = next(&Task { again, latest: Some(&latest), ..create }, &[Ok(made)]);
+        let end =
+            next(&Task { is_repeat: again, latest_version_before: Some(&latest), ..create }, &[Ok(made)]);
         let is_refused = matches!(end, Next::Failed { identifier: None, code: "AlreadyExists", .. });
         assert_eq!(is_refused, !is_new, "{latest}: {end:?}");
     }

@@ -41,7 +41,7 @@ pub struct LiveCode {
     pub hash: Option<CodeHash>,
     size: u64,
     /// The presigned URL of the archive.
-    pub location: Option<String>,
+    pub download_url: Option<String>,
     image: Option<String>,
 }
 
@@ -52,7 +52,7 @@ impl LiveCode {
         Self {
             hash: text(&configuration["CodeSha256"]).map(CodeHash),
             size: configuration["CodeSize"].as_u64().unwrap_or_default(),
-            location: text(&response["Code"]["Location"]),
+            download_url: text(&response["Code"]["Location"]),
             image: text(&response["Code"]["ImageUri"]),
         }
     }
@@ -107,7 +107,7 @@ impl LiveCode {
         }
 
         // The pattern has a gap for each secret. Whoever knows the rest of the code could guess a secret from the hash.
-        let has_secret = pattern.gaps() > 0;
+        let has_secret = pattern.gap_count() > 0;
         CodeComparison::Same(if has_secret { None } else { self.hash.clone() })
     }
 }

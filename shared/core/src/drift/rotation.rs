@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::json;
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema};
-use crate::secrets::attribute_store::{is_kept, text_to_encode};
+use crate::secrets::attribute_store::{is_in_attribute_store, text_to_encode};
 use crate::secrets::dynamic_reference::HEAD as REFERENCE_PREFIX;
 use crate::stack_plan::live::compare::{Difference, compare, deployed};
 use crate::stack_plan::live::resource::Resource;
@@ -87,7 +87,7 @@ pub(super) fn references_in(difference: &Difference) -> Option<&str> {
 
 /// Returns the texts of a resource with dynamic references, apart from those that the next deploy sends anyway.
 pub fn secret_texts(state: &ResourceState) -> Vec<SecretText> {
-    let parsed_properties = state.lifted();
+    let parsed_properties = state.parsed_properties();
     let root_pointer = "";
 
     let mut texts = Vec::new();
@@ -114,7 +114,7 @@ fn collect_texts(node: &Node, pointer: &str, texts: &mut Vec<SecretText>) {
         }
         Node::Map(members) => {
             for (name, member) in members {
-                collect_texts(member, &json::member(pointer, name), texts);
+                collect_texts(member, &json::member_pointer(pointer, name), texts);
             }
         }
         _ => {}
@@ -134,7 +134,7 @@ fn dynamic_references_of(secret: &Secret) -> Vec<String> {
 
     // Nobody rotates these two kinds of secrets.
     let is_generated_by_aws = secret.minted.is_some();
-    let is_from_custom_resource = is_kept(secret);
+    let is_from_custom_resource = is_in_attribute_store(secret);
     if is_generated_by_aws || is_from_custom_resource {
         return Vec::new();
     }
@@ -276,7 +276,7 @@ fn contains_mask_of_aws(text: &str) -> bool {
 }
 
 /// Whether a revert can give a resource the current value of a text: by an update, or by a replacement that is known to lose nothing.
-pub fn can_be_delivered(state: &ResourceState, text: &SecretText) -> bool {
+pub fn can_revert_update_secret(state: &ResourceState, text: &SecretText) -> bool {
     // A type that cdkd deploys in parts, such as `AWS::IAM::Policy`, gets its parts written again.
     if schema::is_expanded(state.type_name()) {
         return true;
@@ -295,7 +295,7 @@ fn revert_may_replace(state: &ResourceState, schema: &TypeSchema, text: &SecretT
     // A revert marks the property as changed by hand, and then plans a deploy. This imitates that plan's comparison.
     let mut marked_as_drifted = state.clone();
     marked_as_drifted.add_changed_by_hand([text.property().as_str()]);
-    let before = comparable(&marked_as_drifted, &state.lifted());
+    let before = comparable(&marked_as_drifted, &state.parsed_properties());
 
     let supports_updates = schema.mutable();
     schema.may_replace(&before, state.properties()) || !supports_updates
@@ -453,7 +453,7 @@ mod tests {
             ("AWS::ApiGateway::ApiKey", json!({ "Name": "partner", "Value": KEY }), false),
         ] {
             let state = state(type_name, &properties);
-            assert_eq!(can_be_delivered(&state, &secret_texts(&state)[0]), expected, "{type_name}");
+            assert_eq!(can_revert_update_secret(&state, &secret_texts(&state)[0]), expected, "{type_name}");
         }
     }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::json::edit_strings;
-use crate::secrets::chance::{KnownTexts, is_arn, is_common};
+use crate::secrets::chance::{KnownTexts, is_arn, is_plain_word_or_number};
 use crate::secrets::redactor::Redactor;
 use crate::stack_plan::live::compare::Differences;
 use crate::stack_plan::live::shown::HIDDEN;
@@ -20,7 +20,7 @@ use crate::value::Secret;
 pub fn secrets_of(record: &Record) -> BTreeSet<Secret> {
     let mut secrets = BTreeSet::new();
     for (_, state) in record.resource_states() {
-        secrets.extend(state.lifted().secrets().into_iter().cloned());
+        secrets.extend(state.parsed_properties().secrets().into_iter().cloned());
     }
     secrets
 }
@@ -52,7 +52,7 @@ impl StackSecrets {
         }
         let Some(redactor) = &self.redactor else {
             // A common text is a plain word or number, such as `postgres` or `5432`.
-            return !is_common(text) && !self.on_record.contains(text);
+            return !is_plain_word_or_number(text) && !self.on_record.contains(text);
         };
 
         // A plaintext that the record also has as an ordinary text is no reason to hide anything.

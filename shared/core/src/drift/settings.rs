@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::address::ResourceAddress;
 use crate::schema;
-use crate::stack_plan::identity::names;
+use crate::stack_plan::identity::mentions_physical_id;
 use crate::state::ResourceState;
 
 /// Returns the properties of the custom resource `state` that contain the id or ARN of `deleted`, which has the given
@@ -38,7 +38,7 @@ pub fn properties_that_name<'s>(
 
 /// Whether the value of a property contains an id or an ARN.
 fn mentions(value: &Value, identifier: &str) -> bool {
-    if names(value, &identifier.into()) {
+    if mentions_physical_id(value, &identifier.into()) {
         return true;
     }
 

@@ -6,7 +6,7 @@ use super::*;
 use crate::assets::marker::Marker;
 use crate::assets::published::PublishedAssets;
 use crate::drift::observations::Observations;
-use crate::garbage::documents::ReadDocuments;
+use crate::garbage::documents::HashesByDocument;
 use crate::garbage::marks::Marks;
 use crate::name::RecordKey;
 use crate::protocol::journal::{self, Segment};
@@ -15,7 +15,7 @@ use crate::references::extract::References;
 use crate::references::index::{Index, ParsedIndex};
 use crate::run::queue::line::WaitingRun;
 use crate::run::{self, Document};
-use crate::scrub::clean::{CleanStacks, EXAMINER};
+use crate::scrub::clean::{CleanStacks, EXAMINATION_VERSION};
 use crate::state::Record;
 use crate::state::lock::Lock;
 use crate::timestamp::Timestamp;
@@ -80,7 +80,7 @@ fn documents_with_a_version_field_of_their_own_open_whole() {
         Marker::parse(body, &"ap-northeast-3".parse().unwrap()).unwrap().to_bytes()
     });
     survives(include_str!("fixtures/published.json"), |body| PublishedAssets::parse(body).to_bytes());
-    survives(include_str!("fixtures/garbage-cache.json"), |body| ReadDocuments::parse(body).to_bytes());
+    survives(include_str!("fixtures/garbage-cache.json"), |body| HashesByDocument::parse(body).to_bytes());
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn what_an_earlier_search_has_called_clean_is_examined_again() {
     let region = &key().region;
     assert_eq!(CleanStacks::parse(fixture.as_bytes(), region), None);
     // Only the examination has changed, and not the form of the document.
-    let current = fixture.replace(r#""examiner":1"#, &format!(r#""examiner":{EXAMINER}"#));
+    let current = fixture.replace(r#""examiner":1"#, &format!(r#""examiner":{EXAMINATION_VERSION}"#));
     survives(&current, |body| CleanStacks::parse(body, region).unwrap().to_bytes(region));
 }
 

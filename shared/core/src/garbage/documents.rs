@@ -1,7 +1,7 @@
 //! Tells the garbage collection which objects of the state bucket to search for the hashes of assets, and caches the results.
 //!
 //! The *documents* to search are state records, saved templates and journals. Locks and the entries of waiting runs lead to further
-//! documents of those runs. [`ReadDocuments`] keeps the hashes of each document with its `ETag`, so that the next collection reads
+//! documents of those runs. [`HashesByDocument`] keeps the hashes of each document with its `ETag`, so that the next collection reads
 //! only the documents that have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +18,8 @@ use crate::run::Run;
 use crate::state::lock::Lock;
 use crate::timestamp::Timestamp;
 
-/// The key of the [`ReadDocuments`] cache in the state bucket. The other objects in this folder are named after regions.
-pub const READ: &str = "cdkd-garbage/documents.json";
+/// The key of the [`HashesByDocument`] cache in the state bucket. The other objects in this folder are named after regions.
+pub const CACHE_KEY: &str = "cdkd-garbage/documents.json";
 
 /// The version of [`hashes_in`]. Raise it when that function changes, so that all documents are read again.
 const CACHE_VERSION: u64 = 1;
@@ -83,7 +83,7 @@ pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>>
 /// no assets: it is a drift check or a scrub, or it is another tool whose lock has expired.
 ///
 /// Fails with `StackLocked` if another tool still holds the lock, because the assets that it needs are unknown.
-pub fn run_at_work(lock: &Lock, key: &RecordKey, now: Timestamp) -> Result<Option<Run>> {
+pub fn lock_holder_needing_assets(lock: &Lock, key: &RecordKey, now: Timestamp) -> Result<Option<Run>> {
     match lock.execution().and_then(Run::from_execution) {
         Some(run) if run.operation.only_examines() => Ok(None),
         Some(run) => Ok(Some(run)),
@@ -94,7 +94,7 @@ pub fn run_at_work(lock: &Lock, key: &RecordKey, now: Timestamp) -> Result<Optio
 
 /// The hashes that were found in the documents of the state bucket. A document that has not changed since is not read again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReadDocuments {
+pub struct HashesByDocument {
     documents: BTreeMap<String, ReadDocument>,
 }
 
@@ -104,7 +104,7 @@ struct ReadDocument {
     hashes: Box<[ShortHash]>,
 }
 
-/// The JSON form of [`ReadDocuments`].
+/// The JSON form of [`HashesByDocument`].
 #[derive(Serialize, Deserialize)]
 struct StoredCache {
     /// The [`CACHE_VERSION`] with which the hashes were found.
@@ -113,7 +113,7 @@ struct StoredCache {
     documents: BTreeMap<String, (String, String)>,
 }
 
-impl ReadDocuments {
+impl HashesByDocument {
     /// Reads the cache. It is treated as empty if it is invalid or from another version, because it only saves time.
     pub fn parse(body: &[u8]) -> Self {
         let Ok(stored) = serde_json::from_slice::<StoredCache>(body) else { return Self::default() };
@@ -204,7 +204,7 @@ mod tests {
             ("cdkd-scrub/cdkd/eu-west-1.json", None),
             ("cdkd-bootstrap/eu-west-1.json", None),
             ("cdkd-garbage/eu-west-1.json", None),
-            (READ, None),
+            (CACHE_KEY, None),
         ];
         for (key, expected) in table {
             assert_eq!(StateObject::from_key(key), expected, "{key}");
@@ -234,7 +234,7 @@ mod tests {
         let arn = |machine: &str| format!("arn:aws:states:eu-west-1:123456789012:execution:{machine}:e");
         let run = |holder: Option<String>, now: Timestamp| {
             let lock = json!({"owner": "ann@host:12", "expiresAt": 0, "execution": holder}).to_string();
-            let run = run_at_work(&Lock::parse(lock.as_bytes(), &key).unwrap(), &key, now);
+            let run = lock_holder_needing_assets(&Lock::parse(lock.as_bytes(), &key).unwrap(), &key, now);
             run.map(|run| run.map(|run| run.document(""))).map_err(|error| error.code())
         };
         let documents = Ok(Some("runs/e/".to_owned()));
@@ -252,18 +252,18 @@ mod tests {
 
     #[test]
     fn a17_what_was_read_is_remembered_until_it_changes() {
-        let mut read = ReadDocuments::default();
+        let mut read = HashesByDocument::default();
         let hashes = |digit: &str| hashes_in(digit.repeat(64).as_bytes());
         read.insert("a".into(), "\"1\"".into(), hashes("a"));
         read.insert("b".into(), "\"1\"".into(), BTreeSet::new());
-        let mut read = ReadDocuments::parse(&read.to_bytes());
+        let mut read = HashesByDocument::parse(&read.to_bytes());
         assert!(read.has("a", "\"1\"") && read.has("b", "\"1\""));
         assert!(!read.has("a", "\"2\"") && !read.has("c", "\"1\""));
         assert_eq!(read.hashes(), hashes("a"));
         read.retain(&BTreeSet::from(["b"]));
         assert_eq!(read.hashes(), BTreeSet::new());
         for body in ["", "{}", r#"{"reader":0,"documents":{"a":["1",""]}}"#] {
-            assert_eq!(ReadDocuments::parse(body.as_bytes()), ReadDocuments::default(), "{body}");
+            assert_eq!(HashesByDocument::parse(body.as_bytes()), HashesByDocument::default(), "{body}");
         }
     }
 }

@@ -34,7 +34,7 @@ pub struct Image {
 /// Returns the digests of the images in an index.
 ///
 /// Fails with `InvalidState` if the manifest cannot be parsed.
-pub fn parts(manifest: &str) -> Result<Vec<String>> {
+pub fn digests_in_index(manifest: &str) -> Result<Vec<String>> {
     #[derive(Deserialize)]
     struct Index {
         manifests: Vec<Part>,
@@ -148,11 +148,11 @@ mod tests {
     fn a16_an_image_without_a_tag_shares_the_fate_of_its_index() {
         let manifest =
             r#"{"schemaVersion":2,"manifests":[{"digest":"sha256:arm","size":1},{"digest":"sha256:x86"}]}"#;
-        assert_eq!(parts(manifest).unwrap(), ["sha256:arm", "sha256:x86"]);
-        assert_eq!(parts(r#"{"config":{}}"#).unwrap_err().code(), Code::InvalidState);
+        assert_eq!(digests_in_index(manifest).unwrap(), ["sha256:arm", "sha256:x86"]);
+        assert_eq!(digests_in_index(r#"{"config":{}}"#).unwrap_err().code(), Code::InvalidState);
 
         let images = [
-            Image { parts: parts(manifest).unwrap(), ..image("index", &["t1", "t2"], 7) },
+            Image { parts: digests_in_index(manifest).unwrap(), ..image("index", &["t1", "t2"], 7) },
             image("arm", &[], 3),
             Image { subject: Some("sha256:arm".into()), ..image("signature", &[], 9) },
             image("lone", &[], 4),

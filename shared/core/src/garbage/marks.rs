@@ -8,8 +8,8 @@
 //! - Before the asset is deleted, its mark gets a deadline for the delete. A deploy that finds such a mark publishes the asset again
 //!   after that deadline.
 //!
-//! The collection calls [`Marks::update`] and then [`Marks::delete`], stores the list, and only then deletes the
-//! assets. A deploy calls [`Marks::keep`]. These methods change only the list in memory.
+//! The collection calls [`Marks::update`] and then [`Marks::mark_as_deleting`], stores the list, and only then deletes the
+//! assets. A deploy calls [`Marks::unmark_needed`]. These methods change only the list in memory.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -106,13 +106,17 @@ impl Marks {
     }
 
     /// Marks these assets as being deleted, with the deadline `until`.
-    pub fn delete<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, until: Timestamp) {
+    pub fn mark_as_deleting<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, until: Timestamp) {
         self.marks.extend(assets.into_iter().map(|name| (name.to_owned(), Mark::Deleting(until))));
     }
 
     /// Removes the marks from the assets that a run relies on. Returns the assets for which it is too late, because they are
     /// being deleted: the run has to publish those again.
-    pub fn keep<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, now: Timestamp) -> PublishAgain {
+    pub fn unmark_needed<'a>(
+        &mut self,
+        assets: impl IntoIterator<Item = &'a str>,
+        now: Timestamp,
+    ) -> PublishAgain {
         let mut again = PublishAgain::default();
         for name in assets {
             match self.marks.get(name) {
@@ -169,7 +173,7 @@ mod tests {
         // Somebody uses `b` now. When this ends, the day begins again.
         assert_eq!(marks.update(&["a"], Timestamp::from_millis(DAY)), [Reason::Due]);
         assert_eq!(marks.update(&["a", "b"], Timestamp::from_millis(DAY)), [Reason::Due, Reason::Marked]);
-        marks.delete(["a"], Timestamp::from_millis(DAY + MINUTE));
+        marks.mark_as_deleting(["a"], Timestamp::from_millis(DAY + MINUTE));
         assert_eq!(marks.update(&["a", "b"], Timestamp::from_millis(DAY)), [Reason::Deleted, Reason::Marked]);
         // The function died before it deleted the asset.
         assert_eq!(marks.update(&["a"], Timestamp::from_millis(DAY + MINUTE)), [Reason::Marked]);
@@ -179,12 +183,15 @@ mod tests {
     fn a17_a_run_takes_marks_off_and_publishes_again_what_is_being_deleted() {
         let mut marks = Marks::default();
         marks.update(&["a", "b", "c"], Timestamp::from_millis(0));
-        marks.delete(["b"], Timestamp::from_millis(MINUTE));
+        marks.mark_as_deleting(["b"], Timestamp::from_millis(MINUTE));
         let again = PublishAgain { assets: vec!["b".into()], after: Timestamp::from_millis(MINUTE) };
         for now in [0, MINUTE, HOUR] {
-            assert_eq!(marks.keep(["a", "b", "d"], Timestamp::from_millis(now)), again, "{now}");
+            assert_eq!(marks.unmark_needed(["a", "b", "d"], Timestamp::from_millis(now)), again, "{now}");
         }
-        assert_eq!(marks.keep(["b"], Timestamp::from_millis(MINUTE + HOUR)), PublishAgain::default());
+        assert_eq!(
+            marks.unmark_needed(["b"], Timestamp::from_millis(MINUTE + HOUR)),
+            PublishAgain::default()
+        );
         let region = "eu-west-1".parse().unwrap();
         let stored = marks.to_bytes();
         assert_eq!(
@@ -249,7 +256,7 @@ mod tests {
                     let unused: &[&str] = if is_unused { &["a"] } else { &[] };
                     if marks.update(unused, Timestamp::from_millis(read_at)) == [Reason::Due] {
                         let until = now + 2 * MINUTE;
-                        marks.delete(["a"], Timestamp::from_millis(until));
+                        marks.mark_as_deleting(["a"], Timestamp::from_millis(until));
                         if !case.dies {
                             events.extend([(now + 1, Event::Delete), (until - 1, Event::Delete)]);
                         }
@@ -263,7 +270,11 @@ mod tests {
                     events.insert((next, if is_last { step } else { Event::Keep }));
                 }
                 Event::Keep => {
-                    again = if case.keeps { marks.keep(["a"], Timestamp::from_millis(now)) } else { again };
+                    again = if case.keeps {
+                        marks.unmark_needed(["a"], Timestamp::from_millis(now))
+                    } else {
+                        again
+                    };
                     events.insert(if !again.assets.is_empty() {
                         (next.max(again.after.as_millis()), Event::Publish)
                     } else if !case.looks_first {

@@ -50,7 +50,7 @@ impl StoredAsset {
 pub enum Reason {
     /// A document names it.
     InUse,
-    /// One of its names or tags begins with a prefix that the input lists under `keep`.
+    /// One of its names or tags begins with a prefix that the input lists under `prefixes_to_keep`.
     Kept,
     /// Its name has no hash, so it is impossible to tell whether a document refers to it.
     NoHash,
@@ -70,7 +70,7 @@ pub struct Protection<'a> {
     /// The hashes that the documents contain.
     pub used: &'a BTreeSet<ShortHash>,
     /// Prefixes of the object keys and image tags to keep.
-    pub keep: &'a [String],
+    pub prefixes_to_keep: &'a [String],
     /// The age below which an asset is not touched.
     pub older_than: Duration,
     /// The time before the documents were read.
@@ -93,10 +93,10 @@ impl Protection<'_> {
         }
     }
 
-    /// Whether the name of an asset, or the image tag in that name, begins with a prefix of `self.keep`.
+    /// Whether the name of an asset, or the image tag in that name, begins with a prefix of `self.prefixes_to_keep`.
     fn has_prefix_to_keep(&self, name: &str) -> bool {
         let tag = name.rsplit_once(':').map_or("", |(_, tag)| tag);
-        self.keep.iter().any(|prefix| name.starts_with(prefix) || tag.starts_with(prefix))
+        self.prefixes_to_keep.iter().any(|prefix| name.starts_with(prefix) || tag.starts_with(prefix))
     }
 }
 
@@ -158,7 +158,7 @@ mod tests {
     fn a17_an_asset_goes_only_if_nothing_speaks_for_it() {
         let used = hashes_in(format!("s3://b/{}.zip", hash('a')).as_bytes());
         let keep = ["v1/".to_owned(), "ccc".to_owned()];
-        let protection = Protection { used: &used, keep: &keep, older_than: 30 * DAY, now: NOW };
+        let protection = Protection { used: &used, prefixes_to_keep: &keep, older_than: 30 * DAY, now: NOW };
         let a = hash('a');
         let b = hash('b');
         let c = hash('c');

@@ -56,7 +56,12 @@ impl Expiry {
     ///
     /// `Never` removes an expiry. An existing stack without an expiry does not get one, and an expiry never moves to an
     /// earlier time.
-    pub fn applied(self, before: Option<Timestamp>, is_new: bool, now: Timestamp) -> Option<Timestamp> {
+    pub fn expiry_after_deploy(
+        self,
+        before: Option<Timestamp>,
+        is_new: bool,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
         let Self::After(lifetime) = self else { return None };
         match before {
             Some(previous_expiry) => Some(previous_expiry.max(now + lifetime)),
@@ -74,20 +79,24 @@ mod tests {
     fn only_a_new_stack_begins_to_expire_and_later_deploys_extend_or_end_that() {
         let hour = Expiry::parse("1h").unwrap();
         assert_eq!(
-            hour.applied(None, true, Timestamp::from_millis(5)),
+            hour.expiry_after_deploy(None, true, Timestamp::from_millis(5)),
             Some(Timestamp::from_millis(3_600_005))
         );
-        assert_eq!(hour.applied(None, false, Timestamp::from_millis(5)), None);
+        assert_eq!(hour.expiry_after_deploy(None, false, Timestamp::from_millis(5)), None);
         assert_eq!(
-            hour.applied(Some(Timestamp::from_millis(9)), false, Timestamp::from_millis(5)),
+            hour.expiry_after_deploy(Some(Timestamp::from_millis(9)), false, Timestamp::from_millis(5)),
             Some(Timestamp::from_millis(3_600_005))
         );
         assert_eq!(
-            hour.applied(Some(Timestamp::from_millis(9_000_000)), false, Timestamp::from_millis(5)),
+            hour.expiry_after_deploy(
+                Some(Timestamp::from_millis(9_000_000)),
+                false,
+                Timestamp::from_millis(5)
+            ),
             Some(Timestamp::from_millis(9_000_000))
         );
         assert_eq!(
-            Expiry::parse("never").unwrap().applied(
+            Expiry::parse("never").unwrap().expiry_after_deploy(
                 Some(Timestamp::from_millis(9)),
                 false,
                 Timestamp::from_millis(5)

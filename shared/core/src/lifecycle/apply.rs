@@ -37,7 +37,7 @@ use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::stack_plan::identity::ResourceIdentity;
 use crate::stack_plan::live::compare::{changed_properties, compare, deployed};
-use crate::stack_plan::live::owners::as_planned;
+use crate::stack_plan::live::owners::with_planned_lists;
 use crate::stack_plan::ownership::has_generated_id;
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
@@ -112,7 +112,7 @@ impl<'d> Deploy<'d> {
 
         // An earlier invocation may have left a call open. Its error is not returned yet, because the step may still go
         // on with a replacement, or `handle_failed_update` may turn the error into a warning.
-        let earlier_failure = match engine.resume_calls(address).await {
+        let earlier_failure = match engine.recover_calls_of_this_run(address).await {
             Ok(End::Unfinished) => return Ok(StepEnd::Unfinished),
             Ok(End::Done) => None,
             Err(error) if has_begun_early && self.can_try_again(step, &error) => {
@@ -195,7 +195,7 @@ impl<'d> Deploy<'d> {
         let mut desired_resources = identity::described(target.type_name(), &target.desired);
         if let Some(state) = self.engine.resource(target.address) {
             // Another resource could write some list items too, such as the `Policies` of a role.
-            desired_resources.extend(identity::embedded(&state, &target.desired));
+            desired_resources.extend(identity::embedded_attachments(&state, &target.desired));
         }
 
         let desired_identities = desired_resources.into_iter().map(|physical| physical.identity);
@@ -292,8 +292,10 @@ impl<'d> Deploy<'d> {
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
             // The update removes list items that were added by hand and that a drift revert has put on record.
-            // `as_planned` spares those that another resource has declared since, such as a policy of a role.
-            RequiredChange::Update { .. } => self.update(step, target, &as_planned(state, step)).await,
+            // `with_planned_lists` spares those that another resource has declared since, such as a policy of a role.
+            RequiredChange::Update { .. } => {
+                self.update(step, target, &with_planned_lists(state, step)).await
+            }
             RequiredChange::Replace { because } => {
                 stack_plan::check_identity(&target.schema, &state, &target.desired, &because)?;
                 self.replace(step, target, &state).await
@@ -572,9 +574,9 @@ impl<'d> Deploy<'d> {
             has_new_dependencies: self.new_dependencies.contains(address),
             wait: if self.stabilize_later.contains(address) { Wait::Usable } else { Wait::Settled },
             replacement_needs_consent: step.may_be_held() || step.refuses_replacement,
-            restores: None,
-            keeps_old: self.rollback_resources.is_some() && step.retains(),
-            goes_back: self.is_return_to_earlier_version,
+            state_to_restore: None,
+            retains_replaced: self.rollback_resources.is_some() && step.retains(),
+            was_deployed_before: self.is_return_to_earlier_version,
             used_attributes: self.used_attributes(step),
         }))
     }
@@ -638,7 +640,7 @@ impl<'d> Deploy<'d> {
     /// Reads the attributes whose absence has made an evaluation fail. Returns whether it may succeed now.
     async fn read_missing_attributes(&self, error: &Error) -> Result<bool> {
         let engine = self.engine;
-        let missing_attributes = stack_plan::unread_attributes(&engine.record(), error);
+        let missing_attributes = stack_plan::readable_missing_attributes(&engine.record(), error);
         let mut has_found = false;
         for (logical_id, name) in missing_attributes {
             let Some(state) = engine.resource(&logical_id) else { continue };

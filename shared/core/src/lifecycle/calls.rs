@@ -201,7 +201,7 @@ impl Engine<'_> {
     }
 
     /// Finds out the outcome of the open calls for an address, and records it. A permanent failure is also returned as
-    /// an error if `may_fail` is set. Set it for a call of this run, as `resume_calls` does, because the step would
+    /// an error if `may_fail` is set. Set it for a call of this run, as `recover_calls_of_this_run` does, because the step would
     /// otherwise repeat the call forever. Do not set it for a call of an earlier run, whose failure must not fail this
     /// one.
     pub(super) async fn recover_calls(&self, address: &ResourceAddress, may_fail: bool) -> Result<End> {
@@ -219,7 +219,7 @@ impl Engine<'_> {
     }
 
     /// Calls `recover_calls` for the open calls of this run, and so fails if one of them has failed permanently.
-    pub(super) async fn resume_calls(&self, address: &ResourceAddress) -> Result<End> {
+    pub(super) async fn recover_calls_of_this_run(&self, address: &ResourceAddress) -> Result<End> {
         let may_fail = true;
         self.recover_calls(address, may_fail).await
     }
@@ -268,7 +268,7 @@ impl Engine<'_> {
     }
 
     /// Whether no open call is for an address, or may change one of its physical resources.
-    pub(super) fn is_idle(&self, address: &ResourceAddress) -> bool {
+    pub(super) fn is_unaffected_by_open_calls(&self, address: &ResourceAddress) -> bool {
         let identities = self.identities_of(address);
         let affects_address = |intent: &Intent| {
             intent.address == address || !self.identities_changed_by(intent).is_disjoint(&identities)
@@ -406,7 +406,7 @@ impl Engine<'_> {
                 // The call is a repetition if this intent was also the last one that was sent.
                 let previous_id = running.last_sent_id.replace(intent.id.clone());
                 let again = previous_id.as_ref() == Some(&intent.id);
-                let call = Sent { intent: &intent, state, again };
+                let call = Sent { intent: &intent, state, is_repeat: again };
                 let response = self.send(running.provider, call).await;
                 running.parent_lock.clear();
                 return response.map(Reply::ProviderResult);
@@ -425,7 +425,7 @@ impl Engine<'_> {
             Effect::Discard(_) if running.is_cancelled => return Ok(Reply::Discarded(true)),
             Effect::Discard(remains) => {
                 let tainted = RecordedResource::pending(remains.address(), &remains.state);
-                let is_discarded = Box::pin(self.discard(&tainted)).await?.is_some();
+                let is_discarded = Box::pin(self.delete_tainted_or_warn(&tainted)).await?.is_some();
                 return Ok(Reply::Discarded(is_discarded));
             }
             Effect::Append(entries) => self.write_entries(entries, running).await?,
@@ -446,7 +446,7 @@ impl Engine<'_> {
         let provider = self.host.provider(running.provider);
         let state = running.state.as_ref();
         let open = running.journal.open.first().ok_or_else(out_of_step)?;
-        let call = Sent { intent: &open.intent, state, again: true };
+        let call = Sent { intent: &open.intent, state, is_repeat: true };
         let parent_lock = self.lock_parent(running.provider, state).await;
         let mut status = provider.follow(call, request_token).await?;
         drop(parent_lock);
@@ -455,11 +455,11 @@ impl Engine<'_> {
             status =
                 self.give_up_call(&open.intent, running.provider, status, &mut running.is_cancelled).await;
         } else if running.provider.responds_by_callback() {
-            self.log.note_handler(&open.intent);
+            self.log.set_handler_deadline(&open.intent);
         }
 
         if let Ok(progress) = &status {
-            self.note_given_up_request(&open.intent, running.provider, progress).await?;
+            self.record_given_up_request(&open.intent, running.provider, progress).await?;
         }
         Ok(Reply::ProviderResult(status))
     }
@@ -486,7 +486,7 @@ impl Engine<'_> {
             Ok(progress) => return Ok(Ok(progress)),
             Err(refused) => refused,
         };
-        self.note_denial(provider, call.intent, &refused);
+        self.reroute_if_denied(provider, call.intent, &refused);
 
         if !may_have_left_a_copy(provider, call, &refused) {
             return Ok(Err(refused));
@@ -544,8 +544,8 @@ impl Engine<'_> {
         if let Some(Entry::Outcome { outcome, .. }) = entries.first()
             && let Some(intent) = running.open_intent()
         {
-            self.note_refused_patch(intent, outcome);
-            self.note_conflict(intent, running.state.as_ref(), outcome);
+            self.remember_refused_patch(intent, outcome);
+            self.show_wait_if_conflict(intent, running.state.as_ref(), outcome);
             self.host.provider(running.provider).forget(intent).await;
         }
 
@@ -601,7 +601,7 @@ impl Engine<'_> {
 
 /// Whether a refused call repeats a create whose first try may have left a resource that cdkd does not know.
 fn may_have_left_a_copy(provider: ProviderKind, call: Sent<'_>, refused: &Refused) -> bool {
-    let is_repeated_create = call.again && call.intent.operation == Operation::Create;
+    let is_repeated_create = call.is_repeat && call.intent.operation == Operation::Create;
     if !is_repeated_create {
         return false;
     }

@@ -48,7 +48,7 @@ pub(super) enum Name {
 /// Returns the change that leaves a replaced resource to the clean-up, which deletes or retains it.
 pub(super) fn schedule_delete_of_old(target: &Target<'_>, old: &ResourceState) -> Change {
     let mut state = old.clone();
-    let policy = if target.keeps_old {
+    let policy = if target.retains_replaced {
         DeletionPolicy::Retain
     } else {
         stack_plan::replacement_policy(target.update_replace_policy, old, target.type_name())
@@ -85,7 +85,7 @@ impl Deploy<'_> {
 
         let (mut state, name) = self.new_resource(step, target, old)?;
         // An API deployment that takes over a stage remembers which deployment that stage has served so far.
-        Box::pin(engine.note_served_deployment(&mut state)).await?;
+        Box::pin(engine.remember_served_deployment(&mut state)).await?;
         let changes_on_success: Vec<Change> =
             old.map(|old| schedule_delete_of_old(target, old)).into_iter().collect();
         let refusal = match engine.create(target, state, name, changes_on_success).await {
@@ -176,7 +176,7 @@ impl Deploy<'_> {
         state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark }));
 
         // A snapshot stores a digest of what it captures. An API deployment notes that it is the last one to take its stage.
-        self.note_sources(target, &mut state);
+        self.set_source_digests(target, &mut state);
         engine.outrank_deployments(&mut state);
         // A type that cdkd splits into parts, such as `AWS::IAM::Policy`, gets no physical id from AWS.
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
@@ -392,7 +392,7 @@ impl Engine<'_> {
         tainted.retain(|entry| is_colliding_tainted(entry, request, wanted));
 
         for entry in tainted {
-            match self.delete_if_owned(&entry).await {
+            match self.delete_tainted_if_owned(&entry).await {
                 Err(error)
                     if error.code() == Code::ProvisioningFailed && !self.has_open_call(&entry.address) =>
                 {
@@ -520,7 +520,7 @@ impl Engine<'_> {
 
 /// Whether a pending delete is the remains of a failed create, may be deleted, and may have the name that `request` needs.
 fn is_colliding_tainted(entry: &RecordedResource, request: &Request, wanted: Option<&Described>) -> bool {
-    if entry.taint().is_none() || !stack_plan::is_deleted(&entry.state) {
+    if entry.taint().is_none() || !stack_plan::is_deleted_by_policy(&entry.state) {
         return false;
     }
     if let Some(wanted) = wanted {

@@ -20,7 +20,7 @@ use crate::direct_calls::{self, Operation, deletes};
 use crate::error::Result;
 use crate::protocol::call::{End, Request};
 use crate::protocol::recorded::RecordedResource;
-use crate::provider::{Fault, Subject, choose, custom, delete_options};
+use crate::provider::{Fault, Subject, choose, custom, delete_body};
 use crate::run::documents::done::Work;
 use crate::run::steps::apply::ends_invocation;
 use crate::safeguard::Safeguard;
@@ -57,7 +57,7 @@ impl Engine<'_> {
         let address = &step.address;
         let Some(planned) = RecordedResource::from_delete_step(step) else { return Ok(StepEnd::Unchanged) };
 
-        return_if_unfinished!(self.resume_calls(address).await?);
+        return_if_unfinished!(self.recover_calls_of_this_run(address).await?);
         let Some(_locked) = self.lock_and_recover(&affected_identities(address, &planned.state)).await?
         else {
             return Ok(StepEnd::Unfinished);
@@ -100,11 +100,11 @@ impl Engine<'_> {
             || self.pending_deletes().iter().any(|recorded| recorded.address.is_inside(nested_stack))
     }
 
-    /// Calls `delete_if_owned` for a tainted resource, and tolerates a failure, unless that ends the invocation. `None`
+    /// Calls `delete_tainted_if_owned` for a tainted resource, and tolerates a failure, unless that ends the invocation. `None`
     /// means that the delete has failed: this has warned of it, and the resource stays in the record for a later
     /// clean-up.
-    pub(super) async fn discard(&self, tainted: &RecordedResource) -> Result<Option<End>> {
-        let error = match self.delete_if_owned(tainted).await {
+    pub(super) async fn delete_tainted_or_warn(&self, tainted: &RecordedResource) -> Result<Option<End>> {
+        let error = match self.delete_tainted_if_owned(tainted).await {
             Ok(end) => return Ok(Some(end)),
             Err(error) if ends_invocation(&error) => return Err(error),
             Err(error) => error,
@@ -131,16 +131,16 @@ impl Engine<'_> {
     pub(super) async fn discard_tainted(&self, address: &ResourceAddress) -> Result<End> {
         for recorded in self.resources_of(address) {
             if recorded.taint().is_some() && recorded.state.failed_delete().is_none() {
-                return_if_unfinished!(self.discard(&recorded).await?.unwrap_or(End::Done));
+                return_if_unfinished!(self.delete_tainted_or_warn(&recorded).await?.unwrap_or(End::Done));
             }
         }
         Ok(End::Done)
     }
 
-    /// Deletes a tainted resource, and, unlike `discard`, fails if AWS refuses. Without proof that this stack has
+    /// Deletes a tainted resource, and, unlike `delete_tainted_or_warn`, fails if AWS refuses. Without proof that this stack has
     /// created the resource, it stays in AWS, and is recorded as retained, so that the result names it even if this
     /// invocation dies.
-    pub(super) async fn delete_if_owned(&self, tainted: &RecordedResource) -> Result<End> {
+    pub(super) async fn delete_tainted_if_owned(&self, tainted: &RecordedResource) -> Result<End> {
         let mut tainted = tainted.clone();
         let physical = self.physical_resources(&tainted.address, &tainted.state).pop();
 
@@ -149,7 +149,7 @@ impl Engine<'_> {
         {
             match self.ownership(&tainted, &physical).await? {
                 Ownership::Gone => return self.change_record(tainted.changes_to_remove()).await,
-                Ownership::Own => Taint::Proven.note(&mut tainted.state),
+                Ownership::Own => Taint::Proven.record_in(&mut tainted.state),
                 Ownership::Foreign(why) => {
                     self.warn_that_it_stays(&tainted, &physical, &why);
                     tainted.state.set_deletion_policy(Some(DeletionPolicy::Retain));
@@ -286,7 +286,7 @@ impl Engine<'_> {
         match Box::pin(self.ownership_for_delete(recorded, physical)).await? {
             Ownership::Own => {
                 // If other custom resources write the same setting as this one, their states mark it as changed.
-                Box::pin(self.note_shared_setting(logical_id, state)).await?;
+                Box::pin(self.mark_neighbours_for_update(logical_id, state)).await?;
                 let takes_snapshot = policy == DeletionPolicy::Snapshot;
                 Ok(Box::pin(self.send_delete(state, request, takes_snapshot)).await?.did(Work::Delete))
             }
@@ -397,12 +397,12 @@ impl Engine<'_> {
         let provider = choose(Subject::Existing(state));
         // The handler of a custom resource gets the recorded properties, as far as their secrets can still be read.
         if provider.takes_all_properties() {
-            let properties = self.host.readable(custom::written(&state.lifted())).await?;
+            let properties = self.host.readable(custom::in_handler_form(&state.parsed_properties())).await?;
             let (body, placeholders) = with_placeholders(&custom::body(&properties, None))?;
             return self.call(Request { body, placeholders, ..request }, Some(state)).await;
         }
 
-        let body = delete_options(state, takes_snapshot);
+        let body = delete_body(state, takes_snapshot);
         let request_by_physical_id = |operation: Operation, body: Value| Request {
             identifier: Some(state.id().to_owned()),
             body,

@@ -16,7 +16,7 @@ use crate::state::ResourceState;
 
 impl Engine<'_> {
     /// If a direct call was denied, routes the further calls for its resource to Cloud Control.
-    pub(super) fn note_denial(&self, provider: ProviderKind, intent: &Intent, refused: &Refused) {
+    pub(super) fn reroute_if_denied(&self, provider: ProviderKind, intent: &Intent, refused: &Refused) {
         if provider == ProviderKind::Service
             && is_denied_to(&self.settings.budget.acting_role, &refused.code, &refused.message)
             && !updates_list_by_item(intent)
@@ -26,7 +26,7 @@ impl Engine<'_> {
     }
 
     /// Whether a failed direct call is to be repeated through Cloud Control. `calls` has passed the refusal to
-    /// `note_denial` before the error gets here.
+    /// `reroute_if_denied` before the error gets here.
     pub(super) fn goes_to_cloud_control(
         &self,
         provider: ProviderKind,
@@ -44,7 +44,7 @@ impl Engine<'_> {
             return false;
         }
 
-        // `provider_for` avoids direct calls for the resources that `note_denial` has listed. So it chooses another
+        // `provider_for` avoids direct calls for the resources that `reroute_if_denied` has listed. So it chooses another
         // provider than before only if the fallback is allowed.
         self.provider_for(request, state) == ProviderKind::CloudControl
     }
@@ -64,7 +64,10 @@ fn updates_list_by_item(intent: &Intent) -> bool {
     }
 
     let Some(patch) = intent.body.as_array() else { return false };
-    patch.iter().filter_map(schema::patched).any(|property| is_updated_by_item(&intent.type_name, &property))
+    patch
+        .iter()
+        .filter_map(schema::patched_property)
+        .any(|property| is_updated_by_item(&intent.type_name, &property))
 }
 
 #[cfg(test)]

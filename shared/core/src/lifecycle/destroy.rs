@@ -90,7 +90,7 @@ impl Engine<'_> {
     }
 
     fn has_retaining_policy(&self, address: &ResourceAddress) -> bool {
-        self.resource(address).is_some_and(|state| !stack_plan::is_deleted(&state))
+        self.resource(address).is_some_and(|state| !stack_plan::is_deleted_by_policy(&state))
     }
 
     /// Leaves a retained resource in the record for now. It may be marked as possibly gone, because AWS may delete it

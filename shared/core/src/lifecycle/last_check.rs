@@ -7,7 +7,7 @@ use crate::direct_calls::Operation;
 use crate::error::{Code, Error, Result};
 use crate::protocol::call::Request;
 use crate::provider::ProviderKind;
-use crate::secrets::attribute_store::named_in;
+use crate::secrets::attribute_store::store_named_in;
 use crate::secrets::placeholders::{has_placeholder, lift};
 use crate::stack_plan::changes::update_route::fits_template;
 use crate::value::{Node, Piece};
@@ -58,15 +58,15 @@ fn writes_placeholder_to_temporary_stack(body: &Node) -> bool {
 }
 
 /// Whether a value has a placeholder that nothing will replace: in a key, in plain text, or for an unknown value.
-/// `named_in` finds a reference to an attribute store, where cdkd keeps the secret attributes of custom resources.
+/// `store_named_in` finds a reference to an attribute store, where cdkd keeps the secret attributes of custom resources.
 fn contains_placeholder(node: &Node, provider: ProviderKind) -> bool {
     match node {
         Node::Map(members) => members.iter().any(|(key, member)| {
-            named_in(key).is_some() || has_placeholder(key) || contains_placeholder(member, provider)
+            store_named_in(key).is_some() || has_placeholder(key) || contains_placeholder(member, provider)
         }),
         Node::List(items) => items.iter().any(|item| contains_placeholder(item, provider)),
         Node::Text(text) => text.pieces().iter().any(|piece| match piece {
-            Piece::Plain(plain) => named_in(plain).is_some(),
+            Piece::Plain(plain) => store_named_in(plain).is_some(),
             // Only the provider that wraps a resource in a CloudFormation stack (`has_own_stack`) cannot fill in every
             // secret, because it puts the stored form into a template. For a secret that AWS has generated (`minted`),
             // that form is a mask, which CloudFormation cannot resolve.

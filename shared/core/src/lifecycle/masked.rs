@@ -21,7 +21,7 @@ use crate::error::{Code, Error, Result};
 use crate::protocol::recorded::{all_recorded, put};
 use crate::provider::{Address, Subject, choose};
 use crate::secrets::comparison::{Comparison, UndecidedValue};
-use crate::stack_plan::changes::masked::{assume_same, name_values, undecided_pointers};
+use crate::stack_plan::changes::masked::{assume_same, format_pointers, undecided_pointers};
 use crate::stack_plan::changes::snapshots::keep_snapshots_current;
 use crate::stack_plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
 use crate::state::{Change, ResourceState};
@@ -193,7 +193,7 @@ impl Engine<'_> {
             for recorded in self.resources_of(&step.id) {
                 let pointers = recorded.state.respelled_by(nonce);
                 if !pointers.is_empty() && recorded.state.is_same_resource(before) {
-                    before.respell(&recorded.state.lifted(), &pointers, nonce);
+                    before.respell(&recorded.state.parsed_properties(), &pointers, nonce);
                 }
             }
         }
@@ -244,7 +244,7 @@ fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {
          which its cleanup of secrets (scrub) may have removed from the state. No action is needed \
          unless you changed this value in the app. If you did, AWS may still have the old value: change \
          the value once more, and deploy",
-        name_values(&[pointer.to_owned()])
+        format_pointers(&[pointer.to_owned()])
     )
 }
 
@@ -265,7 +265,7 @@ fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<Undecided
         return Vec::new();
     }
 
-    let recorded = state.lifted();
+    let recorded = state.parsed_properties();
     let desired = target.desired_node();
     let values = pointers.into_iter().filter_map(|pointer| {
         let recorded = recorded.pointer(&pointer)?.scalar_text()?;
@@ -298,7 +298,7 @@ fn refuse_if_only_cause_of_loss(
     let message = format!(
         "{} of `{id}` ({}) is treated as a secret, and {why}. A change would {loss}, so cdkd stopped and \
          left the resource as it is",
-        name_values(pointers),
+        format_pointers(pointers),
         target.type_name()
     );
     let hint = format!(

@@ -125,7 +125,7 @@ impl Engine<'_> {
         let Worked::Failed(error, state) = worked else { return Ok(worked) };
 
         // The cause may be a resource that somebody has deleted by hand. Then the error says so.
-        let error = Box::pin(self.with_missing_resource(plan, error)).await;
+        let error = Box::pin(self.with_hint_of_missing_resource(plan, error)).await;
         Ok(Worked::Failed(error, state))
     }
 
@@ -250,7 +250,7 @@ impl Engine<'_> {
         let is_resumed = options.cause_of_rollback().is_some();
         self.record_rollback_decision(options, &error).await?;
         if let Some(noticed_at) = cancellation::time_of(&error) {
-            self.give_up_calls(noticed_at);
+            self.give_up_calls_made_until(noticed_at);
         }
 
         // The run may have changed only the stored form of masked values (see `masked`). The rollback needs the forms
@@ -286,7 +286,7 @@ impl Engine<'_> {
         plan: &Plan,
         options: &DeployOptions<'_>,
     ) -> Result<End> {
-        self.log.plan(plan.applies.iter().map(|step| (step.id.clone(), step)));
+        self.log.set_planned_steps(plan.applies.iter().map(|step| (step.id.clone(), step)));
         // For each step, the steps that it has to wait for, in the order of `plan.applies`.
         let needs_by_step = stack_plan::early_needs(&plan.applies, |address| tree.depends_on(address));
 
@@ -298,7 +298,7 @@ impl Engine<'_> {
 
         // Before any step, the record gets the attributes that were masked by coincidence, and the missing digests of snapshots.
         Box::pin(self.repair_masked_attributes(plan)).await?;
-        deploy.complete_snapshots().await?;
+        deploy.record_missing_digests().await?;
 
         // Later stacks that start early get each output as soon as its resources exist.
         let offers = Offers::begin(&deploy).await?;
@@ -346,7 +346,7 @@ impl Engine<'_> {
         self.retry_deletes_while_in_use(&plan.deletes).await?;
         // A step may need to know which other resources are about to be deleted.
         self.expect_deletes(&plan.deletes);
-        self.log.plan(plan.deletes.iter().map(|step| (step.id.clone(), step)));
+        self.log.set_planned_steps(plan.deletes.iter().map(|step| (step.id.clone(), step)));
 
         let steps = plan.deletes.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
         let end = self.run_steps(OtherSteps::GoOn, steps, async |id| delete(plan.step(id)?).await).await?;

@@ -23,7 +23,7 @@ impl Engine<'_> {
         for address in addresses {
             let Some(mut state) = self.resource(&address) else { continue };
 
-            self.reveal_keys(&mut state).await?;
+            self.reveal_attribute_keys(&mut state).await?;
 
             let recorded = Node::literal(&state.attributes().into());
             let concealed = self.host.conceal_attributes(&state, &recorded).await?;

@@ -38,7 +38,10 @@ pub struct StepLog {
 impl StepLog {
     /// Stores what the steps of the next schedule are to do, by their ids. The id of a step is the address of its
     /// resource, with a number added for a pending delete. `without_number` turns an id back into the address.
-    pub(super) fn plan<S: Into<PlannedStep>>(&self, steps: impl IntoIterator<Item = (ResourceAddress, S)>) {
+    pub(super) fn set_planned_steps<S: Into<PlannedStep>>(
+        &self,
+        steps: impl IntoIterator<Item = (ResourceAddress, S)>,
+    ) {
         self.planned.replace(steps.into_iter().map(|(id, step)| (id, step.into())).collect());
     }
 
@@ -93,7 +96,7 @@ impl StepLog {
     }
 
     /// Stores when the handler of a custom resource times out for this call, so that the progress can show it.
-    pub(super) fn note_handler(&self, intent: &Intent) {
+    pub(super) fn set_handler_deadline(&self, intent: &Intent) {
         if let Ok(seconds) = custom::timeout(&intent.body["ResourceProperties"]) {
             self.deadlines
                 .borrow_mut()

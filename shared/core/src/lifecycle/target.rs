@@ -6,7 +6,7 @@
 //!
 //! Two fields tell the kinds of rollback apart:
 //!
-//! | the target is for | `restores` | `goes_back` |
+//! | the target is for | `state_to_restore` | `was_deployed_before` |
 //! |---|---|---|
 //! | a deploy of a new template | `None` | `false` |
 //! | a deploy that repeats the last successful one, or a rollback that the user starts | `None` | `true` |
@@ -69,14 +69,14 @@ pub(crate) struct Target<'a> {
     pub replacement_needs_consent: bool,
     /// The recorded state from which `from_state` has built the target, or `None` if the target comes from a template.
     /// Test this field to treat a recorded state differently from a template, for example to keep its rank.
-    pub restores: Option<&'a ResourceState>,
+    pub state_to_restore: Option<&'a ResourceState>,
     /// Whether the old resource of a replacement is retained, whatever `update_replace_policy` says. Only a rollback
     /// that the user starts sets this.
-    pub keeps_old: bool,
+    pub retains_replaced: bool,
     /// Whether the desired properties have been deployed before, no matter if they come from a recorded state or from
     /// an earlier template. Test this field to tell whether the user asks for something new. If not, a change that is
     /// [irreversible](stack_plan::rollback::irreversible) may stay.
-    pub goes_back: bool,
+    pub was_deployed_before: bool,
     /// See [`Request::used_attributes`].
     pub used_attributes: Vec<UsedAttribute>,
 }
@@ -99,7 +99,7 @@ impl<'a> Target<'a> {
     pub fn from_state(address: &'a ResourceAddress, state: &'a ResourceState) -> Result<Self> {
         let provider_of_type = choose(Subject::Type(state.type_name()));
         let schema = schema_of(state.type_name())?;
-        let (mut body, placeholders) = with_placeholders(&state.lifted())?;
+        let (mut body, placeholders) = with_placeholders(&state.parsed_properties())?;
         schema::coerce(&schema, &mut body);
 
         Ok(Self {
@@ -120,10 +120,10 @@ impl<'a> Target<'a> {
             new_ids: Vec::new(),
             wait: Wait::Settled,
             replacement_needs_consent: true,
-            restores: Some(state),
-            keeps_old: false,
-            goes_back: true,
-            used_attributes: super::adoption::used_attributes::on_record(address, state),
+            state_to_restore: Some(state),
+            retains_replaced: false,
+            was_deployed_before: true,
+            used_attributes: super::adoption::used_attributes::for_rollback(address, state),
         })
     }
 
@@ -131,9 +131,9 @@ impl<'a> Target<'a> {
         &self.schema.type_name
     }
 
-    /// Returns the `UpdateReplacePolicy`, or `Retain` if `keeps_old` overrides it.
+    /// Returns the `UpdateReplacePolicy`, or `Retain` if `retains_replaced` overrides it.
     pub(crate) const fn policy_for_old(&self) -> Option<DeletionPolicy> {
-        if self.keeps_old { Some(DeletionPolicy::Retain) } else { self.update_replace_policy }
+        if self.retains_replaced { Some(DeletionPolicy::Retain) } else { self.update_replace_policy }
     }
 
     /// Returns the desired properties as a tree in which the secrets are marked.
@@ -188,7 +188,7 @@ impl<'a> Target<'a> {
         // If the update of a custom resource has timed out, its handler may still apply it after this return to earlier
         // properties. The state keeps the properties of that update, so that the next deploy sends the right ones
         // again.
-        if self.goes_back {
+        if self.was_deployed_before {
             state.keep_unanswered_update(before);
         }
 
@@ -198,7 +198,7 @@ impl<'a> Target<'a> {
         state.set_marked(&self.body, &self.placeholders);
         forget_found_values(&mut state, &self.desired);
 
-        if self.restores.is_none() {
+        if self.state_to_restore.is_none() {
             // `HEAD` is the beginning of a dynamic reference. The flag says that these references come from the template. A scrub also
             // writes references into a record, in the place of secrets that were stored in plain text.
             let has_references = json::strings(&self.desired).any(|text| text.contains(HEAD));
@@ -220,7 +220,7 @@ impl<'a> Target<'a> {
 
         // The residue is the properties that a rollback cannot remove from the resource in AWS.
         state.change_cdkd_metadata(|metadata| metadata.residue.set(None));
-        if let Some(restored) = self.restores {
+        if let Some(restored) = self.state_to_restore {
             state.set_rank(restored.rank());
             let kept_by_aws = stack_plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
             if before.stack().is_none() {

@@ -122,7 +122,7 @@ impl Engine<'_> {
         let has_fallback = update_route::may_be_imported(update.target.type_name());
         let address = update.target.address;
 
-        // Whenever the outcome of a patch is written to the journal, `calls` passes it to `note_refused_patch`. That
+        // Whenever the outcome of a patch is written to the journal, `calls` passes it to `remember_refused_patch`. That
         // stores the error only if a temporary stack is to try next. If an error is stored already, this invocation has
         // recovered the patch of an earlier one, and does not send it again.
         let refusal = if let Some(recovered_refusal) = self.take_refused_patch(address) {
@@ -147,7 +147,7 @@ impl Engine<'_> {
     }
 
     /// Remembers the error of a refused patch if a temporary stack is to try the update next.
-    pub(super) fn note_refused_patch(&self, intent: &Intent, outcome: &Outcome) {
+    pub(super) fn remember_refused_patch(&self, intent: &Intent, outcome: &Outcome) {
         let Intent { address: logical_id, type_name, .. } = intent;
         let mut refused = self.refused_patches.borrow_mut();
 
@@ -191,7 +191,7 @@ impl Engine<'_> {
 
         let mut after = update.after.clone();
         // A rollback records the properties that it cannot remove again (the *residue*), and reports them at its end.
-        if target.restores.is_some() {
+        if target.state_to_restore.is_some() {
             let irremovable_properties =
                 update_route::irremovable(&target.schema, state.properties(), &target.desired);
             after.change_cdkd_metadata(|metadata| metadata.residue.set_items(irremovable_properties));
@@ -252,7 +252,7 @@ impl Engine<'_> {
         let id = &ordinary_delete.address;
         let options = delete.options.join(", ");
         // The ordinary delete ignores the options, so it is tried only if nothing can be lost without them.
-        if !delete.has_fallback() {
+        if !delete.may_fall_back_to_cloud_control() {
             let message = format!(
                 "{}. The resource was not deleted. It sets {options}, so only CloudFormation can delete \
                  it, and cdkd could not import it into a temporary stack for that",
@@ -282,20 +282,20 @@ impl Engine<'_> {
         live: &Value,
     ) -> Result<TemplateProperties, String> {
         let Update { target, state, patch, .. } = update;
-        // `as_in_aws` describes the resource as it is in AWS. `carry_over` copies the values that differ from the record into `desired`.
+        // `as_in_aws` describes the resource as it is in AWS. `copy_live_changes_into` copies the values that differ from the record into `desired`.
         let as_in_aws = import_template::before_update(&target.schema, state, &target.desired, live)?;
 
-        // `carry_over` skips the patched properties. All others have to keep their live values, because the plan names no change of them.
-        let patched_names: Vec<String> = patch.iter().filter_map(schema::patched).collect();
+        // `copy_live_changes_into` skips the patched properties. All others have to keep their live values, because the plan names no change of them.
+        let patched_names: Vec<String> = patch.iter().filter_map(schema::patched_property).collect();
         let mut desired = target.body.clone();
-        as_in_aws.carry_over(&mut desired, &patched_names);
+        as_in_aws.copy_live_changes_into(&mut desired, &patched_names);
         let mut before = as_in_aws.properties;
 
         // A value that AWS cannot lower again stays as it is in both templates.
         let mut possible_operations = patch.clone();
         self.drop_irreversible(target, state, live, &mut possible_operations);
         for operation in patch {
-            let Some(name) = schema::patched(operation) else { continue };
+            let Some(name) = schema::patched_property(operation) else { continue };
             if !possible_operations.contains(operation) {
                 before[&name] = live[&name].clone();
                 desired[&name] = live[&name].clone();

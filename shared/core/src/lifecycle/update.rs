@@ -47,9 +47,9 @@ impl Target<'_> {
         // The patch was computed from the stored form. The values to send come from `body`, which has the
         // placeholders.
         for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
-            let name = schema::patched(operation).unwrap_or_default();
+            let name = schema::patched_property(operation).unwrap_or_default();
             if let Some(value) = self.body.get(&name) {
-                operation["value"] = stack_plan::updatable(&self.schema, &name, value);
+                operation["value"] = stack_plan::without_unsendable_parts(&self.schema, &name, value);
             }
         }
 
@@ -64,7 +64,7 @@ impl Target<'_> {
     fn drop_unknown_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
         let changed = schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired);
         patch.retain(|operation| {
-            let name = schema::patched(operation).unwrap_or_default();
+            let name = schema::patched_property(operation).unwrap_or_default();
             changed.contains(&name) || !self.has_secret_of_handler(&operation["value"])
         });
     }
@@ -94,7 +94,7 @@ fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
     stack_plan::changes_shared_list(target.type_name(), patch)
         || stack_plan::changes_tags(&target.schema, patch)
         || stack_plan::has_refused_echoes(target.type_name())
-        || irreversible::sets_any(target.type_name(), patch)
+        || irreversible::sets_growing_property(target.type_name(), patch)
         || stack_plan::depends_on_model(&target.schema, patch)
 }
 
@@ -143,7 +143,7 @@ impl Engine<'_> {
     /// run goes on from there.
     async fn send_patches(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         // If the update sets a property for the first time, its present value in AWS is recorded for a rollback.
-        let mut state = self.note_found_values(target, state).await?;
+        let mut state = self.record_found_values(target, state).await?;
 
         while let Some(rule) = target.intermediate_state_rule(&state) {
             return_if_unfinished!(self.wait_for_indexes(target, &state).await);
@@ -195,7 +195,7 @@ impl Engine<'_> {
     ) -> Request {
         // CloudFormation must not replace a resource that other stacks may import. But a rollback may undo a
         // replacement with another one, because the importing stacks were checked before the first.
-        let undoes_replacement = target.restores.is_some_and(|before| !before.has_same_id(state));
+        let undoes_replacement = target.state_to_restore.is_some_and(|before| !before.has_same_id(state));
 
         Request {
             identifier: Some(self.identifier(state)),
@@ -305,7 +305,7 @@ impl Engine<'_> {
 
         patch.retain(|operation| {
             let Some(name) = irreversible::lowered(target.type_name(), live, operation) else { return true };
-            let is_newly_requested = !target.goes_back
+            let is_newly_requested = !target.was_deployed_before
                 && !schema::loosely_equal(&state.properties()[&name], &target.desired[&name]);
             if is_newly_requested {
                 return true;
@@ -374,7 +374,7 @@ impl Engine<'_> {
         // These are the `OldResourceProperties` of the event: what the last call has sent, even if it has failed,
         // without the properties whose secrets can no longer be read.
         let old_properties = match before {
-            Some(before) => Some(self.host.readable(custom::written(&before.last_sent())).await?),
+            Some(before) => Some(self.host.readable(custom::in_handler_form(&before.last_sent())).await?),
             None => None,
         };
         let (body, placeholders) =

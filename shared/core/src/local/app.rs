@@ -36,7 +36,7 @@ const MARKER_PREFIX: &str = "\u{1}resource ";
 
 /// What is known of an app besides its templates.
 #[derive(Default)]
-pub struct Known {
+pub struct DeploymentFacts {
     /// The account and the region of the stacks to which the app gives none.
     pub account: Option<String>,
     pub region: Option<String>,
@@ -62,7 +62,7 @@ pub(super) enum References {
 /// An evaluator for all templates of an app.
 pub(super) struct App<'a> {
     pub templates: &'a [DeclaredTemplate],
-    known: &'a Known,
+    known: &'a DeploymentFacts,
     references: References,
     /// The parsed templates by position, filled on first use. `None` means that a template cannot be parsed.
     parsed: Vec<OnceCell<Option<ParsedTemplate>>>,
@@ -87,7 +87,11 @@ struct ParsedTemplate {
 }
 
 impl<'a> App<'a> {
-    pub fn new(templates: &'a [DeclaredTemplate], known: &'a Known, references: References) -> Self {
+    pub fn new(
+        templates: &'a [DeclaredTemplate],
+        known: &'a DeploymentFacts,
+        references: References,
+    ) -> Self {
         let parsed = templates.iter().map(|_| OnceCell::new()).collect();
         Self { templates, known, references, parsed, in_progress: RefCell::default() }
     }

@@ -22,7 +22,7 @@ const DEFAULT_TIMEOUT_SECONDS: u64 = 3;
 pub struct Function {
     pub package: Package,
     /// The time limit of an invocation.
-    pub seconds: u64,
+    pub timeout_seconds: u64,
 }
 
 /// How the function's code is packaged.
@@ -97,7 +97,7 @@ impl Function {
 
         let is_image = *field(field(properties, "Code"), "ImageUri") != Node::Null;
         let package = if is_image { image_package(values)? } else { files_package(values)? };
-        Ok(Self { package, seconds })
+        Ok(Self { package, timeout_seconds: seconds })
     }
 }
 
@@ -227,8 +227,12 @@ fn find_file_asset<'a>(app: &App<'a>, s3_key: &str) -> Option<&'a FileAsset> {
     for (position, template) in app.templates.iter().enumerate() {
         let redirections = app.assets(position);
         for asset in template.manifests.iter().flat_map(|manifest| manifest.files.values()) {
-            // `fill` replaces the placeholders of a manifest, such as that for the account.
-            if asset.destinations.values().any(|destination| redirections.fill(&destination.key) == s3_key) {
+            // `fill_placeholders` replaces the placeholders of a manifest, such as that for the account.
+            if asset
+                .destinations
+                .values()
+                .any(|destination| redirections.fill_placeholders(&destination.key) == s3_key)
+            {
                 return Some(asset);
             }
         }

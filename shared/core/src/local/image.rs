@@ -64,11 +64,11 @@ fn has_address(
     repository: &str,
     tag: &str,
 ) -> bool {
-    // `fill` replaces the placeholders of a manifest, such as that for the account.
-    if redirections.fill(&destination.tag) != tag {
+    // `fill_placeholders` replaces the placeholders of a manifest, such as that for the account.
+    if redirections.fill_placeholders(&destination.tag) != tag {
         return false;
     }
-    let declared = redirections.fill(&destination.repository);
+    let declared = redirections.fill_placeholders(&destination.repository);
     let redirected = redirections.repository(&destination.repository, destination.access.region.as_deref());
     declared == repository || redirected == repository
 }

@@ -16,7 +16,7 @@ mod task;
 mod tests;
 mod values;
 
-pub use app::Known;
+pub use app::DeploymentFacts;
 pub use function::{Function, Package, Runtime, SourceOfCode};
 pub use image::{Image, build_arguments};
 pub use task::{Condition, Container, HealthCheck, Task};

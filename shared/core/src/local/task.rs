@@ -58,7 +58,7 @@ pub enum Condition {
 pub struct HealthCheck {
     pub command: Vec<String>,
     /// The seconds after which ECS would consider the container unhealthy.
-    pub seconds: u64,
+    pub unhealthy_after_seconds: u64,
 }
 
 impl Task {
@@ -220,7 +220,7 @@ fn read_health_check(node: &Node) -> Result<Option<HealthCheck>> {
     let start_period = read_number(node, "StartPeriod").unwrap_or(0);
     let retries = read_number(node, "Retries").unwrap_or(3);
     let interval = read_number(node, "Interval").unwrap_or(30);
-    Ok(Some(HealthCheck { command, seconds: start_period + retries * interval }))
+    Ok(Some(HealthCheck { command, unhealthy_after_seconds: start_period + retries * interval }))
 }
 
 fn read_number(node: &Node, name: &str) -> Option<u64> {

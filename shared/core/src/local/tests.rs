@@ -52,17 +52,17 @@ fn declared(properties: &Value) -> DeclaredResource {
         },
     });
     let templates = [template("S", "", document)].into();
-    DeclaredResource { id: "It".into(), name: "S/It".to_owned(), templates, position: 0 }
+    DeclaredResource { id: "It".into(), name: "S/It".to_owned(), templates, template_index: 0 }
 }
 
 /// Returns what is known after `It` was deployed with these properties and with the switch on.
-fn deployed(properties: Value) -> Known {
+fn deployed(properties: Value) -> DeploymentFacts {
     let mut record = Record::new(&RecordKey::parse("S", "eu-west-1").unwrap());
     let mut state = ResourceState::new("Test::Some::Thing", "it");
     state.set_properties(properties);
     record.put_resource(&"It".into(), state);
     record.put_resource(&"Queue".into(), ResourceState::new("Test::Some::Thing", "https://q"));
-    Known {
+    DeploymentFacts {
         account: Some("123456789012".to_owned()),
         region: Some("eu-west-1".to_owned()),
         parameters: [("S".to_owned(), [("Switch".to_owned(), json!("on"))].into_iter().collect())].into(),
@@ -72,7 +72,7 @@ fn deployed(properties: Value) -> Known {
 }
 
 fn task(properties: &Value) -> Result<Task, String> {
-    Task::new(&Values::new(&declared(properties), &Known::default()))
+    Task::new(&Values::new(&declared(properties), &DeploymentFacts::default()))
         .map_err(|error| error.message().to_owned())
 }
 
@@ -84,7 +84,7 @@ fn the_current_asset_runs_however_the_template_spells_its_address() {
     let of_repository = json!({ "Fn::Join": ["", [
         part(4), ".dkr.ecr.", part(3), ".", { "Ref": "AWS::URLSuffix" }, "/", { "Fn::Sub": REPOSITORY }, ":new",
     ]] });
-    let image = |address: &Value, known: &Known| {
+    let image = |address: &Value, known: &DeploymentFacts| {
         let resource = declared(&json!({ "ContainerDefinitions": [{ "Name": "web", "Image": address }] }));
         match Task::new(&Values::new(&resource, known)).unwrap().containers.remove(0).image {
             Image::Asset { tag, .. } => format!("asset {tag}"),
@@ -95,7 +95,7 @@ fn the_current_asset_runs_however_the_template_spells_its_address() {
     let known = deployed(json!({ "ContainerDefinitions": [{ "Name": "web", "Image": old }] }));
     for address in [of_repository, json!({ "Fn::Sub": format!("{registry}/{REPOSITORY}:new") })] {
         assert_eq!(image(&address, &known), "asset new");
-        assert_eq!(image(&address, &Known::default()), "asset new");
+        assert_eq!(image(&address, &DeploymentFacts::default()), "asset new");
     }
     assert_eq!(image(&json!(format!("{registry}/own/images:new")), &known), "asset new");
     assert_eq!(image(&json!({ "Fn::ImportValue": "outside" }), &known), old);
@@ -106,7 +106,7 @@ fn the_current_asset_runs_however_the_template_spells_its_address() {
 
 #[test]
 fn a_layer_counts_if_its_condition_is_true() {
-    let layers = |condition: &str, known: &Known| {
+    let layers = |condition: &str, known: &DeploymentFacts| {
         let layer = json!({ "Fn::If": [condition, { "Ref": "Layer" }, { "Ref": "AWS::NoValue" }] });
         let resource = declared(&json!({
             "Runtime": "python3.13", "Handler": "index.handler", "Code": { "S3Key": "code" }, "Layers": [layer],
@@ -117,9 +117,9 @@ fn a_layer_counts_if_its_condition_is_true() {
         }
     };
     assert_eq!(layers("IsOn", &deployed(json!({}))), (1, 0));
-    assert_eq!(layers("IsOn", &Known::default()), (0, 0));
+    assert_eq!(layers("IsOn", &DeploymentFacts::default()), (0, 0));
     assert_eq!(layers("IsInVirginia", &deployed(json!({}))), (0, 0));
-    assert_eq!(layers("IsInVirginia", &Known::default()), (0, 1));
+    assert_eq!(layers("IsInVirginia", &DeploymentFacts::default()), (0, 1));
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn the_template_is_evaluated_and_the_rest_comes_from_the_record() {
     let earlier = [("MODE", "1"), ("OLD", "imported"), ("URL", "other"), ("FILES", "own-files")];
     let web =
         json!({ "Name": "web", "Environment": earlier.map(|(name, value)| variable(name, json!(value))) });
-    let values = |known: &Known| -> Value {
+    let values = |known: &DeploymentFacts| -> Value {
         let all = Task::environment(&Values::new(&resource, known).properties, None).unwrap();
         all.into_iter().map(|(name, value)| (name, value.and_then(|text| text.stored()))).collect()
     };
@@ -154,7 +154,7 @@ fn the_template_is_evaluated_and_the_rest_comes_from_the_record() {
         })
     );
     assert_eq!(
-        values(&Known::default()),
+        values(&DeploymentFacts::default()),
         json!({ "NEW": null, "OLD": null, "URL": null, "REGION": null, "FILES": null, "MODE": "2", "KEY": key })
     );
 }
@@ -185,7 +185,7 @@ fn a_reference_is_followed_through_parameters_outputs_and_exports() {
         here("Two", "", owner(json!("twice"))),
         here("Named", "", owner(json!({ "Fn::Sub": "${AWS::StackName}-${AWS::Region}" }))),
     ];
-    let known = Known::default();
+    let known = DeploymentFacts::default();
     let app = App::new(&all, &known, References::Symbolic);
     let both = json!({ "Fn::Join": [",", [import("up"), import("Named-eu-west-1")]] });
     for (expression, expected) in [
@@ -238,7 +238,8 @@ fn what_cannot_run_here_is_refused_by_its_name() {
         (json!({ "Runtime": "java21" }), "`java21`"),
         (json!({ "FileSystemConfigs": [{}] }), "`FileSystemConfigs`"),
     ] {
-        let error = Function::new(&Values::new(&declared(&properties), &Known::default())).unwrap_err();
+        let error =
+            Function::new(&Values::new(&declared(&properties), &DeploymentFacts::default())).unwrap_err();
         assert!(error.message().starts_with(name), "{properties}");
     }
 }
@@ -270,7 +271,8 @@ fn a_nested_stack_gets_what_its_parent_passes_now() {
         "Resources": { "It": { "Properties": { "Description": { "Ref": "Url" } } } },
     });
     let templates = [template("S", "", parent), template("S", "Child", child)].into();
-    let resource = DeclaredResource { id: "Child~It".into(), name: String::new(), templates, position: 1 };
+    let resource =
+        DeclaredResource { id: "Child~It".into(), name: String::new(), templates, template_index: 1 };
     let properties = Values::new(&resource, &deployed(json!({}))).properties;
     assert_eq!(properties.preview(), json!({ "Description": "https://q" }));
 }

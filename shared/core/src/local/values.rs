@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::app::{App, Known, References};
+use super::app::{App, DeploymentFacts, References};
 use super::{field, items};
 use crate::address::StackPath;
 use crate::assembly::manifests::resource::{DeclaredResource, DeclaredTemplate};
@@ -33,12 +33,12 @@ pub struct Values<'v> {
     pub(super) symbolic: Node,
     /// The evaluator that has made `symbolic`.
     pub(super) app: App<'v>,
-    known: &'v Known,
+    known: &'v DeploymentFacts,
 }
 
 impl<'v> Values<'v> {
-    pub fn new(resource: &'v DeclaredResource, known: &'v Known) -> Self {
-        let position = resource.position;
+    pub fn new(resource: &'v DeclaredResource, known: &'v DeploymentFacts) -> Self {
+        let position = resource.template_index;
 
         // First the template is evaluated with the ids and attributes that the record has.
         let app_with_records = App::new(&resource.templates, known, References::Recorded);
@@ -48,7 +48,7 @@ impl<'v> Values<'v> {
         // What is still unknown is taken from the properties with which the resource itself was last deployed.
         let (path, logical_id) = resource.id.parts();
         let state = known.records.get(&path).and_then(|record| record.view(&logical_id));
-        let deployed = state.map(ResourceState::lifted);
+        let deployed = state.map(ResourceState::parsed_properties);
         let properties = with_deployed_values(&evaluated, deployed.as_ref());
 
         let app = App::new(&resource.templates, known, References::Symbolic);
@@ -61,7 +61,7 @@ impl<'v> Values<'v> {
         let declaration =
             &self.resource.template().document["Resources"][self.resource.id.logical_id().as_str()];
         let condition = declaration["Condition"].as_str();
-        condition.is_some_and(|condition| self.app.is_false(self.resource.position, condition))
+        condition.is_some_and(|condition| self.app.is_false(self.resource.template_index, condition))
     }
 
     /// Returns the variables whose deployed values may be out of date, because the template now takes them from another source, such
@@ -92,7 +92,7 @@ impl<'v> Values<'v> {
 
     /// Returns for each variable a description of where these templates take its value from.
     fn variable_sources(&self, templates: &[DeclaredTemplate]) -> BTreeMap<String, Node> {
-        let position = self.resource.position;
+        let position = self.resource.template_index;
         let properties =
             &templates[position].document["Resources"][self.resource.id.logical_id().as_str()]["Properties"];
         let described = App::new(templates, self.known, References::Described).evaluate(position, properties);

@@ -79,14 +79,14 @@ pub struct Entered {
     /// The journal as the invocation found it, without its own fence.
     pub found: Journal,
     /// The same journal with its own fence.
-    pub now: Journal,
+    pub with_own_fence: Journal,
     /// The number of the next object in the journal.
     pub next: u64,
     /// When the fence of the invocation ends unless it is renewed.
     pub until: Timestamp,
     /// Whether the run's lock was renewed, because a third of its life had passed. A renewal of the fence does not
     /// count.
-    pub renewed: bool,
+    pub has_renewed_lock: bool,
     /// Whether the state records were read successfully. If not, the caller reads them again, and gets the error then.
     pub has_records: bool,
 }
@@ -166,7 +166,7 @@ impl Enter {
 
     /// Begins the first check of the lock, and reads the journal at the same time.
     fn read_lock(mut self, now: Timestamp) -> Next<Self> {
-        match self.lease.hold().step(now, Vec::new()) {
+        match self.lease.lock_check().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
                 self.state = Entering::ReadingLock(hold);
                 Next::Go(self, [vec![Effect::ReadJournal], effects].concat())
@@ -229,10 +229,10 @@ impl Enter {
         journal_with_fence.apply(self.lease.fence_entry(&found, until));
         let entered = Entered {
             found,
-            now: journal_with_fence,
+            with_own_fence: journal_with_fence,
             next: next_number,
             until,
-            renewed: self.has_renewed_lock,
+            has_renewed_lock: self.has_renewed_lock,
             has_records: false,
         };
 
@@ -257,7 +257,7 @@ impl Enter {
 
     fn after_fence_renewed(self, now: Timestamp, mut entered: Entered, until: Timestamp) -> Next<Self> {
         let (renewal, _) = self.lease.renew(now);
-        entered.now.apply(renewal);
+        entered.with_own_fence.apply(renewal);
         entered.next += 1;
         entered.until = until;
         self.recheck_lock(now, entered)
@@ -276,7 +276,7 @@ impl Enter {
     /// The records are read together with that check. That is safe: if the run still holds the lock, it has held it all
     /// the time, and otherwise the machine fails.
     fn recheck_lock(mut self, now: Timestamp, entered: Entered) -> Next<Self> {
-        match self.lease.hold().step(now, Vec::new()) {
+        match self.lease.lock_check().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
                 let read = Effect::ReadRecords(Box::new(entered.found.clone()));
                 self.state = Entering::ReadingLockAgain(entered, hold);
@@ -306,13 +306,14 @@ impl Enter {
                 Next::Go(Self { state: Entering::RecheckingLock(entered, hold), ..self }, effects)
             }
             Next::End(Ok(renewed)) => {
-                Next::End(Ok(Entered { renewed: entered.renewed || renewed, ..entered }))
+                Next::End(Ok(Entered { has_renewed_lock: entered.has_renewed_lock || renewed, ..entered }))
             }
             // This invocation removes its last entry, because nobody else would before the next run of the stack. After a wait, that
             // entry is the renewal. The fence itself may have been removed with its journal, and its number reused by another run.
-            Next::End(Err(lost)) if lost.code() == Code::LockLostError => {
-                self.enter_state(Entering::Leaving(lost), Effect::RemoveEntry { number: entered.next - 1 })
-            }
+            Next::End(Err(lost)) if lost.code() == Code::LockLostError => self.enter_state(
+                Entering::Leaving(lost),
+                Effect::RemoveJournalObject { number: entered.next - 1 },
+            ),
             Next::End(Err(error)) => self.end_fence_and_fail(error, entered.next),
         }
     }
@@ -333,7 +334,7 @@ impl Enter {
 
 impl Lease {
     /// Returns the machine that checks that the run still holds the lock.
-    pub fn hold(&self) -> Hold {
+    pub fn lock_check(&self) -> Hold {
         Hold::new(self.key.clone(), self.execution.clone(), self.nonce.clone())
     }
 
@@ -347,7 +348,7 @@ impl Lease {
         }
     }
 
-    /// Returns the end of a fence that is stored or renewed at `now`.
+    /// Returns the end of a fence that is stored or renewed at `with_own_fence`.
     fn fence_end(&self, now: Timestamp) -> Timestamp {
         self.deadline.min(now + FENCE_DURATION)
     }
@@ -429,7 +430,7 @@ impl Machine for Enter {
             // fence behind that entry. But first it checks the lock: if another run has the stack by now, the
             // fence would hold up that run.
             (Entering::StoringFence { .. } | Entering::Renewing { .. }, Reply::Written(None)) => {
-                let hold = self.lease.hold();
+                let hold = self.lease.lock_check();
                 self.continue_lock_check(hold.step(now, Vec::new()))
             }
             (Entering::Waiting(entered), Reply::Done) => self.renew_fence(now, entered),
@@ -462,7 +463,7 @@ enum Appending {
 
 impl Append {
     pub fn new(lease: &Lease, number: u64, entries: Vec<Entry>) -> Self {
-        Self { key: lease.key.clone(), hold: lease.hold(), number, entries, state: Appending::Starting }
+        Self { key: lease.key.clone(), hold: lease.lock_check(), number, entries, state: Appending::Starting }
     }
 
     fn continue_lock_check(self, next: Next<Hold>) -> Next<Self> {
@@ -567,8 +568,10 @@ impl Machine for FenceOff {
         }
         match (self.state, only(replies)) {
             // The reply has the number of the last journal object, or `None` if there is no journal.
-            (FencingOff::Listing, Reply::Last(None)) if !self.is_lock_of_run => Next::End(Ok(())),
-            (FencingOff::Listing, Reply::Last(last)) => {
+            (FencingOff::Listing, Reply::LastJournalObject(None)) if !self.is_lock_of_run => {
+                Next::End(Ok(()))
+            }
+            (FencingOff::Listing, Reply::LastJournalObject(last)) => {
                 self.state = FencingOff::Writing;
                 let number = last.map_or(0, |last| last + 1);
                 let write = Effect::WriteJournal { number, entries: self.entries.clone() };
@@ -640,7 +643,7 @@ impl TakeOver {
     /// that invocation fail. Otherwise the machine is done.
     fn rewrite_if_needed(self, entered: Entered) -> Next<Self> {
         if self.had_earlier_owner || entered.has_found_journal() {
-            self.enter_state(TakingOver::Rewriting(entered), Effect::Rewrite)
+            self.enter_state(TakingOver::Rewriting(entered), Effect::RewriteRecords)
         } else {
             Next::End(Ok(entered))
         }

@@ -30,7 +30,7 @@ use crate::timestamp::Timestamp;
 
 /// What a stack of the run is about to do that concerns other stacks.
 ///
-/// The field `takes` is about export names and their values. `deleted` is about the physical resources to which such values may refer.
+/// The field `export_loss` is about export names and their values. `deleted` is about the physical resources to which such values may refer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackIntent {
     pub key: RecordKey,
@@ -39,7 +39,7 @@ pub struct StackIntent {
     /// The names that the stack and those nested in it are about to export for the first time, by record.
     pub claims: Vec<(RecordKey, Vec<ExportName>)>,
     /// Which exports the consumers of the stack lose.
-    pub takes: ExportLoss,
+    pub export_loss: ExportLoss,
     /// The resources that will be deleted, and that other stacks may be using.
     pub deleted: DeletedResources,
 }
@@ -48,16 +48,16 @@ impl StackIntent {
     /// Whether destroying the stack can affect other stacks. If not, their records need not be read (requirement E38).
     /// This is meant for the intent of a destroy: it ignores the exports of `ExportLoss::Some`.
     pub fn takes_from_others(&self) -> bool {
-        self.takes == ExportLoss::All || !self.deleted.is_empty()
+        self.export_loss == ExportLoss::All || !self.deleted.is_empty()
     }
 
     fn is_destroy(&self) -> bool {
-        matches!(self.takes, ExportLoss::All | ExportLoss::Nothing)
+        matches!(self.export_loss, ExportLoss::All | ExportLoss::Nothing)
     }
 
     /// Whether an export of a stack that stays is lost or gets another value.
     fn changes_exports(&self) -> bool {
-        match &self.takes {
+        match &self.export_loss {
             ExportLoss::All | ExportLoss::Nothing => false,
             ExportLoss::Some { lost, changed } => !lost.is_empty() || !changed.is_empty(),
         }
@@ -66,7 +66,7 @@ impl StackIntent {
     /// Returns the queries that find the affected stacks, each with the effect that answers it.
     fn queries(&self) -> Vec<(Query, Effect)> {
         let mut queries = Vec::new();
-        match &self.takes {
+        match &self.export_loss {
             ExportLoss::All => {
                 queries.push((Query::All, Effect::Scan { producer: self.key.clone(), exports: None }));
             }
@@ -121,7 +121,7 @@ pub enum ExportLoss {
 pub struct HandshakeResult {
     pub warnings: Vec<String>,
     /// The exports through which other stacks of the run still use a removed resource, until they are deployed themselves.
-    pub replaced: Vec<ExportName>,
+    pub exports_of_replaced: Vec<ExportName>,
     /// The export values whose resources consumers have not recorded, so that the producer must remember them. `None` if the
     /// handshake did not look for them.
     pub untraced: Option<Vec<UntracedValue>>,
@@ -370,7 +370,7 @@ impl Handshake {
                 _ => return Err(out_of_step()),
             };
 
-            match (query, &intent.takes) {
+            match (query, &intent.export_loss) {
                 (Query::Lost, ExportLoss::Some { lost, .. }) => {
                     result.warnings.extend(consumer_scan.warning(&intent.key));
                     self.refuse_lost_exports(&intent.key, lost, consumer_scan)?;
@@ -396,7 +396,7 @@ impl Handshake {
     /// those stacks use, and the untraced values.
     fn move_run_dependents_to_result(&self, dependents: &mut Dependents, result: &mut HandshakeResult) {
         let in_run = dependents.take(|dependent| self.is_in_run(&dependent.consumer));
-        result.replaced = in_run.into_iter().map(|dependent| dependent.consumer.export).collect();
+        result.exports_of_replaced = in_run.into_iter().map(|dependent| dependent.consumer.export).collect();
         result.untraced = Some(dependents.untraced.iter().cloned().collect());
     }
 
@@ -437,8 +437,8 @@ impl Handshake {
             return Next::failed(error);
         }
 
-        // `Draft::Found` is the record as it was before the intent was written.
-        let save = |key: &RecordKey| Effect::Save { key: key.clone(), draft: Draft::Found };
+        // `Draft::BeforeIntent` is the record as it was before the intent was written.
+        let save = |key: &RecordKey| Effect::Save { key: key.clone(), draft: Draft::BeforeIntent };
         let effects = self.stacks_with_intent.iter().map(save).collect();
         self.enter_state(State::RollingBack(error), effects, now)
     }

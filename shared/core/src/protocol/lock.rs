@@ -33,7 +33,7 @@ pub struct Taken {
     pub nonce: String,
     /// Whether the stack was locked already, by an owner that is gone or by an earlier try of this run. Another
     /// invocation may then have worked on the stack.
-    pub over: bool,
+    pub was_already_locked: bool,
 }
 
 /// The machine that takes the lock of a stack. It also succeeds if this run has taken the lock already.
@@ -94,7 +94,7 @@ impl Acquire {
         match decide(lock.as_ref(), &self.owner, &self.key, now, execution_status) {
             Decision::Create => self.enter_state(Acquiring::Creating, Effect::CreateLock(new_lock)),
             // An earlier try of this run has taken the lock, and its response was lost.
-            Decision::Ours { nonce } => Next::End(Ok(Taken { nonce, over: true })),
+            Decision::Ours { nonce } => Next::End(Ok(Taken { nonce, was_already_locked: true })),
             Decision::Ask { execution } => self.enter_state(
                 Acquiring::AskingAboutExecution(execution.clone()),
                 Effect::AskExecution(execution),
@@ -120,10 +120,10 @@ impl Machine for Acquire {
         match (self.state.clone(), only(replies)) {
             (Acquiring::ReadingLock, Reply::Lock(found)) => self.act_on_lock(now, found),
             (Acquiring::Creating, Reply::Written(Some(_))) => {
-                Next::End(Ok(Taken { nonce: self.owner.nonce, over: false }))
+                Next::End(Ok(Taken { nonce: self.owner.nonce, was_already_locked: false }))
             }
             (Acquiring::TakingOver, Reply::Written(Some(_))) => {
-                Next::End(Ok(Taken { nonce: self.owner.nonce, over: true }))
+                Next::End(Ok(Taken { nonce: self.owner.nonce, was_already_locked: true }))
             }
             (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.read_lock(),
             (Acquiring::AskingAboutExecution(execution), Reply::Execution(liveness)) => {
@@ -202,7 +202,7 @@ impl Hold {
     /// Whether the lock is still that of this run.
     fn is_held(&self, lock: &Lock) -> bool {
         match &self.nonce {
-            Some(nonce) => lock.is_of(&self.execution, nonce),
+            Some(nonce) => lock.is_held_by(&self.execution, nonce),
             None => lock.execution() == Some(self.execution.as_str()),
         }
     }
@@ -234,7 +234,7 @@ impl Machine for Hold {
         match (self.state, only(replies)) {
             (Holding::ReadingLock, Reply::Lock(found)) => self.check_and_renew(now, found),
             (Holding::Renewing, Reply::Written(Some(_))) => {
-                self.enter_state(Holding::RemovingOldVersions, Effect::ForgetLocks)
+                self.enter_state(Holding::RemovingOldVersions, Effect::DeleteOldLockVersions)
             }
             // Another step of the run may have renewed the lock just now.
             (Holding::Renewing, Reply::Written(None)) => self.read_lock(),
@@ -291,7 +291,7 @@ impl Machine for Unlock {
         }
         match (self.state, only(replies)) {
             (Unlocking::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag })))
-                if lock.is_of(&self.execution, &self.nonce) =>
+                if lock.is_held_by(&self.execution, &self.nonce) =>
             {
                 self.enter_state(Unlocking::Deleting, Effect::DeleteLock { etag })
             }
@@ -303,7 +303,7 @@ impl Machine for Unlock {
             }
             // If the lock is gone, an earlier try may have died before it removed the old versions.
             (Unlocking::ReadingLock, Reply::Lock(None)) | (Unlocking::Deleting, Reply::Written(Some(_))) => {
-                self.enter_state(Unlocking::RemovingOldVersions, Effect::ForgetLocks)
+                self.enter_state(Unlocking::RemovingOldVersions, Effect::DeleteOldLockVersions)
             }
             (Unlocking::RemovingOldVersions, Reply::Done) => Next::End(Ok(())),
             (_, reply) => Next::unexpected(reply),
@@ -433,7 +433,7 @@ impl Machine for ForceUnlock {
                 self.fence_off_if_owner_is_dead(now, liveness)
             }
             (ForceUnlocking::Deleting, Reply::Written(Some(_))) => {
-                self.enter_state(ForceUnlocking::RemovingOldVersions, Effect::ForgetLocks)
+                self.enter_state(ForceUnlocking::RemovingOldVersions, Effect::DeleteOldLockVersions)
             }
             (ForceUnlocking::Deleting, Reply::Written(None)) => Next::failed(self.lock_changed_error()),
             (ForceUnlocking::RemovingOldVersions, Reply::Done) => Next::End(Ok(Some(self.broken()))),

@@ -65,7 +65,7 @@ fn is_direct_delete(intent: &Intent) -> bool {
 
     let identifier = intent.target();
     let takes_final_snapshot = intent.body[WITH_SNAPSHOT] == true;
-    let is_security_group_rule = deletes::is_rule(&intent.type_name, identifier);
+    let is_security_group_rule = deletes::is_rule_identifier(&intent.type_name, identifier);
     if takes_final_snapshot || is_security_group_rule {
         return true;
     }

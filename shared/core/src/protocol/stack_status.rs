@@ -68,20 +68,20 @@ pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> Stri
     if status.ends_with("_IN_PROGRESS") {
         return Status::InProgress;
     }
-    failure_in(status, reason())
+    failure_in_stack_status(status, reason())
 }
 
-/// Does the same as `failure_of`, for a caller that also knows the `status` of the stack. If the rollback has failed,
+/// Does the same as `failure_from_reason`, for a caller that also knows the `status` of the stack. If the rollback has failed,
 /// the code is `NOT_ROLLED_BACK` whatever the message says, because the resource may have changed.
-pub fn failure_in(status: &str, message: String) -> Status {
+pub fn failure_in_stack_status(status: &str, message: String) -> Status {
     if has_failed_rollback(status) {
         return Status::Failed { code: NOT_ROLLED_BACK.to_owned(), message };
     }
-    failure_of(message)
+    failure_from_reason(message)
 }
 
 /// Derives the error code of a failed call from the reason that CloudFormation gives.
-pub fn failure_of(message: String) -> Status {
+pub fn failure_from_reason(message: String) -> Status {
     if StackMessage::parse(&message) == StackMessage::DeniedByPolicy {
         return Status::Failed { code: "ReplacementDenied".to_owned(), message };
     }

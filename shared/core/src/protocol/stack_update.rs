@@ -8,7 +8,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::stack_status::{StackMessage, failure_of, is_busy};
+use super::stack_status::{StackMessage, failure_from_reason, is_busy};
 use crate::provider::Status;
 use crate::provider::temporary_stack::{CANNOT_IMPORT, NOT_ROLLED_BACK};
 
@@ -89,7 +89,8 @@ impl Stage {
         let code = if needs_replacement {
             // cdkd makes replacements itself, and only if the plan has announced them.
             "NotUpdatable".to_owned()
-        } else if is_change_refused && let Status::Failed { code, .. } = failure_of(message.clone()) {
+        } else if is_change_refused && let Status::Failed { code, .. } = failure_from_reason(message.clone())
+        {
             code
         } else if status.starts_with("UPDATE_") {
             NOT_ROLLED_BACK.to_owned()

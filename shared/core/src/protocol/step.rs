@@ -56,17 +56,17 @@ pub enum Effect {
     DeleteLock { etag: String },
     /// Deletes the old S3 versions of the lock, which the versioned bucket keeps after each write (requirement L10).
     /// The response is [`Reply::Done`].
-    ForgetLocks,
+    DeleteOldLockVersions,
     /// Asks for the status of an execution (`DescribeExecution`). The response is [`Reply::Execution`].
     AskExecution(String),
     /// Reads the journal, back to its last checkpoint. The response is [`Reply::Journal`].
     ReadJournal,
-    /// Lists the objects of the journal. The response is [`Reply::Last`].
+    /// Lists the objects of the journal. The response is [`Reply::LastJournalObject`].
     ListJournal,
     /// Creates an object of the journal with `If-None-Match: *`. The response is [`Reply::Written`].
     WriteJournal { number: u64, entries: Vec<Entry> },
     /// Removes one object of the journal, with all entries in it. The response is [`Reply::Done`].
-    RemoveEntry { number: u64 },
+    RemoveJournalObject { number: u64 },
     /// Removes the journal for good. The response is [`Reply::Done`].
     RemoveJournal,
     /// Waits until a time. The response is [`Reply::Done`].
@@ -77,7 +77,7 @@ pub enum Effect {
     /// Writes the records that `ReadRecords` has read with `If-Match`, even if nothing has changed. A write that an
     /// earlier owner of the lock has sent then fails, because the `ETag` is another one. The response is
     /// [`Reply::Done`].
-    Rewrite,
+    RewriteRecords,
     /// Changes the records of a stack of the run, and of its nested stacks, as the [`Draft`] says. Saves the changed records with
     /// `If-Match`. The response is [`Reply::Saved`].
     Save { key: RecordKey, draft: Draft },
@@ -105,7 +105,7 @@ pub enum Effect {
     /// Asks for the status of a request. The response is [`Reply::ProviderResult`].
     Poll { request_token: String },
     /// Looks for the delete of a resource among the requests since a time. The
-    /// response is [`Reply::Found`].
+    /// response is [`Reply::BeforeIntent`].
     FindDelete { type_name: ResourceType, identifier: PhysicalId, since: Timestamp },
     /// Reads a resource. The response is [`Reply::Model`].
     ReadModel { type_name: ResourceType, identifier: PhysicalId },
@@ -132,7 +132,7 @@ pub enum Draft {
     /// that it claims, and the exports that it withdraws. This is unrelated to the `Intent` of a call in the journal.
     Intent,
     /// The record is as it was before `Draft::Intent` was saved, so the announcement is rolled back.
-    Found,
+    BeforeIntent,
 }
 
 /// The response to an effect.
@@ -147,7 +147,7 @@ pub enum Reply {
     Execution(Liveness),
     Journal(Journal),
     /// The number of the last object of the journal, if there is one.
-    Last(Option<u64>),
+    LastJournalObject(Option<u64>),
     /// `changed` says whether a record was written, and `withdrawing` whether it has withdrawn exports.
     Saved {
         changed: bool,

@@ -101,13 +101,13 @@ impl ProviderKind {
 
     /// Whether AWS may still be working on the resource after cdkd has cancelled the call, or stopped polling it. That
     /// holds for any operation, not only for a create. Later calls for that resource then have to expect conflicts.
-    pub const fn goes_on_with_creates(self) -> bool {
+    pub const fn may_continue_after_cancel(self) -> bool {
         matches!(self, Self::Service | Self::CloudControl)
     }
 
     /// Whether the *model* (the JSON of the properties) in the first response to a create describes the resource that
     /// really exists. Dependent resources can then start without another read. Cloud Control may only echo the request.
-    pub const fn returns_only_own_models(self) -> bool {
+    pub const fn first_model_is_real(self) -> bool {
         matches!(self, Self::Service)
     }
 

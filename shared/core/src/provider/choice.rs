@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use super::{ProviderKind, States, WITH_OPTIONS, reading, single_resource_stack};
+use super::{ProviderKind, States, WITH_OPTIONS, single_resource_stack, task_for_read};
 use crate::direct_calls::{self, Next, Operation, Task};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, PhysicalId, Region, ResourceType};
@@ -165,15 +165,20 @@ impl ProviderCall<'_> {
         // A direct update may send recorded properties again, including their secrets. The exception is a type of which the
         // service gets only a few common ("everyday") updates, because these send only the patch.
         let sends_only_patch = direct_calls::has_everyday_updates(self.type_name);
-        let may_send_secrets = !sends_only_patch && !state.lifted().secrets().is_empty();
+        let may_send_secrets = !sends_only_patch && !state.parsed_properties().secrets().is_empty();
         // After drift or a failed update, AWS may have other values than the record from which a direct call works.
         may_send_secrets || state.may_deviate()
     }
 
     /// Whether the service's API can make this change. A dry run of the direct call, without any response yet, shows that.
     fn can_service_make_change(&self, routing: &Routing, states: &States) -> bool {
-        let read_task =
-            reading(&routing.account, &routing.region, self.type_name, self.identifier, &states.desired);
+        let read_task = task_for_read(
+            &routing.account,
+            &routing.region,
+            self.type_name,
+            self.identifier,
+            &states.desired,
+        );
         let task = Task { operation: self.operation, before: &states.before, ..read_task };
         direct_calls::next(&task, &[]) != Next::ByCloudControl
     }

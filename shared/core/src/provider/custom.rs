@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::Status;
 use crate::arn::Arn;
 use crate::error::{Code, Error, Result};
-use crate::secrets::attribute_store::is_kept;
+use crate::secrets::attribute_store::is_in_attribute_store;
 use crate::state::ResourceState;
 use crate::timestamp::Timestamp;
 use crate::value::{Node, Piece, Secret, Text};
@@ -51,19 +51,21 @@ pub fn status_without_response(deadline: Timestamp, now: Timestamp) -> Status {
 /// becomes a string, as in the requests of CloudFormation, and a dynamic reference to a secret stays as it is
 /// (`docs/contributing/decisions/secrets.md#handlers-resolve-dynamic-references-themselves`). Only an update has `old` properties.
 pub fn body(properties: &Node, old: Option<&Node>) -> Node {
-    let mut body = IndexMap::from([("ResourceProperties".to_owned(), written(properties))]);
+    let mut body = IndexMap::from([("ResourceProperties".to_owned(), in_handler_form(properties))]);
     if let Some(old) = old {
-        body.insert("OldResourceProperties".to_owned(), written(old));
+        body.insert("OldResourceProperties".to_owned(), in_handler_form(old));
     }
     Node::Map(body)
 }
 
 /// Returns properties in the form in which a handler gets them: each scalar is a string, and a secret that the handler
 /// can resolve itself is its dynamic reference.
-pub fn written(node: &Node) -> Node {
+pub fn in_handler_form(node: &Node) -> Node {
     match node {
-        Node::List(items) => Node::List(items.iter().map(written).collect()),
-        Node::Map(map) => Node::Map(map.iter().map(|(key, item)| (key.clone(), written(item))).collect()),
+        Node::List(items) => Node::List(items.iter().map(in_handler_form).collect()),
+        Node::Map(map) => {
+            Node::Map(map.iter().map(|(key, item)| (key.clone(), in_handler_form(item))).collect())
+        }
         scalar => match scalar.scalar_text() {
             Some(text) => Node::Text(with_references(&text)),
             None => scalar.clone(),
@@ -87,8 +89,8 @@ fn with_references(text: &Text) -> Text {
 
 fn can_handler_resolve(secret: &Secret) -> bool {
     let is_in_account_and_region_of_stack = *secret == Secret::own(secret.token.as_str());
-    // `is_kept` means that the secret is in an attribute store, where cdkd keeps what handlers have returned.
-    let is_generated_by_handler = is_kept(secret);
+    // `is_in_attribute_store` means that the secret is in an attribute store, where cdkd keeps what handlers have returned.
+    let is_generated_by_handler = is_in_attribute_store(secret);
     is_in_account_and_region_of_stack && !is_generated_by_handler
 }
 
@@ -129,12 +131,12 @@ pub fn service_token(properties: &Value) -> Result<&str> {
 impl ResourceState {
     /// Returns the id of the handler's response from which the attributes of a custom resource come: the client token
     /// of the call, or after `NoEcho` a text that also names the attribute store.
-    pub fn response(&self) -> Option<&str> {
+    pub fn response_id(&self) -> Option<&str> {
         self.cdkd_metadata().answered.as_str()
     }
 
     /// Copies the [response](Self::response) of another resource state.
-    pub fn set_answered_as(&mut self, other: &ResourceState) {
+    pub fn copy_response_id_from(&mut self, other: &ResourceState) {
         self.change_cdkd_metadata(|metadata| metadata.answered.clone_from(&other.cdkd_metadata().answered));
     }
 }

@@ -20,7 +20,7 @@ use crate::name::LogicalId;
 use crate::resource_types::{CFN_JSON, returns_credential};
 use crate::schema;
 use crate::secrets::attribute_store::{
-    self, AttributeStore, KeptResponse, is_kept_on_suspicion, is_no_credential, named_in,
+    self, AttributeStore, KeptResponse, cannot_be_credential, is_kept_on_suspicion, store_named_in,
 };
 use crate::secrets::chance::{is_address, names_credential};
 use crate::secrets::redactor::Redactor;
@@ -50,7 +50,7 @@ fn refers_to_known_secret(value: &Value) -> bool {
 
 /// Whether a text has a reference to an attribute store.
 fn refers_to_store(text: &str) -> bool {
-    named_in(text).is_some()
+    store_named_in(text).is_some()
 }
 
 /// Calls `edit` for each text in `value`, with the name that `Fn::GetAtt` would use for it. `name` is the name of
@@ -177,7 +177,7 @@ impl ResourceState {
     /// Whether a text of the attribute `name` is a credential that still has to be hidden.
     fn is_exposed_credential(&self, name: &str, text: &str, all_attributes: &Value) -> bool {
         let is_hidden = refers_to_store(text) || text.contains(MASK);
-        if is_hidden || is_no_credential(text) {
+        if is_hidden || cannot_be_credential(text) {
             return false;
         }
         if self.is_public(name) || !is_credential(self.properties(), name, all_attributes) {

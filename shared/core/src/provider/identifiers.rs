@@ -33,7 +33,7 @@ pub(crate) fn identifier_of_adopted(
     physical_id: &PhysicalId,
     properties: &Value,
 ) -> Option<PhysicalId> {
-    direct_calls::identifier_of_only_way(&schema.type_name, physical_id, properties)
+    direct_calls::identifier_without_cloud_control(&schema.type_name, physical_id, properties)
         .or_else(|| schema::identifier_of_reference(schema, account, region, physical_id, properties))
         .map(Into::into)
 }
@@ -87,7 +87,7 @@ fn derived_identifier(state: &ResourceState) -> Option<PhysicalId> {
 
     // The command line tool has not recorded the id of some security group rules, nor some ARNs.
     if model.get("Id").is_none()
-        && let Some(rule) = deletes::rule(type_name, physical_id, state.properties())
+        && let Some(rule) = deletes::rule_identifier(type_name, physical_id, state.properties())
     {
         return Some(rule.into());
     }
@@ -101,9 +101,9 @@ fn derived_identifier(state: &ResourceState) -> Option<PhysicalId> {
 
     // The identifier comes from the tool's form of the id, from the model, or from the model together with the physical id.
     let schema = schema::lookup(type_name)?;
-    tool_identifier(state)
-        .or_else(|| schema::identifier(&schema, &model).map(Into::into))
-        .or_else(|| schema::identifier_with(&schema, physical_id, &model).map(Into::into))
+    tool_identifier(state).or_else(|| schema::identifier(&schema, &model).map(Into::into)).or_else(|| {
+        schema::identifier_from_physical_id_and_model(&schema, physical_id, &model).map(Into::into)
+    })
 }
 
 /// Returns the identifier for Cloud Control if the physical id of a resource state has a form that only the command

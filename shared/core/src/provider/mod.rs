@@ -25,6 +25,6 @@ pub(crate) use identifiers::identifier_of_adopted;
 pub(crate) use identifiers::tool_identifier;
 pub use identifiers::{identifiers, located};
 pub use interface::{Address, Provider, call_service};
-pub(crate) use request::delete_options;
-pub use request::{Intent, Open, Sent, States, WITH_OPTIONS, WITH_SNAPSHOT, mark, reading};
+pub(crate) use request::delete_body;
+pub use request::{Intent, Open, Sent, States, WITH_OPTIONS, WITH_SNAPSHOT, mark, task_for_read};
 pub use response::{CANCELLED, Fault, Progress, ProviderResult, Refused, Status, refusal};

@@ -107,7 +107,7 @@ pub struct Sent<'a> {
     /// The state of the resource: as it is, or for a create as it will be. A part has none.
     pub state: Option<&'a ResourceState>,
     /// Whether the same call may have arrived before.
-    pub again: bool,
+    pub is_repeat: bool,
 }
 
 impl<'a> Sent<'a> {
@@ -128,8 +128,8 @@ impl<'a> Sent<'a> {
             identifier: if is_create { PhysicalId::unknown() } else { self.intent.target() },
             before: &states.before,
             desired: &states.desired,
-            again: self.again,
-            latest: self.intent.latest.as_deref(),
+            is_repeat: self.is_repeat,
+            latest_version_before: self.intent.latest.as_deref(),
             mark: mark(&self.intent.client_token),
             checkpoint: None,
         }
@@ -143,14 +143,14 @@ pub fn mark(client_token: &str) -> &str {
 
 /// Returns the body of a delete. It is null unless the delete needs the service's own API, as for a final snapshot.
 /// Otherwise it has both `WITH_SNAPSHOT` and `WITH_OPTIONS`, even if there are no options.
-pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Value {
+pub(crate) fn delete_body(state: &ResourceState, takes_snapshot: bool) -> Value {
     let type_name = state.type_name();
     let properties = state.properties();
     let options = deletes::options(type_name, properties, takes_snapshot);
 
     // A security group rule without a recorded id can only be revoked by its properties.
-    let lacks_id =
-        state.model().get("Id").is_none() && deletes::rule(type_name, state.id(), properties).is_some();
+    let lacks_id = state.model().get("Id").is_none()
+        && deletes::rule_identifier(type_name, state.id(), properties).is_some();
     let needs_service_api = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
 
     // CloudFormation deletes a resource that has a stack.
@@ -196,7 +196,7 @@ impl States {
 }
 
 /// Returns a task for a read through [`crate::direct_calls`]. The fields that only a change needs have dummy values.
-pub fn reading<'a>(
+pub fn task_for_read<'a>(
     account: &'a Account,
     region: &'a Region,
     type_name: &'a str,
@@ -211,8 +211,8 @@ pub fn reading<'a>(
         identifier,
         before: &Value::Null,
         desired,
-        again: false,
-        latest: None,
+        is_repeat: false,
+        latest_version_before: None,
         mark: "",
         checkpoint: None,
     }

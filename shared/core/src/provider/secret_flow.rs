@@ -19,7 +19,7 @@ impl Address<'_> {
     pub fn secret_flow(self, account: &Account, key: &RecordKey, record: &Record) -> SecretFlow {
         let states = self.contributing_states(record);
         let mut sent: Vec<Node> =
-            states.iter().flat_map(|state| [state.lifted(), state.last_sent()]).collect();
+            states.iter().flat_map(|state| [state.parsed_properties(), state.last_sent()]).collect();
         if let Some(call) = self.call
             && let Ok(body) = Node::from_document(&call.body)
         {

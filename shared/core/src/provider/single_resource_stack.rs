@@ -22,7 +22,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, ResourceType, StackName};
 use crate::references::unadopted::Address;
 use crate::resource_types::facts;
-use crate::schema::{self, TypeSchema, patched};
+use crate::schema::{self, TypeSchema, patched_property};
 use crate::state::ResourceState;
 use crate::state::tree::NESTED;
 use crate::template::cloudformation_only::{
@@ -39,7 +39,7 @@ pub fn is_name(identifier: &PhysicalId) -> bool {
 /// Whether a resource needs a single-resource stack, because of its type or because `properties` has a resource
 /// attribute that only CloudFormation understands.
 pub fn is_needed(type_name: &ResourceType, properties: &Value) -> bool {
-    is_made_by_cloudformation(type_name) || cloudformation_only::is_needed(type_name, properties)
+    is_made_by_cloudformation(type_name) || cloudformation_only::has_copied_attributes(type_name, properties)
 }
 
 /// Refuses a resource that CloudFormation would refuse in the middle of a run.
@@ -98,7 +98,7 @@ pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
 
 /// Adds a wait condition to the template of its handle. `mark` makes the logical id unique, because CloudFormation
 /// cannot update an earlier wait condition.
-pub fn with_condition(mut handle_template: Value, condition_template: &Value, mark: &str) -> Value {
+pub fn with_wait_condition(mut handle_template: Value, condition_template: &Value, mark: &str) -> Value {
     let resources = condition_template["Resources"].as_object().into_iter().flatten();
     let mut outputs = condition_template["Outputs"].clone();
     let mut added_resources = Map::new();
@@ -138,7 +138,11 @@ fn reference_output(type_name: &ResourceType) -> &'static str {
 
 /// Whether a resource that another tool has created leaves nothing to delete in AWS, such as a wait condition handle. A
 /// new one can simply take its place.
-pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
+pub(crate) fn leaves_nothing_to_delete(
+    type_name: &ResourceType,
+    physical_id: &PhysicalId,
+    properties: &Value,
+) -> bool {
     is_made_by_cloudformation(type_name)
         && deletes::identifiers(type_name, physical_id, properties)
             .is_some_and(|to_delete| to_delete.is_empty())
@@ -148,7 +152,7 @@ pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId,
 /// CloudFormation cannot import it, so it could never be given back.
 pub(crate) fn is_unadoptable(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     let exists_without_cloud_control =
-        is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties);
+        is_made_by_cloudformation(type_name) && !leaves_nothing_to_delete(type_name, physical_id, properties);
     exists_without_cloud_control
         || direct_calls::lacks_cloud_control(type_name)
         || facts(type_name).migration.is_created_once
@@ -214,7 +218,7 @@ pub fn template(
     if let Some(policy) = state.update_replace_policy() {
         resource["UpdateReplacePolicy"] = json!(policy);
     }
-    if cloudformation_only::is_needed(&schema.type_name, properties) {
+    if cloudformation_only::has_copied_attributes(&schema.type_name, properties) {
         move_resource_attributes(&mut resource, &mut template);
     }
 
@@ -325,7 +329,7 @@ fn is_resource_attribute(name: &str) -> bool {
 /// Returns the properties to put on record for a resource that somebody has deleted, so that the next deploy makes it again in its
 /// stack. Only the create-only properties and the resource attributes remain, so that the next plan is an update and no replacement.
 /// Returns `None` if the new one would have another identifier.
-pub fn deleted_by_hand(schema: &TypeSchema, mut properties: Value) -> Option<Value> {
+pub fn properties_after_manual_delete(schema: &TypeSchema, mut properties: Value) -> Option<Value> {
     if facts(&schema.type_name).cloudformation.is_made_again_with_new_id {
         return None;
     }
@@ -346,13 +350,13 @@ pub fn properties_to_recreate(schema: &TypeSchema, properties: Value, identifier
 /// Returns the patch that reverts drift of the `live` resource. CloudFormation would not revert it, because it does nothing while its
 /// template stays the same. The result has the operations of `patch` that would change the resource, except those on resource
 /// attributes and on the settings of a macro, which only CloudFormation understands.
-pub fn rollback_patch(patch: &Value, live: &Value) -> Value {
+pub fn drift_revert_patch(patch: &Value, live: &Value) -> Value {
     let operations = patch.as_array().into_iter().flatten();
     operations.filter(|operation| reverts_drift(operation, live)).cloned().collect()
 }
 
 fn reverts_drift(operation: &Value, live: &Value) -> bool {
-    let Some(property) = patched(operation) else { return false };
+    let Some(property) = patched_property(operation) else { return false };
     if is_resource_attribute(&property) || cloudformation_only::is_for_macro(&property) {
         return false;
     }
@@ -408,7 +412,7 @@ fn attributes(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
 
 /// Returns a template without the output that CloudFormation has refused, because this type has no such attribute.
 /// Returns `None` if `message` is about something else, or if the template has no such output.
-pub fn without_refused(mut template: Value, message: &str) -> Option<Value> {
+pub fn without_refused_output(mut template: Value, message: &str) -> Option<Value> {
     let (_, rest) = message.split_once("does not support attribute type ")?;
     let output_name = rest.split_whitespace().next()?.replace('.', "0");
     template["Outputs"].as_object_mut()?.shift_remove(&output_name)?;
@@ -523,9 +527,9 @@ mod tests {
         assert_eq!(Value::Object(read), json!({"Endpoint": "db-1.example.com", "Reference": "db-1"}));
 
         let refused = "Template error: resource Db does not support attribute type Port in Fn::GetAtt";
-        let smaller = without_refused(template.clone(), refused).unwrap();
+        let smaller = without_refused_output(template.clone(), refused).unwrap();
         assert_eq!((smaller["Outputs"].get("Port"), &smaller["Resources"]), (None, &template["Resources"]));
-        assert_eq!(without_refused(smaller, refused), None);
+        assert_eq!(without_refused_output(smaller, refused), None);
 
         let file_system = lookup("AWS::FSx::FileSystem").unwrap();
         let has_mount = |kind: &str| {
@@ -567,7 +571,7 @@ mod tests {
         let properties = json!({"Handle": "https://example.com/signals", "Timeout": 60});
         assert_eq!(handle(&WAIT_CONDITION.into(), &properties), Some("https://example.com/signals"));
         let of_handle = of("AWS::CloudFormation::WaitConditionHandle", "Nested~Signals", json!({}));
-        let both = with_condition(of_handle, &of(WAIT_CONDITION, "Wait", properties.clone()), "0a1b");
+        let both = with_wait_condition(of_handle, &of(WAIT_CONDITION, "Wait", properties.clone()), "0a1b");
         assert_eq!(both["Resources"]["Signals"]["Type"], "AWS::CloudFormation::WaitConditionHandle");
         assert_eq!(both["Resources"]["Wait0a1b"], json!({"Type": WAIT_CONDITION, "Properties": properties}));
         assert_eq!(
@@ -597,7 +601,7 @@ mod tests {
             operation("replace", "HostedRotationLambda", json!({})),
         ]);
         let live = json!({"MaxSize": 3, "MinSize": 1, "Context": "c"});
-        assert_eq!(rollback_patch(&patch, &live), json!([patch[0], patch[4]]));
+        assert_eq!(drift_revert_patch(&patch, &live), json!([patch[0], patch[4]]));
     }
 
     #[test]
@@ -620,7 +624,7 @@ mod tests {
             ("AWS::EC2::Instance", json!({}), None, json!({})),
         ] {
             let schema = lookup(type_name).unwrap();
-            assert_eq!(deleted_by_hand(&schema, properties.clone()), left);
+            assert_eq!(properties_after_manual_delete(&schema, properties.clone()), left);
             assert_eq!(properties_to_recreate(&schema, properties, &"id".into()), again);
         }
     }

@@ -505,8 +505,12 @@ impl Dependents {
 
         let consumers = self.dependents.iter().map(|dependent| dependent.consumer.clone()).collect();
         let scan = Scan { consumers, ..Scan::default() };
-        let chains: Vec<_> =
-            self.dependents.iter().take(scan::NAMED).map(|dependent| dependent.path_from(producer)).collect();
+        let chains: Vec<_> = self
+            .dependents
+            .iter()
+            .take(scan::MAX_NAMED_CONSUMERS)
+            .map(|dependent| dependent.path_from(producer))
+            .collect();
 
         let hint = format!(
             "add `--update-consumers` to your deploy, which also gives these stacks the new values. If they \

@@ -127,7 +127,7 @@ impl Edges {
 
     /// Returns the indirect dependencies among `stacks` whose intermediate stacks are all outside of `stacks`. If C
     /// depends on B and B on A, and `stacks` are A and C, the result is one `Order` edge from C to A.
-    pub fn shortcuts(&self, stacks: &[RecordKey]) -> Vec<Edge> {
+    pub fn indirect_dependencies_among(&self, stacks: &[RecordKey]) -> Vec<Edge> {
         let given_stacks: BTreeSet<&RecordKey> = stacks.iter().collect();
         let mut shortcuts = Vec::new();
         for producer in stacks {

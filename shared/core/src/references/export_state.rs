@@ -7,7 +7,7 @@
 //! [handshake](crate::protocol::handshake) calls these functions in that order.
 //!
 //! In a record, `outputs` has the values of both outputs and exports, and `exportNames` says which keys are exports. A record
-//! below version 9 lacks that list (see [`Record::says_exports`]). `withdrawing` has the withdrawn exports, and `superseded` has
+//! below version 9 lacks that list (see [`Record::lists_exports`]). `withdrawing` has the withdrawn exports, and `superseded` has
 //! earlier values that consumers may still use.
 
 #[cfg(test)]
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-pub use self::name_conflicts::conflicts;
+pub use self::name_conflicts::check_name_conflicts;
 pub use self::producer_checks::Producer;
 pub(crate) use self::producer_checks::{check_producer_lock, recheck_export};
 use super::dependents::UntracedValue;
@@ -95,7 +95,7 @@ pub fn republish_except(record: &mut Record, staying_withdrawn: &[ExportName]) -
     let republished_names: Vec<ExportName> = to_republish.keys().map(ExportName::borrowed).cloned().collect();
     for (name, value) in to_republish {
         outputs.entry(name.clone()).or_insert(value);
-        if record.says_exports() && !export_names.contains(ExportName::borrowed(&name)) {
+        if record.lists_exports() && !export_names.contains(ExportName::borrowed(&name)) {
             export_names.push(name.into());
         }
     }

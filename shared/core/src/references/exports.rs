@@ -5,7 +5,7 @@
 //! and the deploy get the keys from [`listing`], so a plan shows exactly the entries that the deploy publishes
 //! (requirement E3). [`difference`] finds the exports that a deploy adds, changes or takes away from importing stacks.
 //!
-//! A record below version 9 does not list which of its outputs are exports (`says_exports` is false), so all of them can be imported.
+//! A record below version 9 does not list which of its outputs are exports (`lists_exports` is false), so all of them can be imported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ pub struct OutputEntry {
     /// The name of the output from which the value comes.
     pub output: String,
     /// Whether the key is an export.
-    pub export: bool,
+    pub is_export: bool,
     /// The value, which is always text. Parts of it may be unknown.
     pub value: Node,
 }
@@ -72,8 +72,7 @@ pub struct Published {
 pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     let mut listing = OutputEntries::default();
     for (name, output) in outputs {
-        let entry =
-            |is_export| OutputEntry { output: name.clone(), export: is_export, value: output.value.clone() };
+        let entry = |is_export| OutputEntry { output: name.clone(), is_export, value: output.value.clone() };
         let is_exported_under_own_name = output.export_name.as_ref() == Some(ExportName::borrowed(name));
         listing.entries.insert(name.clone(), entry(is_exported_under_own_name));
 
@@ -100,11 +99,11 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     listing
 }
 
-/// Returns what the outputs publish, in stored form. This changes no record: `export_state::publish` writes the result.
+/// Returns what the outputs publish, in stored form. This changes no record: `export_state::to_published` writes the result.
 ///
 /// # Errors
 /// Returns [`Code::InternalError`] for an unknown value. Once the resources exist, every value is known.
-pub fn publish(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
+pub fn to_published(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
     let listing = listing(outputs);
     let mut published = Published { warnings: listing.warnings, ..Published::default() };
     for (key, entry) in listing.entries {
@@ -112,7 +111,7 @@ pub fn publish(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
             let message = format!("output `{}` is not known after the deploy: {reason}", entry.output);
             Error::new(Code::InternalError, message)
         })?;
-        if entry.export {
+        if entry.is_export {
             published.export_names.push(key.clone().into());
         }
         if let Some(note) = placeholders::note(&entry.value) {
@@ -142,7 +141,7 @@ impl OutputEntries {
 
     /// Returns the names that are exported.
     pub fn export_names(&self) -> impl Iterator<Item = &ExportName> {
-        self.entries.iter().filter(|(_, entry)| entry.export).map(|(key, _)| ExportName::borrowed(key))
+        self.entries.iter().filter(|(_, entry)| entry.is_export).map(|(key, _)| ExportName::borrowed(key))
     }
 
     /// Whether the outputs or exports on record differ from these, so that they have to be published. In a
@@ -154,7 +153,7 @@ impl OutputEntries {
 
         let recorded_export_names: BTreeSet<ExportName> = record.exported_names().into_iter().collect();
         let new_export_names: BTreeSet<ExportName> = self.export_names().cloned().collect();
-        record.says_exports() && recorded_export_names != new_export_names
+        record.lists_exports() && recorded_export_names != new_export_names
     }
 
     /// Whether all values are known, and `outputs` has exactly these keys and values.
@@ -341,7 +340,7 @@ pub fn difference(
 /// Returns the export names that the stack can use without claiming them first. A name that an interrupted run was
 /// withdrawing is not among them.
 fn owned_names(record: &Record) -> BTreeSet<ExportName> {
-    if !record.says_exports() {
+    if !record.lists_exports() {
         return BTreeSet::new();
     }
 
@@ -410,7 +409,7 @@ impl Comparison<'_> {
     /// Whether the new template has an output of this name, which may never have been an export. A record below
     /// version 9 does not say which outputs are exports.
     fn may_stay_as_plain_output(&self, name: &ExportName) -> bool {
-        !self.record.says_exports() && self.new_outputs.entries.contains_key(name)
+        !self.record.lists_exports() && self.new_outputs.entries.contains_key(name)
     }
 
     /// Whether the new value of an export is already known, and equals `value`.
@@ -484,8 +483,8 @@ mod tests {
     fn e2_an_alias_that_is_the_name_of_another_output_is_skipped_in_either_order() {
         let a = json!({"Value": "{{resolve:secretsmanager:s1}}", "Export": {"Name": "B"}});
         let b = json!({"Value": "{{resolve:secretsmanager:s2}}"});
-        let ab = publish(&outputs(&json!({"A": a, "B": b}))).unwrap();
-        let ba = publish(&outputs(&json!({"B": b, "A": a}))).unwrap();
+        let ab = to_published(&outputs(&json!({"A": a, "B": b}))).unwrap();
+        let ba = to_published(&outputs(&json!({"B": b, "A": a}))).unwrap();
         for published in [&ab, &ba] {
             assert_eq!(published.outputs["A"], "{{resolve:secretsmanager:s1}}");
             assert_eq!(published.outputs["B"], "{{resolve:secretsmanager:s2}}");
@@ -500,18 +499,18 @@ mod tests {
         assert_eq!(ab.outputs, ba.outputs);
 
         let off = json!({"Value": "b", "Condition": "Never"});
-        let published = publish(&outputs(&json!({"A": a, "B": off}))).unwrap();
+        let published = to_published(&outputs(&json!({"A": a, "B": off}))).unwrap();
         assert_eq!(published.outputs["B"], "{{resolve:secretsmanager:s1}}");
         assert_eq!((published.export_names, published.warnings), (vec!["B".into()], vec![]));
 
         let own = json!({"A": {"Value": "a", "Export": {"Name": "A"}}});
-        let published = publish(&outputs(&own)).unwrap();
+        let published = to_published(&outputs(&own)).unwrap();
         assert_eq!(published.outputs, json!({"A": "a"}).as_object().cloned().unwrap());
         assert_eq!((published.export_names, published.warnings), (vec!["A".into()], vec![]));
 
         // If an output is exported under its own name, no other output can take that name.
         let both = json!({"A": {"Value": "a", "Export": {"Name": "B"}}, "B": {"Value": "b", "Export": {"Name": "B"}}});
-        let published = publish(&outputs(&both)).unwrap();
+        let published = to_published(&outputs(&both)).unwrap();
         assert_eq!((&published.outputs["B"], published.warnings.len()), (&json!("b"), 1));
         assert_eq!(published.export_names, ["B"]);
     }
@@ -519,13 +518,13 @@ mod tests {
     #[test]
     fn e3_names_with_secrets_are_skipped_and_masked_literal_ones_are_text() {
         let secret = json!({"O": {"Value": "v", "Export": {"Name": {"Fn::Sub": "pre-${Secret}"}}}});
-        let published = publish(&outputs(&secret)).unwrap();
+        let published = to_published(&outputs(&secret)).unwrap();
         assert_eq!(published.outputs.keys().collect::<Vec<_>>(), ["O"]);
         let [warning] = &published.warnings[..] else { panic!("one warning") };
         assert!(warning.contains("`pre-***`") && !warning.contains("resolve:"), "{warning}");
 
         let literal = json!({"O": {"Value": "v", "Export": {"Name": "{{resolve:ssm:/x}}"}}});
-        let published = publish(&outputs(&literal)).unwrap();
+        let published = to_published(&outputs(&literal)).unwrap();
         assert_eq!(published.export_names, ["{{resolve:ssm:/x}}"]);
         assert_eq!(published.outputs["{{resolve:ssm:/x}}"], "v");
     }
@@ -543,11 +542,11 @@ mod tests {
         let (deployed, _) =
             evaluated(&record("P", json!({"resources": {"Queue": queue}})), &template).unwrap();
         let planned = listing(&planned);
-        let deployed = publish(&deployed).unwrap();
+        let deployed = to_published(&deployed).unwrap();
         let entries: Vec<_> = planned
             .entries
             .iter()
-            .map(|(key, line)| (key.as_str(), line.output.as_str(), line.export))
+            .map(|(key, line)| (key.as_str(), line.output.as_str(), line.is_export))
             .collect();
         assert_eq!(
             entries,
@@ -614,7 +613,7 @@ mod tests {
         let error = evaluated(&record("P", json!({})), &empty).unwrap_err();
         assert!(error.message().contains("an empty value may not be exported"), "{error}");
         let zero = json!({"O": {"Value": 0, "Export": {"Name": "X"}}});
-        assert_eq!(publish(&outputs(&zero)).unwrap().outputs["X"], "0");
+        assert_eq!(to_published(&outputs(&zero)).unwrap().outputs["X"], "0");
     }
 
     #[test]
@@ -626,7 +625,7 @@ mod tests {
         let outputs = outputs(&template);
         let listing = listing(&outputs);
         assert_eq!((listing.entries["X"].output.as_str(), listing.warnings.len()), ("B", 0));
-        let published = publish(&outputs).unwrap();
+        let published = to_published(&outputs).unwrap();
         assert_eq!(
             (&published.outputs["X"], published.export_names.as_slice()),
             (&json!("b"), &["X".into()][..])
@@ -635,7 +634,7 @@ mod tests {
 
     #[test]
     fn what_is_not_known_after_the_deploy_is_a_defect() {
-        let error = publish(&outputs(&json!({"O": {"Value": {"Ref": "Queue"}}}))).unwrap_err();
+        let error = to_published(&outputs(&json!({"O": {"Value": {"Ref": "Queue"}}}))).unwrap_err();
         assert_eq!(error.code(), Code::InternalError);
     }
 
@@ -742,7 +741,7 @@ mod tests {
             let before = exported(value, &queue);
             let (outputs, references) = evaluated(&before, template).unwrap();
             let what = format!("{value} {template} {:?}", step.operation);
-            let deleted = DeletedResources::from_deletes([&step], &before);
+            let deleted = DeletedResources::from_certain_deletes([&step], &before);
             let found = difference(&before, &listing(&outputs), &references, &deleted);
             let why: Vec<_> = found.withdrawn.iter().map(|withdrawal| withdrawal.why.clone()).collect();
             let expected: Vec<_> = expected.map(|id| Why::RefersTo(id.into())).into_iter().collect();
@@ -765,7 +764,8 @@ mod tests {
             "B": {"Value": "https://sqs/old", "Export": {"Name": "Old"}},
         });
         let (outputs, references) = evaluated(&before, &template).unwrap();
-        let deleted = DeletedResources::from_deletes([&step(Operation::Delete, "Queue", &old)], &before);
+        let deleted =
+            DeletedResources::from_certain_deletes([&step(Operation::Delete, "Queue", &old)], &before);
         let found = difference(&before, &listing(&outputs), &references, &deleted);
         assert_eq!(found.withdrawn_names(), ["Old"]);
         let found = difference(&before, &listing(&outputs), &references, &DeletedResources::all(&before));

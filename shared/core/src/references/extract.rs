@@ -118,7 +118,7 @@ impl RecordReferences {
 
         // `others` gets the reserved names that `owns` would not find in another field.
         let mut others = record.reserved_names();
-        if record.says_exports() {
+        if record.lists_exports() {
             others.retain(|name| !exports.contains_key(name));
         }
         others.retain(|name| !withdrawing.contains(name) && !claims.contains(name));
@@ -139,8 +139,8 @@ impl RecordReferences {
 
         Self {
             former_outputs: former_outputs(record),
-            says_imports: record.says_imports(),
-            says_exports: record.says_exports(),
+            says_imports: record.lists_imports(),
+            says_exports: record.lists_exports(),
             reads: Reads::from_record(record),
             retired,
             held,
@@ -161,7 +161,7 @@ impl RecordReferences {
     }
 
     /// Whether an export has left the template, and stays only until its consumers are deployed (see [`Self::held`]).
-    pub fn only_holds(&self, name: &ExportName) -> bool {
+    pub fn is_held_export(&self, name: &ExportName) -> bool {
         self.held.iter().any(|held| held == name)
     }
 
@@ -229,7 +229,7 @@ impl References {
 
     /// Removes the cached extract of a stack. Returns it only if it is current: if it was taken from the record with
     /// this `ETag`.
-    pub fn take(&mut self, stack: &StackName, etag: &str) -> Option<RecordReferences> {
+    pub fn take_if_current(&mut self, stack: &StackName, etag: &str) -> Option<RecordReferences> {
         let (cached_etag, extract) = self.entries.remove(stack)?;
         if cached_etag == etag { Some(extract) } else { None }
     }
@@ -396,7 +396,7 @@ mod tests {
         for (name, record) in records() {
             let extract = RecordReferences::from_record(&record);
             assert_eq!(extract.exports, by_export(record.importable()), "{name}");
-            assert_eq!(extract.says_imports, record.says_imports(), "{name}");
+            assert_eq!(extract.says_imports, record.lists_imports(), "{name}");
             for one in ["A", "X", "Z", "W", "New", "Lost", "O", "Own", "Nope"].map(str::to_owned) {
                 assert_eq!(
                     extract.owns(&one.as_str().into()),
@@ -426,12 +426,12 @@ mod tests {
         assert_eq!(read, references);
         for (name, record) in records() {
             let stack = key(name).stack;
-            assert_eq!(read.clone().take(&stack, "\"other\""), None);
+            assert_eq!(read.clone().take_if_current(&stack, "\"other\""), None);
             assert_eq!(
-                read.take(&stack, &format!("\"{name}\"")),
+                read.take_if_current(&stack, &format!("\"{name}\"")),
                 Some(RecordReferences::from_record(&record))
             );
-            assert_eq!(read.take(&stack, &format!("\"{name}\"")), None, "it was taken");
+            assert_eq!(read.take_if_current(&stack, &format!("\"{name}\"")), None, "it was taken");
         }
         assert!(read.is_empty());
     }

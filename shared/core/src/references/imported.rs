@@ -124,7 +124,7 @@ impl Imported {
     /// Returns the producers that the handshake (`protocol::handshake`) checks again after it has recorded the imports,
     /// because one may have begun to remove a value in the meantime. These are the producers of `exports`, each with
     /// the values that were read from its record, and the `expiring` ones.
-    pub fn sources(&self) -> Vec<ImportSource> {
+    pub fn producers_to_recheck(&self) -> Vec<ImportSource> {
         let mut sources: BTreeMap<&RecordKey, ImportSource> = BTreeMap::new();
         for (name, found) in &self.exports {
             let key = &found.producer;
@@ -193,7 +193,7 @@ impl Imported {
 
     /// Returns the `dependencies` from which this stack reads no value, as after CDK's `addDependency`. The record of the root stack
     /// lists them separately, because no import or read shows them.
-    pub fn unread(&self, dependencies: &BTreeSet<RecordKey>) -> BTreeSet<Dependency> {
+    pub fn order_only_dependencies(&self, dependencies: &BTreeSet<RecordKey>) -> BTreeSet<Dependency> {
         let known_producers = self.exports.values().chain(self.outputs.values()).map(|found| &found.producer);
         let later_producers = self.later_exports.values().chain(self.later_outputs.values());
         let producers: BTreeSet<RecordKey> =
@@ -209,7 +209,7 @@ impl Imported {
     /// the value is not known yet, or the stack does not import it.
     pub fn provenance(&self, export: &ExportName) -> Option<Provenance> {
         if let Some(found) = self.exports.get(export) {
-            return Some(found.passed_on());
+            return Some(found.provenance_for_consumer());
         }
 
         // CloudFormation does not say which resources a value comes from.
@@ -337,7 +337,7 @@ impl From<FoundValue> for FoundEntry {
             stack,
             region,
             value: found.value,
-            text: found.text,
+            text: found.secrets_note,
             provenance: found.provenance,
             may_be_stabilizing: found.may_be_stabilizing,
         }
@@ -350,7 +350,7 @@ impl From<FoundEntry> for FoundValue {
         Self {
             producer,
             value: entry.value,
-            text: entry.text,
+            secrets_note: entry.text,
             provenance: entry.provenance,
             needs_index_patch: false,
             may_be_stabilizing: entry.may_be_stabilizing,
@@ -428,7 +428,7 @@ mod tests {
         let found = |value: Value, text: Option<Value>| FoundValue {
             producer: key("P"),
             value,
-            text,
+            secrets_note: text,
             provenance: None,
             needs_index_patch: false,
             may_be_stabilizing: false,
@@ -475,7 +475,7 @@ mod tests {
         let found = |stack: &str| FoundValue {
             producer: key(stack),
             value: json!("v"),
-            text: None,
+            secrets_note: None,
             provenance: None,
             needs_index_patch: false,
             may_be_stabilizing: false,
@@ -488,7 +488,7 @@ mod tests {
         let reads = template::Reads { exports: [("X".into(), Vec::new())].into(), ..Default::default() };
         let of = imported.reads_to_record(&reads, "123456789012");
         assert_eq!(of.imports.iter().map(|import| import.export_name.as_str()).collect::<Vec<_>>(), ["X"]);
-        let [source] = &imported.sources()[..] else { panic!("one producer") };
+        let [source] = &imported.producers_to_recheck()[..] else { panic!("one producer") };
         assert_eq!((source.etag.as_deref(), source.exports.len()), (Some("e"), 2));
     }
 }

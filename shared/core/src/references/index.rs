@@ -184,7 +184,7 @@ impl Index {
     fn add_exports(&mut self, key: &RecordKey, extract: &RecordReferences) {
         for (name, value) in &extract.exports {
             let owner = self.lookup(name).map(|entry| entry.producer);
-            let takes_precedence = extract.says_exports && !extract.only_holds(name);
+            let takes_precedence = extract.says_exports && !extract.is_held_export(name);
             if takes_precedence || owner.is_none_or(|owner| owner == *key) {
                 self.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag: None });
             }
@@ -260,7 +260,7 @@ impl Serialize for Index {
 /// through all records for an export that the index lacks uses the same key as `Index::rebuild`, so both choose the
 /// same record.
 pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name: &ExportName) -> Rank<'k> {
-    Rank { is_below_version_9: !record.says_exports, only_holds_export: record.only_holds(name), key }
+    Rank { is_below_version_9: !record.says_exports, only_holds_export: record.is_held_export(name), key }
 }
 
 /// The sort key that [`precedence`] returns. The fields are compared in this order, and `false` comes first.

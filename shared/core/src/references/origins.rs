@@ -36,7 +36,7 @@ pub fn values(record: &Record) -> Vec<(ExportName, Value)> {
 
 /// Whether at least one export value of the record has no provenance. Earlier versions of cdkd and other tools write
 /// such records.
-pub(crate) fn lacks_any(record: &Record) -> bool {
+pub(crate) fn has_value_without_provenance(record: &Record) -> bool {
     values(record).iter().any(|(name, value)| find(record.origins(), name, value).is_none())
 }
 

@@ -5,7 +5,7 @@
 //! known only after `Data` is deployed (requirement E37). So the lookup of an import asks [`PlannedStacks`] first, and
 //! the records second.
 //!
-//! To plan a run, `add` each stack, and then call `plan` or `fail` as each one is planned. `add_staged` and `add_pending` are for later
+//! To plan a run, `add` each stack, and then call `set_planned` or `set_failed` as each one is planned. `add_staged` and `add_pending` are for later
 //! in the run, when a stack is deployed before its producer has published its outputs. `export` and `output` answer the lookups.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +59,7 @@ enum Progress {
 /// The prediction for an export or output that a stack of the run will publish.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
-pub enum Ahead {
+pub enum PredictedValue {
     /// The value is known already. If it is only planned, `PlannedStacks::may_change` says whether it may still change.
     Value(FoundValue),
     /// The value is known after the deploy of this stack.
@@ -118,14 +118,14 @@ impl PlannedStacks {
     }
 
     /// Records the outputs and exports that the plan of a stack has computed. The stack has to be added first.
-    pub fn plan(&mut self, key: &RecordKey, listing: &OutputEntries) {
+    pub fn set_planned(&mut self, key: &RecordKey, listing: &OutputEntries) {
         if let Some(stack) = self.stacks.iter_mut().find(|stack| stack.key == *key) {
             stack.progress = Progress::Planned(listing.clone());
         }
     }
 
     /// Marks a stack, with those nested in it, as one that cannot be planned.
-    pub fn fail(&mut self, root: &RecordKey) {
+    pub fn set_failed(&mut self, root: &RecordKey) {
         for stack in &mut self.stacks {
             if stack.key.region == root.region && is_within(stack.key.stack.as_str(), &root.stack) {
                 stack.progress = Progress::Failed;
@@ -160,7 +160,7 @@ impl PlannedStacks {
     ///
     /// # Errors
     /// Returns [`Code::ExportNameTakenError`], which lists every such name with its stacks (requirement E4).
-    pub fn check(&self) -> Result<()> {
+    pub fn check_unique_export_names(&self) -> Result<()> {
         let mut owners: BTreeMap<(&str, &ExportName), Vec<&RecordKey>> = BTreeMap::new();
         for stack in &self.stacks {
             for name in &stack.names {
@@ -203,18 +203,18 @@ impl PlannedStacks {
 
     /// Returns what the stack `consumer` will import, if a stack that was planned before it exports the name. `None`
     /// means that the run has no prediction, and the caller looks for the export in the state records.
-    pub fn export(&self, consumer: &RecordKey, name: &ExportName) -> Option<Ahead> {
+    pub fn export(&self, consumer: &RecordKey, name: &ExportName) -> Option<PredictedValue> {
         let stack = self.stacks.iter().find(|stack| {
             stack.key != *consumer && stack.key.region == consumer.region && stack.names.contains(name)
         })?;
         match &stack.progress {
             Progress::NotYet => None,
-            Progress::Failed => Some(Ahead::After(stack.key.clone())),
+            Progress::Failed => Some(PredictedValue::After(stack.key.clone())),
             Progress::Staged(published) => published_value(stack, published, name),
             Progress::Pending(offered) => Some(offered_or_later(stack, offered, name)),
             // `entries` has both outputs and exports under their names, and only an export can be imported.
             Progress::Planned(listing) => match listing.entries.get(name) {
-                Some(entry) if entry.export => Some(planned_value(stack, name, entry)),
+                Some(entry) if entry.is_export => Some(planned_value(stack, name, entry)),
                 _ => None,
             },
         }
@@ -226,7 +226,12 @@ impl PlannedStacks {
     /// # Errors
     /// Returns [`Code::OutputNotFound`] if the source will not have the output after this run. The error
     /// lists those that it will have.
-    pub fn output(&self, reader: &RecordKey, source: &RecordKey, name: &str) -> Result<Option<Ahead>> {
+    pub fn output(
+        &self,
+        reader: &RecordKey,
+        source: &RecordKey,
+        name: &str,
+    ) -> Result<Option<PredictedValue>> {
         if source == reader {
             return Ok(None);
         }
@@ -235,7 +240,7 @@ impl PlannedStacks {
         };
         let (prediction, available_outputs): (_, Vec<&String>) = match &stack.progress {
             Progress::NotYet => return Ok(None),
-            Progress::Failed => return Ok(Some(Ahead::After(stack.key.clone()))),
+            Progress::Failed => return Ok(Some(PredictedValue::After(stack.key.clone()))),
             Progress::Pending(offered) => return Ok(Some(offered_or_later(stack, offered, &name.into()))),
             Progress::Staged(published) => {
                 (published_value(stack, published, &name.into()), published.outputs.keys().collect())
@@ -257,8 +262,8 @@ impl PlannedStacks {
 }
 
 /// Returns the value if a stack that is being deployed already offers it. Otherwise it is known after that deploy.
-fn offered_or_later(stack: &PlannedStack, offered: &Published, name: &ExportName) -> Ahead {
-    published_value(stack, offered, name).unwrap_or_else(|| Ahead::After(stack.key.clone()))
+fn offered_or_later(stack: &PlannedStack, offered: &Published, name: &ExportName) -> PredictedValue {
+    published_value(stack, offered, name).unwrap_or_else(|| PredictedValue::After(stack.key.clone()))
 }
 
 /// Returns the value of an output or an export. `published.outputs` has both, each under its name.
@@ -266,12 +271,12 @@ fn published_value(
     PlannedStack { key, origins, .. }: &PlannedStack,
     published: &Published,
     name: &ExportName,
-) -> Option<Ahead> {
+) -> Option<PredictedValue> {
     let value = published.outputs.get(name)?;
-    Some(Ahead::Value(FoundValue {
+    Some(PredictedValue::Value(FoundValue {
         producer: key.clone(),
         value: value.clone(),
-        text: published.texts.get(name).cloned(),
+        secrets_note: published.texts.get(name).cloned(),
         provenance: origins::find(origins, name, value).cloned(),
         needs_index_patch: false,
         // `Published` does not say whether AWS is still working on the producer's resources. `true` makes the importer
@@ -281,17 +286,21 @@ fn published_value(
 }
 
 /// Returns the value from a stack's plan. If a part of it is unknown, it is known after the deploy of that stack.
-fn planned_value(PlannedStack { key, origins, .. }: &PlannedStack, name: &str, entry: &OutputEntry) -> Ahead {
+fn planned_value(
+    PlannedStack { key, origins, .. }: &PlannedStack,
+    name: &str,
+    entry: &OutputEntry,
+) -> PredictedValue {
     match entry.value.stored() {
-        Ok(value) => Ahead::Value(FoundValue {
+        Ok(value) => PredictedValue::Value(FoundValue {
             producer: key.clone(),
             provenance: origins::find(origins, &name.into(), &value).cloned(),
             value,
-            text: placeholders::note(&entry.value),
+            secrets_note: placeholders::note(&entry.value),
             needs_index_patch: false,
             may_be_stabilizing: false,
         }),
-        Err(_) => Ahead::After(key.clone()),
+        Err(_) => PredictedValue::After(key.clone()),
     }
 }
 
@@ -313,7 +322,9 @@ mod tests {
                 value => Node::text(value),
             };
             let export = name.starts_with(char::is_uppercase);
-            listing.entries.insert(name.into(), OutputEntry { output: name.into(), export, value });
+            listing
+                .entries
+                .insert(name.into(), OutputEntry { output: name.into(), is_export: export, value });
         }
         listing
     }
@@ -332,22 +343,22 @@ mod tests {
     fn e29_what_the_run_gives_up_and_who_has_it_then() {
         let mut run = planned_stacks(&[("P1", &["X", "Y"], &["Y=y"]), ("P2", &[], &["X=x"])]);
         assert_eq!(run.dropped(), [(key("P1"), "X".into())].into());
-        assert_eq!(run.check(), Ok(()));
+        assert_eq!(run.check_unique_export_names(), Ok(()));
         // `P2` is not planned yet, so the records decide.
         assert_eq!(run.export(&key("C"), &"X".into()), None);
-        run.plan(&key("P2"), &listing(&["X=x"]));
+        run.set_planned(&key("P2"), &listing(&["X=x"]));
         let value = FoundValue {
             producer: key("P2"),
             value: json!("x"),
-            text: None,
+            secrets_note: None,
             provenance: None,
             needs_index_patch: false,
             may_be_stabilizing: false,
         };
-        assert_eq!(run.export(&key("C"), &"X".into()), Some(Ahead::Value(value)));
+        assert_eq!(run.export(&key("C"), &"X".into()), Some(PredictedValue::Value(value)));
         // Two stacks may also swap their exports.
         let swap = planned_stacks(&[("P1", &["X"], &["Y=y"]), ("P2", &["Y"], &["X=x"])]);
-        assert_eq!((swap.check(), swap.dropped().len()), (Ok(()), 2));
+        assert_eq!((swap.check_unique_export_names(), swap.dropped().len()), (Ok(()), 2));
         // Every output of a record below version 9 can be imported. A new stack has nothing to give up.
         let mut old = PlannedStacks::default();
         old.add(&key("P"), Some(&record_of(8, "P", json!({"outputs": {"A": 1, "B": 2}}))), [&"B".into()]);
@@ -362,7 +373,7 @@ mod tests {
             ("P2", &[], &["X=2", "Y=2"]),
             ("P3", &[], &["x=3"]),
         ]);
-        let error = run.check().unwrap_err();
+        let error = run.check_unique_export_names().unwrap_err();
         assert_eq!(error.code(), Code::ExportNameTakenError);
         assert_eq!(
             error.message(),
@@ -372,16 +383,16 @@ mod tests {
         assert_eq!(error.details()["names"], json!(["X", "Y"]));
         let mut regions = planned_stacks(&[("P1", &[], &["X=1"])]);
         regions.add(&RecordKey::parse("P1", "eu-west-1").unwrap(), None, [&"X".into()]);
-        assert_eq!(regions.check(), Ok(()));
+        assert_eq!(regions.check_unique_export_names(), Ok(()));
     }
 
     #[test]
     fn e37_what_is_not_known_yet_is_known_after_the_deploy() {
         let entries = ["X=?", "o=v", "p=?"];
         let mut run = planned_stacks(&[("P", &["X"], &entries), ("C", &[], &[])]);
-        run.plan(&key("P"), &listing(&entries));
+        run.set_planned(&key("P"), &listing(&entries));
         let c = key("C");
-        assert_eq!(run.export(&c, &"X".into()), Some(Ahead::After(key("P"))));
+        assert_eq!(run.export(&c, &"X".into()), Some(PredictedValue::After(key("P"))));
         // An output that is not exported cannot be imported, nor can an export of the same stack or another
         // region (requirement E32).
         assert_eq!(run.export(&c, &"o".into()), None);
@@ -389,9 +400,9 @@ mod tests {
         let far = RecordKey::parse("C", "eu-west-1").unwrap();
         assert_eq!(run.export(&far, &"X".into()), None);
         // A stack that cannot be planned causes no errors in those that read from it.
-        run.fail(&key("P"));
-        assert_eq!(run.export(&c, &"X".into()), Some(Ahead::After(key("P"))));
-        assert_eq!(run.output(&c, &key("P"), "Nope").unwrap(), Some(Ahead::After(key("P"))));
+        run.set_failed(&key("P"));
+        assert_eq!(run.export(&c, &"X".into()), Some(PredictedValue::After(key("P"))));
+        assert_eq!(run.output(&c, &key("P"), "Nope").unwrap(), Some(PredictedValue::After(key("P"))));
     }
 
     #[test]
@@ -400,17 +411,17 @@ mod tests {
         let mut run = planned_stacks(&[("P", &["X", "Old"], &entries)]);
         let far = RecordKey::parse("C", "eu-west-1").unwrap();
         assert_eq!(run.output(&far, &key("P"), "o").unwrap(), None);
-        run.plan(&key("P"), &listing(&entries));
+        run.set_planned(&key("P"), &listing(&entries));
         let value = FoundValue {
             producer: key("P"),
             value: json!("v"),
-            text: None,
+            secrets_note: None,
             provenance: None,
             needs_index_patch: false,
             may_be_stabilizing: false,
         };
-        assert_eq!(run.output(&far, &key("P"), "o").unwrap(), Some(Ahead::Value(value)));
-        assert_eq!(run.output(&far, &key("P"), "X").unwrap(), Some(Ahead::After(key("P"))));
+        assert_eq!(run.output(&far, &key("P"), "o").unwrap(), Some(PredictedValue::Value(value)));
+        assert_eq!(run.output(&far, &key("P"), "X").unwrap(), Some(PredictedValue::After(key("P"))));
         assert_eq!(run.output(&far, &key("Q"), "o").unwrap(), None);
         assert_eq!(run.output(&key("P"), &key("P"), "o").unwrap(), None);
         // An output cannot be read if this run takes it away, even though it is on record.

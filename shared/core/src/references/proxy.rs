@@ -27,7 +27,7 @@ use crate::next_command::NextCommand;
 use crate::safeguard::Safeguard;
 use crate::state::{ProxySettings, Record};
 use crate::template::Template;
-use crate::template::analysis::account_readers::{READ_BY_OTHERS, has_reader_role};
+use crate::template::analysis::account_readers::{PUBLISHED_OUTPUT_PREFIX, has_reader_role};
 
 /// The field in the metadata of a template with which an app asks for a proxy stack.
 pub const REQUEST: &str = "cdkd:proxy-stack";
@@ -116,7 +116,7 @@ impl ProxyPlan {
             (true, false) => exported,
             (true, true) => [difference.withdrawn_names(), difference.changed.clone()].concat(),
         };
-        let root_exports = root_outputs.entries.iter().filter(|(_, entry)| entry.export);
+        let root_exports = root_outputs.entries.iter().filter(|(_, entry)| entry.is_export);
         Self {
             settings,
             leaving,
@@ -295,12 +295,12 @@ impl Proxy {
         let mut outputs =
             if plan.settings.exports { self.outputs_for_exports(plan, records) } else { BTreeMap::new() };
 
-        // Add the outputs that other accounts read. CDK begins their names with `READ_BY_OTHERS`.
+        // Add the outputs that other accounts read. CDK begins their names with `PUBLISHED_OUTPUT_PREFIX`.
         if plan.settings.outputs
             && let Some(root) = records.first()
         {
             for (key, value) in plain_texts(root, root.outputs()) {
-                if key.starts_with(READ_BY_OTHERS) {
+                if key.starts_with(PUBLISHED_OUTPUT_PREFIX) {
                     outputs.entry(key).or_insert(ProxyOutput { value, export: None });
                 }
             }

@@ -24,7 +24,7 @@ pub enum Match {
     /// The reader has only this value, or none at all.
     Same,
     /// The reader has at least one different value.
-    Other,
+    Different,
     /// No known value of the reader differs, but its record does not say which value it has read in some deploy.
     Unknown,
 }
@@ -38,7 +38,7 @@ impl Reads {
         // One known value that differs decides the matter, whatever the unknown ones are.
         let mut known_digests = read_digests.iter().filter(|read_digest| *read_digest != UNKNOWN);
         if known_digests.any(|read_digest| Some(read_digest) != current_digest.as_ref()) {
-            Match::Other
+            Match::Different
         } else if read_digests.contains(UNKNOWN) {
             Match::Unknown
         } else {
@@ -137,10 +137,10 @@ mod tests {
         let mut record = Record::new(&RecordKey::parse("Front", "us-east-1").unwrap());
         record_imports(&mut record, &reading("old"), Save::Success { wanted: &BTreeSet::new() });
         let before = Reads::from_record(&record).unwrap();
-        assert_eq!([compared(&record, "old"), compared(&record, "new")], [Match::Same, Match::Other]);
+        assert_eq!([compared(&record, "old"), compared(&record, "new")], [Match::Same, Match::Different]);
 
         record_imports(&mut record, &reading("new"), Save::Midway);
-        assert_eq!([compared(&record, "old"), compared(&record, "new")], [Match::Other; 2]);
+        assert_eq!([compared(&record, "old"), compared(&record, "new")], [Match::Different; 2]);
 
         let mut rolled_back = record.clone();
         record_imports(&mut rolled_back, &before, Save::RolledBack);

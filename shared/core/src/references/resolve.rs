@@ -34,7 +34,7 @@ pub struct FoundValue {
     pub value: Value,
     /// The record's note that says which pieces of `value` are secrets. It is not the text of the value. It is `None`
     /// if the dynamic references in `value` show that by themselves.
-    pub text: Option<Value>,
+    pub secrets_note: Option<Value>,
     /// The resources from which the value was computed, if the record says so.
     pub provenance: Option<Provenance>,
     /// Whether the caller has to write this export to the index, because the index has not led to this value.
@@ -65,7 +65,14 @@ impl FoundValue {
         let text = record.output_texts().shift_remove(name);
         let provenance = origins::find(record.origins(), name, &value).cloned();
         let may_be_stabilizing = record.resource_states().any(|(_, state)| state.stabilizing().is_some());
-        Self { producer: producer.clone(), value, text, provenance, needs_index_patch, may_be_stabilizing }
+        Self {
+            producer: producer.clone(),
+            value,
+            secrets_note: text,
+            provenance,
+            needs_index_patch,
+            may_be_stabilizing,
+        }
     }
 
     /// Like [`Self::from_record`], for an export that a scan has found.
@@ -73,7 +80,7 @@ impl FoundValue {
         Self {
             producer: producer.clone(),
             value: value.clone(),
-            text: record.texts.get(name).cloned(),
+            secrets_note: record.texts.get(name).cloned(),
             provenance: origins::find(&record.origins, name, value).cloned(),
             needs_index_patch: true,
             // A scan does not read the resources of a record, so it cannot rule this out.
@@ -83,7 +90,7 @@ impl FoundValue {
 
     /// Returns the provenance for the consumer's record: the resources that the value comes from, each with the chain of stacks
     /// that have passed it on.
-    pub fn passed_on(&self) -> Provenance {
+    pub fn provenance_for_consumer(&self) -> Provenance {
         let mut provenance = match &self.provenance {
             Some(provenance) => provenance.clone(),
             None => Provenance::unknown(Some(digest(&self.value))),
@@ -109,7 +116,7 @@ impl FoundValue {
         let Some(text) = self.value.as_str() else { return Ok(Node::literal(&self.value)) };
 
         // The note says which pieces of the text are secrets. Notes are kept by JSON pointer, and the empty one is the whole value.
-        let notes = self.text.as_ref().map(|note| json!({ "": note }));
+        let notes = self.secrets_note.as_ref().map(|note| json!({ "": note }));
         let Node::Text(pieces) = placeholders::lift(&self.value, notes.as_ref()) else {
             return Ok(Node::text(text));
         };
@@ -236,7 +243,7 @@ impl Resolver {
     ///
     /// Two more kinds of hits become misses, because the scan may find a better producer:
     ///
-    /// - The record does not list which of its outputs are exports (`says_exports`), as below format version 9. A stack
+    /// - The record does not list which of its outputs are exports (`lists_exports`), as below format version 9. A stack
     ///   that lists the name takes precedence (requirement E1).
     /// - The export is held: it stays only until its consumers are deployed, and may have moved to another stack (requirement E29).
     pub fn verify(&mut self, key: &RecordKey, record: Option<&Record>) {
@@ -250,7 +257,7 @@ impl Resolver {
 
             let is_held = held_exports.iter().any(|held| held == name.as_str());
             if let Some(record) = record
-                && record.says_exports()
+                && record.lists_exports()
                 && !is_held
                 && let Some(value) = record.export(name)
             {
@@ -734,7 +741,7 @@ mod tests {
         let found = FoundValue {
             producer: far,
             value: value.clone(),
-            text: None,
+            secrets_note: None,
             provenance: None,
             needs_index_patch: false,
             may_be_stabilizing: false,
@@ -746,7 +753,7 @@ mod tests {
         let number = FoundValue {
             producer: key("P"),
             value: json!(0),
-            text: None,
+            secrets_note: None,
             provenance: None,
             needs_index_patch: false,
             may_be_stabilizing: false,
@@ -758,14 +765,14 @@ mod tests {
     fn published(producer: &str, region: &str, value: Node) -> FoundValue {
         let key = RecordKey::parse(producer, region).unwrap();
         let output = OutputValue { value, export_name: Some("X".into()), masked_export_name: None };
-        let published = exports::publish(&[("X".to_owned(), output)].into_iter().collect()).unwrap();
+        let published = exports::to_published(&[("X".to_owned(), output)].into_iter().collect()).unwrap();
         let mut record = record(producer, json!({}));
         export_state::publish(&mut record, &published, []);
         let read = output_of(&key, &record);
         // When the stack then publishes a plain value, the note about the secret disappears.
         let plain =
             OutputValue { value: Node::text("v"), export_name: Some("X".into()), masked_export_name: None };
-        let published = exports::publish(&[("X".to_owned(), plain)].into_iter().collect()).unwrap();
+        let published = exports::to_published(&[("X".to_owned(), plain)].into_iter().collect()).unwrap();
         export_state::publish(&mut record, &published, []);
         assert!(record.output_texts().is_empty());
         read
@@ -791,7 +798,7 @@ mod tests {
         let masked = FoundValue {
             producer: key("P"),
             value: json!("x ***"),
-            text: None,
+            secrets_note: None,
             provenance: None,
             needs_index_patch: false,
             may_be_stabilizing: false,

@@ -26,7 +26,7 @@ use crate::timestamp::Timestamp;
 use crate::value::MASK;
 
 /// How many consumers an error names at most, because Step Functions passes on no more than 256 KB.
-pub(super) const NAMED: usize = 200;
+pub(super) const MAX_NAMED_CONSUMERS: usize = 200;
 
 /// A stack that imports an export.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +42,7 @@ pub struct Scan {
     pub consumers: Vec<Consumer>,
     /// Records of the producer's region that do not say what their stacks import, because they are below
     /// format version 4. The response of the run names them (requirement E35).
-    pub cannot_say: Vec<RecordKey>,
+    pub with_unknown_imports: Vec<RecordKey>,
 }
 
 /// Finds the stacks that import from `producer` or from a stack nested in it: any export, or one of
@@ -100,7 +100,7 @@ pub fn consumers<'r>(
     }
 
     cannot_say.sort();
-    Ok(Scan { consumers: consumers.into_iter().collect(), cannot_say })
+    Ok(Scan { consumers: consumers.into_iter().collect(), with_unknown_imports: cannot_say })
 }
 
 /// Whether an import names `producer` or a stack nested in it as its source. A source whose name is redacted may
@@ -145,7 +145,10 @@ impl Scan {
 
     /// Returns the warning that names the records that do not say what their stacks import.
     pub fn warning(&self, producer: &RecordKey) -> Option<String> {
-        cannot_say(&format!("whether these stacks import from {producer}"), &self.cannot_say)
+        unknown_imports_warning(
+            &format!("whether these stacks import from {producer}"),
+            &self.with_unknown_imports,
+        )
     }
 
     /// Groups the exports by the stack that imports them.
@@ -160,7 +163,7 @@ impl Scan {
 
 /// Returns the warning about records below version 4, if there are any. `subject` is what cdkd does not know, such as
 /// "what these stacks import".
-pub(crate) fn cannot_say(subject: &str, records: &[RecordKey]) -> Option<String> {
+pub(crate) fn unknown_imports_warning(subject: &str, records: &[RecordKey]) -> Option<String> {
     if records.is_empty() {
         return None;
     }
@@ -197,7 +200,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     for (key, exports) in &consumers {
         import_descriptions.push(format!("{key} imports {}", quoted(exports.iter().copied())));
     }
-    let import_descriptions = abridged(&import_descriptions, NAMED, "; ");
+    let import_descriptions = abridged(&import_descriptions, MAX_NAMED_CONSUMERS, "; ");
 
     let Intent::Withdraw(withdrawals) = intent else {
         // The intent is `Destroy`.
@@ -213,8 +216,11 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
         |withdrawal: &&Withdrawal| scan.consumers.iter().any(|consumer| consumer.export == withdrawal.name);
     let imported_withdrawals: Vec<&Withdrawal> = withdrawals.iter().filter(is_imported).collect();
     let reasons: Vec<String> = imported_withdrawals.iter().copied().map(reason).collect();
-    let reasons_in_parentheses =
-        if reasons.is_empty() { String::new() } else { format!(" ({})", abridged(&reasons, NAMED, "; ")) };
+    let reasons_in_parentheses = if reasons.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", abridged(&reasons, MAX_NAMED_CONSUMERS, "; "))
+    };
 
     // The consumers keep all exports, and the run refuses only to change their values (`onExportChange`).
     let only_values_change = !imported_withdrawals.is_empty()
@@ -303,7 +309,10 @@ pub(super) fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Err
     Error::new(Code::StackHasActiveImportsError, message)
         .detail("stack", producer.stack.as_str())
         .detail("region", producer.region.as_str())
-        .detail("consumers", scan.consumers.iter().take(NAMED).map(to_detail).collect::<Vec<_>>())
+        .detail(
+            "consumers",
+            scan.consumers.iter().take(MAX_NAMED_CONSUMERS).map(to_detail).collect::<Vec<_>>(),
+        )
         .detail("count", scan.consumers.len())
 }
 
@@ -338,7 +347,8 @@ pub fn combine_errors(mut errors: Vec<Error>) -> Result<()> {
         };
     }
 
-    let consumers: Vec<Value> = errors.iter().flat_map(listed_consumers).take(NAMED).cloned().collect();
+    let consumers: Vec<Value> =
+        errors.iter().flat_map(listed_consumers).take(MAX_NAMED_CONSUMERS).cloned().collect();
     if !consumers.is_empty() {
         combined = combined.detail("consumers", consumers);
     }
@@ -522,8 +532,10 @@ mod tests {
 
     #[test]
     fn t20_a_refused_change_of_a_value_says_how_to_go_on() {
-        let scan =
-            Scan { consumers: vec![Consumer { key: key("C"), export: "X".into() }], cannot_say: vec![] };
+        let scan = Scan {
+            consumers: vec![Consumer { key: key("C"), export: "X".into() }],
+            with_unknown_imports: vec![],
+        };
         let withdrawal = |name: &str, why: Why| Withdrawal { name: name.into(), why };
         let table = [
             (vec![withdrawal("X", Why::Changes)], "P (us-east-1) cannot change", "`onExportChange`"),
@@ -607,7 +619,7 @@ mod tests {
             (far, record_of(3, "Far", json!({}))),
         ];
         let scan = scanned(&key("P"), None, &records).unwrap();
-        assert_eq!(scan.cannot_say, [key("V1"), key("V3")]);
+        assert_eq!(scan.with_unknown_imports, [key("V1"), key("V3")]);
         assert!(scan.consumers.is_empty());
         assert!(
             scan.warning(&key("P"))

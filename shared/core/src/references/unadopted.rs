@@ -11,7 +11,7 @@
 //! For example, if `Db` stays in the stack `Shop`, its `Address` is `Shop#Db`. The template of `Shop` has `Db`, and has
 //! the outputs of its single-resource template under names that begin with `CdkdRemains` and a digest of `Db`.
 //!
-//! To change the stack, read its `UnadoptedResources` with `from_template`, edit them with `insert` or `take_out`,
+//! To change the stack, read its `UnadoptedResources` with `from_template`, edit them with `insert` or `advance_removal`,
 //! and write them into the next template with `add_to`. `shared/aws/src/providers/unadopted_resources.rs` does that.
 //! The adoption gets the first set from `after_adoption`.
 
@@ -21,7 +21,7 @@ use super::extract::digest;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::schema;
-use crate::secrets::attribute_store::{self, named_in};
+use crate::secrets::attribute_store::{self, store_named_in};
 use crate::secrets::used_attribute::UsedAttribute;
 use crate::state::{Record, ResourceState};
 use crate::template::cloudformation_only::TRANSFORM;
@@ -131,7 +131,7 @@ pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Op
 
 /// Whether a value has a dynamic reference to an *attribute store*, a secret in which cdkd keeps secret attributes.
 fn refers_to_attribute_store(value: &Value) -> bool {
-    crate::json::strings(value).any(|text| named_in(text).is_some())
+    crate::json::strings(value).any(|text| store_named_in(text).is_some())
 }
 
 /// Replaces recorded attributes by the expressions that return them. `attributes` pairs each recorded value with its `Fn::GetAtt`. A
@@ -227,7 +227,7 @@ impl UnadoptedResources {
 
     /// Removes the `Address` from each recorded resource that is said to be in the CloudFormation stack `stack_name`, but is no longer
     /// there. The resource itself stays in the record.
-    pub fn correct(&self, stack_name: &str, record: &mut Record) {
+    pub fn clear_stale_addresses(&self, stack_name: &str, record: &mut Record) {
         let mut lost: Vec<(ResourceAddress, ResourceState)> = Vec::new();
         for (id, state) in record.resource_states() {
             if let Some(address) = Address::in_stack(state, stack_name)
@@ -358,7 +358,7 @@ impl UnadoptedResources {
 
     /// Makes the next change towards removing a resource from the stack. CloudFormation applies the `DeletionPolicy` of
     /// the previous template. So a first update may have to set the policy, and a second one removes the resource.
-    pub fn take_out(&mut self, logical_id: &str, deletion_policy: &str) {
+    pub fn advance_removal(&mut self, logical_id: &str, deletion_policy: &str) {
         match self.resources.get_mut(logical_id) {
             Some(resource) if resource["DeletionPolicy"] != deletion_policy => {
                 resource["DeletionPolicy"] = json!(deletion_policy);
@@ -386,7 +386,7 @@ fn properties_after_adoption(
     record: &Record,
 ) -> Result<Map<String, Value>> {
     let custom_properties = if schema::is_custom(state.type_name()) {
-        handler_properties(&state.lifted(), stack, record)
+        handler_properties(&state.parsed_properties(), stack, record)
     } else {
         None
     };
@@ -494,11 +494,11 @@ mod tests {
         assert_eq!(outputs.keys().collect::<Vec<_>>(), ["Port"]);
 
         let mut retaining = unadopted.clone();
-        retaining.take_out("Db", "Retain");
+        retaining.advance_removal("Db", "Retain");
         assert_eq!(retaining, UnadoptedResources::default());
-        unadopted.take_out("Db", "Delete");
+        unadopted.advance_removal("Db", "Delete");
         assert_eq!(unadopted.resources["Db"]["DeletionPolicy"], "Delete");
-        unadopted.take_out("Db", "Delete");
+        unadopted.advance_removal("Db", "Delete");
         assert_eq!(unadopted, UnadoptedResources::default());
     }
 }

@@ -168,7 +168,7 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
 ///
 /// `stacks` has the release plan and the record of each stack. `foreign_reads` are the values that other stacks read
 /// from them. `accepted` names the resources whose second create the user has accepted with `--recreate`.
-pub fn obstacles_of_handlers(
+pub fn obstacles_of_custom_resources(
     stacks: &[(&HandBack, Record)],
     foreign_reads: &[ForeignRead],
     accepted: &[String],
@@ -244,7 +244,7 @@ fn refusals_of_second_create(
 ///
 /// The old user data cannot stay. It names a *single-resource stack*, a CloudFormation stack through which cdkd
 /// manages one resource. The release deletes that stack, so a new server could not get its configuration from it.
-pub fn obstacles_of_servers(plan: &HandBack, accepted: &[String]) -> Vec<Error> {
+pub fn obstacles_of_new_user_data(plan: &HandBack, accepted: &[String]) -> Vec<Error> {
     let mut errors = Vec::new();
     for resource in plan.recreated_servers() {
         if accepted.iter().any(|name| resource.is_called(name)) {
@@ -320,7 +320,7 @@ fn create_only_property_from_store(record: &Record) -> Option<(&ResourceAddress,
 }
 
 fn refers_to_attribute_store(value: &Value) -> bool {
-    json::strings(value).any(|text| attribute_store::named_in(text).is_some())
+    json::strings(value).any(|text| attribute_store::store_named_in(text).is_some())
 }
 
 /// Describes a resource or an export that is in the record but not in the template, or the reverse. The template is

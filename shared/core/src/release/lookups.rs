@@ -40,7 +40,7 @@ impl Deployed {
 
 /// Replaces each expression that depends on Parameter Store with its value from the state record. Whole expressions
 /// are replaced, because the record does not have the values of the parameters themselves.
-pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
+pub(super) fn pin_parameter_store_values(template: &mut Value, record: &Record) {
     let mut lookups = LookupFinder::new(template, record);
     let dependent_conditions = lookups.add_conditions(template);
 
@@ -86,7 +86,7 @@ fn deployed_value_of_condition(condition: &str, template: &Value, record: &Recor
     for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
         // cdkd does not deploy some types, such as `AWS::CDK::Metadata`, so their absence from the record proves nothing.
         let is_always_recorded =
-            facts(resource["Type"].as_str().unwrap_or_default()).plan.is_passed_over.is_none();
+            facts(resource["Type"].as_str().unwrap_or_default()).plan.is_skipped.is_none();
         if resource["Condition"] == condition && is_always_recorded {
             return Some(record.view(logical_id).is_some());
         }
@@ -201,7 +201,7 @@ mod tests {
             },
             "Outputs": { "Stage": { "Value": { "Ref": "Stage" } } },
         });
-        keep_deployed_values(&mut template, &record);
+        pin_parameter_store_values(&mut template, &record);
 
         let constant = |value: &str| json!({ "Fn::Equals": ["true", value] });
         assert_eq!(template["Conditions"], json!({ "IsA": constant("true"), "IsOther": constant("false") }));

@@ -32,7 +32,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 pub use self::checks::{
-    ACCEPTED_BY, check_current_imports, check_releasable, obstacles_of_handlers, obstacles_of_servers,
+    ACCEPTED_BY, check_current_imports, check_releasable, obstacles_of_custom_resources,
+    obstacles_of_new_user_data,
 };
 pub use self::effects::{Effects, LiveSetting};
 use self::limits::{check_counts, check_length, is_large, pack, unpack};
@@ -41,13 +42,13 @@ use self::resources::ImportPlanner;
 pub use self::resources::{Observed, import_may_write, resources_to_read};
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, protecting};
-use crate::direct_calls::deletes::is_rule;
+use crate::direct_calls::deletes::is_rule_identifier;
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, PhysicalId, RecordKey};
 use crate::next_command::NextCommand;
 pub use crate::provider::single_resource_stack::ImportedResource;
 use crate::provider::single_resource_stack::{
-    identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
+    identifier_by_name, imported_resource, is_made_by_cloudformation, leaves_nothing_to_delete,
 };
 use crate::provider::{identifiers, located};
 use crate::references::unadopted::Address;
@@ -469,7 +470,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     // The resource has a type that only CloudFormation can provision, or needs a macro. It can be neither imported nor moved.
     if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
         // Some of these, such as a wait condition handle, have nothing in AWS that a new one could collide with.
-        let has_nothing_in_aws = is_only_a_note(type_name, state.id(), state.properties());
+        let has_nothing_in_aws = leaves_nothing_to_delete(type_name, state.id(), state.properties());
         if has_nothing_in_aws {
             return Ok(Handover::CreateAgain);
         }
@@ -520,7 +521,7 @@ fn allows_neither_import_nor_second_create(state: &ResourceState) -> bool {
     }
 
     // The record identifies some security group rules by their content, and an import needs an id.
-    if identifiers(state).iter().any(|(part_type, identifier)| is_rule(part_type, identifier)) {
+    if identifiers(state).iter().any(|(part_type, identifier)| is_rule_identifier(part_type, identifier)) {
         return true;
     }
 
@@ -579,7 +580,7 @@ fn plan_stack(
     mut deployed: Deployed,
     obstacles: &mut Vec<Error>,
 ) -> Result<HandBack> {
-    lookups::keep_deployed_values(&mut deployed.template, record);
+    lookups::pin_parameter_store_values(&mut deployed.template, record);
     let mut planner = ImportPlanner {
         key,
         observed,

@@ -8,7 +8,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::json::listed;
+use crate::json::items_or_single;
 use crate::resource_types::REPOSITORY;
 use crate::schema::TypeSchema;
 use crate::stack_plan::live::compare::compare;
@@ -53,7 +53,7 @@ impl AddedStatements {
         let mut policy = parse_embedded_json(model.get(POLICY_PROPERTY)?).into_owned();
         let is_added = |statement: &Value| is_added_by_aws(schema, statement, &declared_policy);
         let (added, other_statements): (Vec<Value>, Vec<Value>) =
-            listed(&policy["Statement"]).iter().cloned().partition(is_added);
+            items_or_single(&policy["Statement"]).iter().cloned().partition(is_added);
         if added.is_empty() {
             return None;
         }
@@ -70,12 +70,12 @@ impl AddedStatements {
 
     /// Returns the `present` policy with the missing statements added, or `None` if no statement is missing. `present`
     /// is `None` if the repository has no policy.
-    pub fn completed(&self, present: Option<Value>) -> Option<Value> {
+    pub fn policy_with_missing_statements(&self, present: Option<Value>) -> Option<Value> {
         let Some(mut policy) = present.filter(Value::is_object) else { return Some(self.policy.clone()) };
 
-        let mut statements = listed(&policy["Statement"]).to_vec();
+        let mut statements = items_or_single(&policy["Statement"]).to_vec();
         let count_before = statements.len();
-        for added in listed(&self.policy["Statement"]) {
+        for added in items_or_single(&self.policy["Statement"]) {
             if !statements.iter().any(|statement| statement == added || has_same_id(statement, added)) {
                 statements.push(added.clone());
             }
@@ -93,7 +93,7 @@ fn is_added_by_aws(schema: &TypeSchema, statement: &Value, declared_policy: &Val
     if statement["Principal"].get("Service").is_none() {
         return false;
     }
-    let declared_statements = listed(&declared_policy["Statement"]);
+    let declared_statements = items_or_single(&declared_policy["Statement"]);
     !declared_statements.iter().any(|declared| is_same_statement(schema, declared, statement))
 }
 
@@ -128,8 +128,11 @@ mod tests {
         let added = AddedStatements::take(&lookup(REPOSITORY).unwrap(), &state, &mut model).unwrap();
 
         assert_eq!(model[POLICY_PROPERTY], policy(&[&own, &by_hand]));
-        assert_eq!(added.completed(None), Some(policy(&[&of_lambda])));
-        assert_eq!(added.completed(Some(policy(&[&own]))), Some(policy(&[&own, &of_lambda])));
-        assert_eq!(added.completed(Some(policy(&[&of_lambda, &own]))), None);
+        assert_eq!(added.policy_with_missing_statements(None), Some(policy(&[&of_lambda])));
+        assert_eq!(
+            added.policy_with_missing_statements(Some(policy(&[&own]))),
+            Some(policy(&[&own, &of_lambda]))
+        );
+        assert_eq!(added.policy_with_missing_statements(Some(policy(&[&of_lambda, &own]))), None);
     }
 }

@@ -145,7 +145,7 @@ impl ImportPlanner<'_> {
                 *properties = json!({});
             }
             let no_exceptions = &[];
-            for_final_template.carry_over(properties, no_exceptions);
+            for_final_template.copy_live_changes_into(properties, no_exceptions);
         }
 
         for difference in &for_final_template.differences {

@@ -8,7 +8,7 @@
 //!
 //! - `resources_to_repair` finds both kinds of damage.
 //! - [`uses_of_exposed`] tells how each credential is used.
-//! - `lifecycle` calls Secrets Manager, and its `reveal_keys` puts the plain texts back into object keys.
+//! - `lifecycle` calls Secrets Manager, and its `reveal_attribute_keys` puts the plain texts back into object keys.
 //! - [`with_concealed_attributes`] returns the changes that record the repaired attributes.
 
 use std::collections::BTreeSet;

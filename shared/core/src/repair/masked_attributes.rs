@@ -65,7 +65,8 @@ fn can_be_read(state: &ResourceState) -> bool {
 /// Restores the masked attributes that cannot contain a secret. This does not read any secret, so a plan can do it.
 fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Account, region: &Region) {
     // AWS can only repeat a secret that it was given: in the recorded properties, or in an update that has failed.
-    let was_given_secrets = !state.lifted().secrets().is_empty() || !state.last_sent().secrets().is_empty();
+    let was_given_secrets =
+        !state.parsed_properties().secrets().is_empty() || !state.last_sent().secrets().is_empty();
 
     let mut attributes = state.attributes();
     for name in readable_masked_attributes(state) {

@@ -15,7 +15,7 @@ use crate::address::ResourceAddress;
 use crate::json;
 use crate::provider::{Subject, choose};
 use crate::run::stack::UnplannedStack;
-use crate::secrets::attribute_store::named_in;
+use crate::secrets::attribute_store::store_named_in;
 use crate::secrets::dynamic_reference::stored_pieces;
 use crate::secrets::pattern::Pattern;
 use crate::stack_plan::changes::masked::has_mask;
@@ -172,7 +172,7 @@ fn find_original<'u>(
 
     // Plain text is preferred, because the secret of a reference may have been rotated since.
     let (plain, with_references): (BTreeSet<&str>, BTreeSet<&str>) =
-        found_texts.into_iter().partition(|text| Pattern::new(text).gaps() == 0);
+        found_texts.into_iter().partition(|text| Pattern::new(text).gap_count() == 0);
     // The exception is an attribute that is only `***`. A response with `NoEcho` is recorded in that way on purpose,
     // and a plain text would then come from an earlier response.
     let is_only_mask = !pattern.has_text();
@@ -182,7 +182,7 @@ fn find_original<'u>(
 
 /// Whether a text has a mask, or a reference to cdkd's store of secret attributes.
 fn hides_its_value(text: &str) -> bool {
-    has_mask(text) || named_in(text).is_some()
+    has_mask(text) || store_named_in(text).is_some()
 }
 
 impl<'u> PossibleUse<'u> {

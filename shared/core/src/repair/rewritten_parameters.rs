@@ -65,7 +65,7 @@ fn top_level_template(inputs: &StackInputs) -> Value {
 
 /// Whether a value contains a mask or a reference to a secret. Each of these is a gap of a `Pattern`.
 fn is_rewritten(value: &Value) -> bool {
-    json::strings(value).any(|text| Pattern::new(text).gaps() > 0)
+    json::strings(value).any(|text| Pattern::new(text).gap_count() > 0)
 }
 
 /// Recovers the value of a parameter, or returns the recorded one. `current_template` is the template of the current deploy.

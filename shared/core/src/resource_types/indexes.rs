@@ -7,7 +7,7 @@
 use serde_json::Value;
 
 use super::IntermediateState;
-use crate::json::listed;
+use crate::json::items_or_single;
 
 const INDEXES: &str = "GlobalSecondaryIndexes";
 const DEFINITIONS: &str = "AttributeDefinitions";
@@ -18,7 +18,7 @@ pub(super) const ONE_INDEX_AT_A_TIME: IntermediateState = IntermediateState { pr
 
 /// Returns the item of a list whose `field` has the value `name`.
 fn find<'v>(list: &'v Value, field: &str, name: &Value) -> Option<&'v Value> {
-    listed(list).iter().find(|item| item[field] == *name)
+    items_or_single(list).iter().find(|item| item[field] == *name)
 }
 
 /// Returns the properties for the next update, which adds or removes one index. Returns `None` if at most one change is
@@ -29,9 +29,9 @@ fn find<'v>(list: &'v Value, field: &str, name: &Value) -> Option<&'v Value> {
 fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
     // `indexes` becomes the list for the next update. It starts with the desired indexes that the table already has.
     let (mut to_add, mut indexes): (Vec<&Value>, Vec<&Value>) =
-        listed(&desired[INDEXES]).iter().partition(|index| !has_index(live, index));
+        items_or_single(&desired[INDEXES]).iter().partition(|index| !has_index(live, index));
     let mut to_remove: Vec<&Value> =
-        listed(&live[INDEXES]).iter().filter(|index| !has_index(desired, index)).collect();
+        items_or_single(&live[INDEXES]).iter().filter(|index| !has_index(desired, index)).collect();
 
     if to_add.len() + to_remove.len() < 2 {
         return None;
@@ -83,8 +83,9 @@ fn name_of(index: &Value) -> &str {
 /// Returns the definitions of the attributes that the keys of a table and of its indexes use. DynamoDB refuses any other.
 /// Each definition is taken from the first of the `sources` that has it.
 fn definitions_of_keys(table: &Value, sources: [&Value; 2]) -> Vec<Value> {
-    let indexes = listed(&table[INDEXES]).iter().chain(listed(&table["LocalSecondaryIndexes"]));
-    let keys = std::iter::once(table).chain(indexes).flat_map(|keyed| listed(&keyed["KeySchema"]));
+    let indexes =
+        items_or_single(&table[INDEXES]).iter().chain(items_or_single(&table["LocalSecondaryIndexes"]));
+    let keys = std::iter::once(table).chain(indexes).flat_map(|keyed| items_or_single(&keyed["KeySchema"]));
     let mut definitions = Vec::new();
     for key in keys {
         let name = &key["AttributeName"];
@@ -122,7 +123,7 @@ mod tests {
     }
 
     fn names(table: &Value) -> BTreeSet<u8> {
-        listed(&table[INDEXES]).iter().map(|index| name_of(index).parse().unwrap()).collect()
+        items_or_single(&table[INDEXES]).iter().map(|index| name_of(index).parse().unwrap()).collect()
     }
 
     proptest! {
@@ -138,7 +139,7 @@ mod tests {
                 prop_assert_eq!((&indexes ^ &names(&live)).len(), 1);
                 prop_assert!((&indexes ^ &after).len() < (&names(&live) ^ &after).len());
                 prop_assert!(indexes.len() <= MOST_INDEXES);
-                prop_assert_eq!(listed(&state[DEFINITIONS]).len(), indexes.len() + 1);
+                prop_assert_eq!(items_or_single(&state[DEFINITIONS]).len(), indexes.len() + 1);
                 prop_assert!(names(&state["Replicas"][0]).is_subset(&indexes));
                 live = state;
             }

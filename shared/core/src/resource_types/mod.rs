@@ -62,7 +62,7 @@ pub use type_facts::{
     MigrationFacts, NameFacts, PlanFacts, RequestFacts, ServedStage, Spelling, TimingFacts, TypeFacts,
     UpdateFacts,
 };
-pub(crate) use updates::{PatchFailure, has_working_updates, is_instruction, known_failure};
+pub(crate) use updates::{PatchFailure, has_working_updates, is_not_stored_by_aws, known_failure};
 pub use values::{Conditional, Expansion, Properties, Service, Suffix};
 pub use values::{DeleteAction, ListedItem};
 pub use values::{
@@ -129,7 +129,7 @@ impl TypeFacts {
 }
 
 /// Whether resources of this type also appear in a list property of another type, as an inline policy does in its role.
-pub fn is_listed(type_name: &str) -> bool {
+pub fn is_item_of_other_type(type_name: &str) -> bool {
     static LISTED: LazyLock<Vec<&str>> = LazyLock::new(|| {
         all().flat_map(|facts| facts.drift.listed_resources).map(|listed| listed.item_type).collect()
     });

@@ -184,9 +184,9 @@ impl AttributeFacts {
 #[derive(Debug)]
 pub struct PlanFacts {
     /// Whether cdkd skips a resource with these properties, and neither deploys nor records it.
-    pub is_passed_over: Option<fn(&Value) -> bool>,
+    pub is_skipped: Option<fn(&Value) -> bool>,
     /// The reason that the warning about a skipped resource gives. Without a reason, there is no warning.
-    pub passed_over_because: Option<&'static str>,
+    pub skip_reason: Option<&'static str>,
     /// Checks the desired properties of a resource, and may return a warning for the plan.
     pub warning: Option<Warning>,
     /// How a resource gives permissions other than by a policy.
@@ -203,8 +203,8 @@ pub struct PlanFacts {
 
 impl PlanFacts {
     pub(super) const ORDINARY: Self = Self {
-        is_passed_over: None,
-        passed_over_because: None,
+        is_skipped: None,
+        skip_reason: None,
         warning: None,
         grant: None,
         is_alarm: false,
@@ -228,10 +228,10 @@ pub struct RequestFacts {
     pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
     /// Write-only properties that an update contains only if they have changed, such as the `Code` of a function. A
     /// read does not return write-only properties, so an update usually sends them all again.
-    pub not_sent_again: &'static [&'static str],
+    pub sent_only_if_changed: &'static [&'static str],
     /// Write-only properties that take effect again each time they are sent, such as `GenerateSecretString`. Unlike
-    /// those in `not_sent_again`, they do harm if an update repeats them.
-    pub carried_out_again: &'static [&'static str],
+    /// those in `sent_only_if_changed`, they do harm if an update repeats them.
+    pub harmful_if_resent: &'static [&'static str],
     /// Whether an update also resends the write-only properties that the schema lists as conditionally create-only. For
     /// other types, repeating them counts as harmful, because it may replace the resource.
     pub needs_write_only_again: bool,
@@ -246,8 +246,8 @@ impl RequestFacts {
         no_tags_with: &[],
         correct_names: None,
         drop_refused_echoes: None,
-        not_sent_again: &[],
-        carried_out_again: &[],
+        sent_only_if_changed: &[],
+        harmful_if_resent: &[],
         needs_write_only_again: false,
         definition: None,
     };
@@ -354,7 +354,7 @@ pub struct DeleteFacts {
     /// Returns the patch that a resource with these properties needs before its service can delete it.
     pub before_delete: Option<fn(&Value) -> Option<Value>>,
     /// An error of a delete that is expected, and only causes a warning.
-    pub stays_by_design: Option<ToleratedRefusal>,
+    pub tolerated_refusal: Option<ToleratedRefusal>,
     /// For a custom resource: the property whose effect is lost when another custom resource of the same type and target is
     /// deleted, such as the `NotificationConfiguration` of `Custom::S3BucketNotifications`.
     pub shared_setting: Option<&'static str>,
@@ -369,7 +369,7 @@ impl DeleteFacts {
         delete_options: None,
         deleted_by_handler_with: None,
         before_delete: None,
-        stays_by_design: None,
+        tolerated_refusal: None,
         shared_setting: None,
     };
 }

@@ -48,7 +48,7 @@ const INSTRUCTIONS: &[(&str, &[&str])] = &[
 ];
 
 /// Whether AWS stores nothing for a property, so that its removal needs no update.
-pub(crate) fn is_instruction(type_name: &str, property: &str) -> bool {
+pub(crate) fn is_not_stored_by_aws(type_name: &str, property: &str) -> bool {
     INSTRUCTIONS.iter().any(|(name, properties)| *name == type_name && properties.contains(&property))
 }
 

@@ -86,7 +86,7 @@ pub struct DeleteAction {
     pub snapshot: Option<&'static str>,
     /// The parameter that is set to `true` if no snapshot is wanted, such as `SkipFinalSnapshot`. It is `None` if the
     /// service needs no such parameter, or if the `delete_options` of the type set it.
-    pub no_snapshot: Option<&'static str>,
+    pub skip_snapshot_parameter: Option<&'static str>,
     /// How to poll until the resource is gone: the action, its parameter for the id, and the JSON pointer to the status in the response.
     pub describe: Option<[&'static str; 3]>,
 }

@@ -370,7 +370,7 @@ impl Log {
             }
 
             let is_old = now.since(run.at) >= MIN_SUMMARY_RETENTION;
-            let can_be_returned_to = targets.contains(run) && !horizons.are_past(run);
+            let can_be_returned_to = targets.contains(run) && !horizons.is_too_old(run);
             if is_old && !can_be_returned_to {
                 object_keys.push(run.object_key.as_str());
             }
@@ -442,7 +442,7 @@ pub(crate) struct Horizons<'l>(BTreeMap<&'l Option<String>, Timestamp>);
 impl Horizons<'_> {
     /// Whether a run is too old for a rollback of its whole app: it is in no history, and it is older than the app's horizon. This
     /// holds even if some rarely changed stack of the app could still go back that far.
-    pub(crate) fn are_past(&self, run: &LoggedRun) -> bool {
+    pub(crate) fn is_too_old(&self, run: &LoggedRun) -> bool {
         run.changed.is_empty() && self.0.get(&run.owner).is_some_and(|horizon| run.at < *horizon)
     }
 }

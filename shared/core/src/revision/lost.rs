@@ -1,7 +1,7 @@
 //! Detects that the state record of a stack is *lost*: somebody has deleted it, damaged it, or replaced it with an old or foreign
 //! copy. A plan from such a record would create duplicates or delete the wrong resources. `docs/reference/storage.md` has the rules.
 //!
-//! The check has two stages, so that a normal deploy costs only one listing. [`is_doubtful`] and [`Traces::contradict`]
+//! The check has two stages, so that a normal deploy costs only one listing. [`may_be_foreign_upload`] and [`Traces::contradict`]
 //! look at what a run reads anyway. Only if one of them is suspicious does [`examine`] decide, from the S3 versions of
 //! the record. `store/lost_records.rs` in `shared/aws` fetches these versions and calls it.
 //!
@@ -271,7 +271,7 @@ impl Traces {
 
     /// Whether the last deploy has failed. A failed deploy writes a marker into the folder, and the next successful one
     /// deletes it.
-    pub fn has_failure(&self) -> bool {
+    pub fn has_failure_marker(&self) -> bool {
         let marker = history::failure_marker(&self.key, &self.prefix);
         self.objects.iter().any(|(object_key, _)| *object_key == marker)
     }
@@ -337,7 +337,7 @@ impl Traces {
         }
 
         // A failed deploy leaves a record, so its marker proves that there was one.
-        let Some(record) = root_record else { return self.has_failure() };
+        let Some(record) = root_record else { return self.has_failure_marker() };
         let Some(entry) = self.entry_after_record(record) else { return false };
 
         // The entry names the revision that its run has found in the record. If this record names another one, there
@@ -356,7 +356,12 @@ fn recorded_revision(record: &Record) -> Option<Digest> {
 
 /// Whether somebody other than cdkd may have uploaded a record. `stored_at` is S3's `LastModified`, and `has_nonce` says whether
 /// the object has the metadata that cdkd writes. A copy that was put back is stored later than the timestamp in it says.
-pub fn is_doubtful(key: &RecordKey, record: &Record, stored_at: Timestamp, has_nonce: bool) -> bool {
+pub fn may_be_foreign_upload(
+    key: &RecordKey,
+    record: &Record,
+    stored_at: Timestamp,
+    has_nonce: bool,
+) -> bool {
     if !record.belongs_to(key) {
         return true;
     }
@@ -458,7 +463,7 @@ fn is_missing(versions: &Versions, latest_noncurrent: Option<&Record>, evidence:
 /// Whether cdkd had to keep a record: the last deploy has failed, or the stack is deployed and is not being removed.
 fn is_meant_to_stay(record: &Record, traces: &Traces) -> bool {
     let Some(deploy) = record.deploy() else { return false };
-    if traces.has_failure() {
+    if traces.has_failure_marker() {
         return true;
     }
     // A stack is dissolving while cdkd removes it, because it has left its app or its resources have moved to other
@@ -676,10 +681,10 @@ mod tests {
         let record = Record::parse(written(1).to_string().as_bytes(), &key()).unwrap();
         let at = record.written_at().unwrap();
 
-        assert!(!is_doubtful(&key(), &record, at, true));
-        assert!(is_doubtful(&key(), &record, at, false));
-        assert!(is_doubtful(&key(), &record, at + Duration::from_secs(2), true));
-        assert!(is_doubtful(&RecordKey::parse("Dev", "eu-west-1").unwrap(), &record, at, true));
+        assert!(!may_be_foreign_upload(&key(), &record, at, true));
+        assert!(may_be_foreign_upload(&key(), &record, at, false));
+        assert!(may_be_foreign_upload(&key(), &record, at + Duration::from_secs(2), true));
+        assert!(may_be_foreign_upload(&RecordKey::parse("Dev", "eu-west-1").unwrap(), &record, at, true));
 
         assert!(!deployed(1).0.contradict(Some(&record)));
         assert!(deployed(2).0.contradict(Some(&record)) && deployed(1).0.contradict(None));

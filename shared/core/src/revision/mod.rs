@@ -23,10 +23,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub use self::source::{RevisionSource, is_lacking, is_obsolete};
+pub use self::source::{RevisionSource, is_obsolete, means_no_usable_revision};
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::description::{StackDescription, TEMPLATE_FILE};
-use crate::assembly::manifests::constructs::{path_in, shortened};
+use crate::assembly::manifests::constructs::{path_in, without_default_child};
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::format::{self, Format};
@@ -110,7 +110,7 @@ impl Revision {
         for (nested, template) in &self.templates {
             for (logical_id, resource) in declared_resources(template) {
                 if let Some(path) = path_in(&resource["Metadata"]) {
-                    paths.insert(nested.join(logical_id), shortened(path).to_owned());
+                    paths.insert(nested.join(logical_id), without_default_child(path).to_owned());
                 }
             }
         }
@@ -155,7 +155,7 @@ fn is_required(resource: &Value) -> bool {
     }
 
     // cdkd skips some resources, such as the metadata of CDK, and never records them.
-    match facts(type_name).plan.is_passed_over {
+    match facts(type_name).plan.is_skipped {
         Some(is_skipped) => !is_skipped(&resource["Properties"]),
         None => true,
     }

@@ -66,7 +66,7 @@ pub struct RestoredRecord {
     pub record: Record,
     /// Whether the caller has to delete the record right after writing it, because the stack is to have no record. The
     /// empty record stays as a noncurrent S3 version, and tells `lost::examine` that the absence is intended.
-    pub is_deleted: bool,
+    pub is_deleted_after_write: bool,
     pub report: RestoreReport,
 }
 
@@ -100,7 +100,7 @@ impl RestoredRecord {
             restored: resources_only_in(Some(&record), lost.current_record()),
             forgotten,
         };
-        Ok(Self { record, is_deleted: false, report })
+        Ok(Self { record, is_deleted_after_write: false, report })
     }
 
     /// Accepts the current record, or its absence (`--accept`). Resources that other stacks manage are removed from it,
@@ -108,7 +108,7 @@ impl RestoredRecord {
     ///
     /// # Errors
     /// Returns `InvalidState` if the record is damaged.
-    pub fn from_present(
+    pub fn by_accepting_current(
         lost: &LostRecord,
         is_in_other_stack: impl Fn(&ResourceState) -> bool,
     ) -> Result<Self> {
@@ -133,7 +133,7 @@ impl RestoredRecord {
         forgotten.dedup();
 
         let report = RestoreReport { loss: lost.into(), written_at: None, restored: Vec::new(), forgotten };
-        Ok(Self { record, is_deleted: is_copy || lost.loss == Loss::Missing, report })
+        Ok(Self { record, is_deleted_after_write: is_copy || lost.loss == Loss::Missing, report })
     }
 }
 
@@ -217,18 +217,20 @@ mod tests {
 
         let older =
             lost(Loss::Older, Some(record("Dev", &["Kept", "Moved"])), Some(record("Dev", &["Kept", "New"])));
-        let accepted = RestoredRecord::from_present(&older, is_in_other_stack).unwrap();
+        let accepted = RestoredRecord::by_accepting_current(&older, is_in_other_stack).unwrap();
         assert_eq!(accepted.record.addresses().collect::<Vec<_>>(), ["Kept"]);
         assert_eq!(accepted.report.forgotten, ["Moved", "New"]);
 
         let copied = lost(Loss::OfAnotherStack, Some(record("Prod", &["Kept", "Moved"])), None);
-        let accepted = RestoredRecord::from_present(&copied, is_in_other_stack).unwrap();
-        assert!(accepted.is_deleted && accepted.record.is_empty());
+        let accepted = RestoredRecord::by_accepting_current(&copied, is_in_other_stack).unwrap();
+        assert!(accepted.is_deleted_after_write && accepted.record.is_empty());
 
         let renamed = lost(Loss::OfAnotherStack, Some(record("Old", &["Kept"])), None);
-        let accepted = RestoredRecord::from_present(&renamed, is_in_other_stack).unwrap();
+        let accepted = RestoredRecord::by_accepting_current(&renamed, is_in_other_stack).unwrap();
         assert!(
-            !accepted.is_deleted && accepted.record.belongs_to(&key("Dev")) && accepted.record.len() == 1
+            !accepted.is_deleted_after_write
+                && accepted.record.belongs_to(&key("Dev"))
+                && accepted.record.len() == 1
         );
     }
 }

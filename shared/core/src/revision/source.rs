@@ -207,7 +207,7 @@ fn is_declared_by_parent(revision: &Revision, path: &StackPath) -> bool {
 
 /// Whether an error of [`RevisionSource::read`] means that the stack has no usable revision. A deploy or a destroy can continue
 /// without one.
-pub fn is_lacking(error: &Error) -> bool {
+pub fn means_no_usable_revision(error: &Error) -> bool {
     matches!(error.code(), Code::StackNotFound | Code::RevisionMismatch)
 }
 

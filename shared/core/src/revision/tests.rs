@@ -86,7 +86,7 @@ impl Bucket {
     fn overwrite(mut self, path: &str, change: impl FnOnce(&mut Value)) -> Self {
         let mut document = self.records[path].content();
         change(&mut document);
-        let record = Record::parse_other(document.to_string().as_bytes(), &key()).unwrap();
+        let record = Record::parse_read_only(document.to_string().as_bytes(), &key()).unwrap();
         self.records.insert(path.into(), record);
         self
     }

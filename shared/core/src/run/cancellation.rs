@@ -54,7 +54,7 @@ pub fn is_cause_of(error: &Error) -> bool {
 ///
 /// The list is empty if no stack has published its changes. Otherwise it has all stacks that were to change, even the
 /// unfinished ones, because resources may have moved from or to them.
-pub fn to_roll_back<'s>(summaries: impl IntoIterator<Item = &'s StackSummary>) -> Vec<RecordKey> {
+pub fn stacks_to_roll_back<'s>(summaries: impl IntoIterator<Item = &'s StackSummary>) -> Vec<RecordKey> {
     let changing: Vec<_> =
         summaries.into_iter().filter(|summary| summary.outcome != Outcome::Unchanged).collect();
     let has_published = |summary: &&StackSummary| {

@@ -3,8 +3,8 @@
 //! A scheduled *sweep* reads all state records, warns a day before a stack expires, and then starts a destroy. Nobody
 //! reviews the plan of that destroy, so the sweep never destroys a stack that another stack needs (requirement G14).
 //!
-//! The sweep (`scheduled/expiry.rs` of `save-state`) narrows the stacks down with [`ending`], [`is_over`] and
-//! [`unused`], and starts a [`destroy_of`] each group that remains. `cdkdctl` calls [`obstacle`] to explain why an
+//! The sweep (`scheduled/expiry.rs` of `save-state`) narrows the stacks down with [`expiring_or_expired`], [`is_expired_and_unprotected`] and
+//! [`destroyable_groups`], and starts a [`destroy_of`] each group that remains. `cdkdctl` calls [`obstacle`] to explain why an
 //! expired stack still exists.
 //!
 //! The parameter `records` has an `Extract` of each state record. That is its key, together with either the part that
@@ -20,7 +20,7 @@ use crate::name::RecordKey;
 use crate::references::edges::{Edges, Extract};
 use crate::references::export_state::root_stack_of;
 use crate::references::{abridged, readers, scan};
-use crate::stack_plan::is_deleted;
+use crate::stack_plan::is_deleted_by_policy;
 use crate::state::{Deploy, Record};
 use crate::timestamp::Timestamp;
 
@@ -32,7 +32,7 @@ const LOCK_WAIT_SECONDS: u32 = 600;
 const RUN_NAME_LENGTH: usize = 31;
 
 /// Returns the stacks that expire in less than a day, or have expired.
-pub fn ending<'r>(records: &[Extract<'r>], now: Timestamp) -> Vec<&'r RecordKey> {
+pub fn expiring_or_expired<'r>(records: &[Extract<'r>], now: Timestamp) -> Vec<&'r RecordKey> {
     let mut stacks = Vec::new();
     for (key, record) in records {
         if let Ok(record) = record
@@ -47,7 +47,7 @@ pub fn ending<'r>(records: &[Extract<'r>], now: Timestamp) -> Vec<&'r RecordKey>
 
 /// Whether a stack has expired and its own record allows the destroy. A *staged* deploy, which has not finished
 /// monitoring its alarms, prevents the destroy, because that deploy may have been about to remove the expiry.
-pub fn is_over(deploy: &Deploy, now: Timestamp) -> bool {
+pub fn is_expired_and_unprotected(deploy: &Deploy, now: Timestamp) -> bool {
     deploy.expiry().is_some_and(|expires_at| expires_at <= now)
         && !deploy.termination_protection
         && !deploy.is_staged
@@ -57,7 +57,10 @@ pub fn is_over(deploy: &Deploy, now: Timestamp) -> bool {
 ///
 /// A group has several stacks only if they need each other in a cycle. A stack that another expired stack needs is
 /// destroyed by a later sweep.
-pub fn unused(expired: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<BTreeSet<RecordKey>> {
+pub fn destroyable_groups(
+    expired: &BTreeSet<RecordKey>,
+    records: &[Extract<'_>],
+) -> BTreeSet<BTreeSet<RecordKey>> {
     let edges = Edges::on_record(records);
     let mut groups = BTreeSet::new();
     for key in expired {
@@ -114,7 +117,7 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
         );
     }
     if let Some((address, _)) =
-        record.resource_states().find(|(_, state)| state.is_imported() && is_deleted(state))
+        record.resource_states().find(|(_, state)| state.is_imported() && is_deleted_by_policy(state))
     {
         return Some(format!(
             "cdkd does not destroy it, because that would delete `{address}`, an existing resource that was \
@@ -192,7 +195,10 @@ mod tests {
         let records: Vec<Extract<'_>> = stored.iter().map(|(key, record)| (key, Ok(record))).collect();
         let names =
             |group: BTreeSet<RecordKey>| group.iter().map(|key| key.stack.as_str()).collect::<String>();
-        unused(&over.iter().copied().map(key).collect(), &records).into_iter().map(names).collect()
+        destroyable_groups(&over.iter().copied().map(key).collect(), &records)
+            .into_iter()
+            .map(names)
+            .collect()
     }
 
     #[test]
@@ -216,7 +222,10 @@ mod tests {
         let (own, record) = extract("A", Reads::default());
         let other = key("B");
         let error = Error::new(Code::InvalidState, "it is no JSON");
-        assert!(unused(&[own.clone()].into(), &[(&own, Ok(&record)), (&other, Err(&error))]).is_empty());
+        assert!(
+            destroyable_groups(&[own.clone()].into(), &[(&own, Ok(&record)), (&other, Err(&error))])
+                .is_empty()
+        );
     }
 
     #[test]
@@ -235,9 +244,9 @@ mod tests {
         };
         assert_eq!(
             [
-                is_over(&deploy(false), Timestamp::from_millis(4)),
-                is_over(&deploy(false), Timestamp::from_millis(5)),
-                is_over(&deploy(true), Timestamp::from_millis(9))
+                is_expired_and_unprotected(&deploy(false), Timestamp::from_millis(4)),
+                is_expired_and_unprotected(&deploy(false), Timestamp::from_millis(5)),
+                is_expired_and_unprotected(&deploy(true), Timestamp::from_millis(9))
             ],
             [false, true, false]
         );

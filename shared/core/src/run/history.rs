@@ -15,7 +15,7 @@ use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::revision::log::{LogKey, owner_of};
 use crate::run::StackReason;
 use crate::run::documents::config::{DeployTask, RunConfig, StackOfLevel};
-use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack, dependencies};
+use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack, order_only_dependencies};
 use crate::run::documents::history::{Change, Entry, Moved, Removal, StoredEntry};
 use crate::run::plan::{Deployment, RunPlan};
 use crate::run::queue::waves::STACKS_PER_WAVE;
@@ -23,7 +23,7 @@ use crate::run::stack::UnplannedStack;
 use crate::stack_plan::ownership::has_generated_id;
 use crate::stack_plan::removal::leftovers::stuck;
 use crate::stack_plan::rollback::resources::{Earlier, identity_of, published_resources};
-use crate::stack_plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
+use crate::stack_plan::{Operation, Plan, Step, deleted_with_parent, is_deleted_by_policy};
 use crate::state::{Deploy, Import, Record, ResourceLocation, ResourceState};
 
 impl StoredEntry {
@@ -56,7 +56,7 @@ impl StoredEntry {
     ///
     /// # Errors
     /// Returns the errors of `is_needed`, and fails if the run is no deploy.
-    pub fn for_turn(
+    pub fn for_stack_plan(
         config: &RunConfig,
         stack: &UnplannedStack,
         plan: &Plan,
@@ -187,7 +187,7 @@ fn describe_change(step: &Step, context: StepContext) -> Change {
 
 /// Returns the identity of the resource that a step takes out of the stack, if any, and what becomes of that resource.
 fn describe_removal(step: &Step, context: StepContext) -> Option<(String, Removal)> {
-    if !step.removes() && !step.has_moved_away() {
+    if !step.may_remove_resource() && !step.has_moved_away() {
         return None;
     }
 
@@ -244,7 +244,7 @@ fn retries_failed_prune(stack: &UnplannedStack) -> bool {
 /// Whether a resource with data could be found again after its stack is gone, without confusing it with a later
 /// resource of the same name. That is so if its deletion policy retains it, or if its id was generated.
 fn may_outlive_stack(state: &ResourceState) -> bool {
-    holds_data(state.type_name()) && (!is_deleted(state) || has_generated_id(state))
+    holds_data(state.type_name()) && (!is_deleted_by_policy(state) || has_generated_id(state))
 }
 
 /// Whether an import now comes from another stack. The export can move back only in a run that includes its
@@ -289,7 +289,7 @@ impl DeploySummary {
     /// incidentally, such as followers, do not count and are not listed.
     ///
     /// # Errors
-    /// Returns the errors of [`StoredEntry::for_turn`].
+    /// Returns the errors of [`StoredEntry::for_stack_plan`].
     pub fn from_plan(plan: &RunPlan<'_>) -> Result<Option<(LogKey, Self)>> {
         let task = plan.config.deploy()?;
         let places: BTreeMap<RecordKey, &StackOfLevel> =
@@ -328,7 +328,7 @@ impl DeploySummary {
                 is_dependency: config.reason == StackReason::Dependency,
                 is_new: stack.record.is_new() && config.adopted.is_none(),
                 leaves: config.reason.leaves(),
-                depended_on: dependencies(stack.key(), &stack.record),
+                depended_on: order_only_dependencies(stack.key(), &stack.record),
                 changes: is_changed,
             });
         }

@@ -30,10 +30,10 @@ pub fn changed(type_name: &str, before: &Value, desired: &Value) -> Vec<String> 
 
 /// Whether an update does harm if it sends a property again, because AWS cannot tell that the value is the same. For example, a
 /// database would be replaced by one from its old snapshot.
-pub(crate) fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
+pub(crate) fn is_harmful_to_resend(schema: &TypeSchema, name: &str) -> bool {
     let request = &facts(&schema.type_name).request;
     // Such a property takes effect each time it is sent. `GenerateSecretString`, for example, makes a new password.
-    if request.carried_out_again.contains(&name) {
+    if request.harmful_if_resent.contains(&name) {
         return true;
     }
     // The updates of such a type need the write-only properties again, even those that the rule below would hold back.
@@ -48,7 +48,7 @@ pub(crate) fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
 }
 
 /// Returns the property that an operation of a JSON Patch changes. Its path has `~1` for `/`, and `~0` for `~`.
-pub fn patched(operation: &Value) -> Option<String> {
+pub fn patched_property(operation: &Value) -> Option<String> {
     let name = operation["path"].as_str()?.strip_prefix('/')?;
     Some(name.replace("~1", "/").replace("~0", "~"))
 }

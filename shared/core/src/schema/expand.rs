@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::lookup;
 use super::name::{NameSeed, plain_name};
 use super::reference::identifier;
-use crate::json::{listed, scalar};
+use crate::json::{items_or_single, scalar};
 use crate::resource_types::{Expansion, facts};
 
 /// A resource of Cloud Control that is a part of a resource in the template.
@@ -55,7 +55,7 @@ pub fn expand(type_name: &str, properties: &Value) -> Option<Vec<ExpandedPart>> 
     // Each entry has the list property of the resource (`Roles`), the type of its parts, and their property for the target (`RoleName`).
     for &(list, type_name, property) in expansion.targets {
         // CloudFormation accepts a single value instead of a list with one item.
-        for (position, target) in listed(&properties[list]).iter().enumerate() {
+        for (position, target) in items_or_single(&properties[list]).iter().enumerate() {
             let key = match scalar(target) {
                 Some(name) => format!("{property}:{name}"),
                 None => format!("{property}#{position}"),

@@ -33,8 +33,8 @@ mod table;
 mod tags;
 mod value_type;
 
-pub(crate) use changes::does_harm_again;
-pub use changes::{changed, patched};
+pub(crate) use changes::is_harmful_to_resend;
+pub use changes::{changed, patched_property};
 pub use coerce::coerce;
 pub(crate) use coerce::find_misfit;
 pub use expand::ExpandedPart;
@@ -44,8 +44,9 @@ pub use name::NameRule;
 pub(crate) use name::{NameSeed, physical_name};
 pub use path::{PropertyPath, loosely_equal};
 pub(crate) use reference::{
-    ADDED_LATER, DefaultDeletion, default_deletion_policy, identifier_after_update, identifier_with,
-    is_compound_identifier, minted_secrets, names_minted_secrets, refers_by_property,
+    ATTRIBUTE_ADDED_AFTER_CREATE, DefaultDeletion, default_deletion_policy, identifier_after_update,
+    identifier_from_physical_id_and_model, is_compound_identifier, mentions_type_with_minted_secrets,
+    minted_secrets, refers_by_property,
 };
 pub use reference::{attribute, identifier, identifier_of_reference, names_of_attributes, reference};
 pub use resets::Reset;

@@ -37,7 +37,7 @@ pub struct NameRule {
     /// Beginnings that the service reserves, in lower case. If the name of the stack has one, `cdkd` is put before it.
     pub reserved: &'static [&'static str],
     /// Properties that choose another way of naming. If one of them is set, cdkd sets no name.
-    pub unless: &'static [&'static str],
+    pub named_otherwise_by: &'static [&'static str],
 }
 
 /// The facts from which a physical name is created.
@@ -66,7 +66,7 @@ pub(crate) fn physical_name(
 ) -> Option<(String, String)> {
     let rule = schema.name.as_ref()?;
     let is_set = |property: &str| properties.get(property).is_some_and(|value| !value.is_null());
-    if is_set(&rule.property) || rule.unless.iter().any(|property| is_set(property)) {
+    if is_set(&rule.property) || rule.named_otherwise_by.iter().any(|property| is_set(property)) {
         return None;
     }
     Some((rule.property.clone(), rule.compose(seed, properties)?))
@@ -74,7 +74,15 @@ pub(crate) fn physical_name(
 
 impl NameRule {
     fn new(property: String, max_length: usize, lower_case: bool, separator: Option<char>) -> Self {
-        Self { property, max_length, lower_case, separator, suffix: None, reserved: &[], unless: &[] }
+        Self {
+            property,
+            max_length,
+            lower_case,
+            separator,
+            suffix: None,
+            reserved: &[],
+            named_otherwise_by: &[],
+        }
     }
 
     /// Builds the name. Returns `None` if the hash and the suffix alone use up the allowed length.
@@ -406,7 +414,7 @@ pub(super) fn apply_naming_facts(schema: &mut TypeSchema) {
     }
     if let Some(rule) = &mut schema.name {
         rule.suffix = facts.names.name_suffix;
-        rule.unless = facts.names.named_otherwise_by;
+        rule.named_otherwise_by = facts.names.named_otherwise_by;
         rule.reserved = facts.names.reserved_prefixes;
     }
 }

@@ -76,7 +76,7 @@ pub fn identifier_of_reference(
             identifier.starts_with("arn:") && reference.starts_with("arn:") && !reference.contains('|');
         return Some(if is_identifier { reference.to_owned() } else { identifier });
     }
-    identifier_with(schema, reference, properties)
+    identifier_from_physical_id_and_model(schema, reference, properties)
 }
 
 /// Returns the identifier of a resource from its physical id (`reference`) and its model, or `None` if both together
@@ -88,7 +88,11 @@ pub fn identifier_of_reference(
 /// 3. The model has all parts of the identifier.
 /// 4. The physical id is the one part that the model lacks.
 /// 5. The physical id has as many parts as the identifier.
-pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Value) -> Option<String> {
+pub(crate) fn identifier_from_physical_id_and_model(
+    schema: &TypeSchema,
+    reference: &str,
+    model: &Value,
+) -> Option<String> {
     let type_name = schema.type_name.as_str();
     if is_compound_identifier(schema, reference, model) {
         return Some(reference.to_owned());
@@ -259,7 +263,7 @@ pub(crate) fn minted_secrets(type_name: &str) -> &'static [&'static str] {
 }
 
 /// Whether a text, such as a record, contains the name of a type that has `minted_secrets`.
-pub(crate) fn names_minted_secrets(text: &[u8]) -> bool {
+pub(crate) fn mentions_type_with_minted_secrets(text: &[u8]) -> bool {
     let mut minting = resource_types::all().filter(|facts| !facts.attributes.minted_secrets.is_empty());
     minting.any(|facts| memchr::memmem::find(text, facts.name.as_bytes()).is_some())
 }
@@ -283,7 +287,7 @@ pub(crate) fn default_deletion_policy(type_name: &str, properties: &Value) -> De
 
 /// The attribute that a VPC gets only after its create, from an `AWS::EC2::VPCCidrBlock`. An empty value is therefore not recorded,
 /// and the attribute is read later.
-pub(crate) const ADDED_LATER: &str = "Ipv6CidrBlocks";
+pub(crate) const ATTRIBUTE_ADDED_AFTER_CREATE: &str = "Ipv6CidrBlocks";
 
 /// Returns the names of the properties that the state record keeps as attributes: the read-only ones, the identifiers and the name.
 pub fn names_of_attributes(schema: &TypeSchema) -> impl Iterator<Item = &str> {
@@ -505,7 +509,11 @@ mod tests {
                 "example.com|(none)",
             ),
         ] {
-            let found = identifier_with(&lookup(type_name).unwrap(), "Web-Thing-1A2B3C4D5E6F7", &properties);
+            let found = identifier_from_physical_id_and_model(
+                &lookup(type_name).unwrap(),
+                "Web-Thing-1A2B3C4D5E6F7",
+                &properties,
+            );
             assert_eq!(found.as_deref(), Some(expected));
         }
     }

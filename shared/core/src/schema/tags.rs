@@ -33,7 +33,7 @@ pub struct Tagging {
     /// Whether the patterns of keys and values allow the tags with which cdkd marks a resource as its own.
     pub accepts_marks: bool,
     /// How many tags a resource may have.
-    pub most: usize,
+    pub max_count: usize,
 }
 
 /// How many tags most types allow (Tagging AWS Resources User Guide, "Tag naming limits and requirements").
@@ -43,7 +43,7 @@ impl Tagging {
     /// Reads `tagging`, and the older `taggable`, from a schema. A type has its tags in `Tags` unless the
     /// schema says otherwise. Some schemas declare tags but lack the property; such a type has none.
     ///
-    /// `accepts_marks` and `most` only get defaults here. The generator of the table of types
+    /// `accepts_marks` and `max_count` only get defaults here. The generator of the table of types
     /// (`xtask/src/generators/schemas.rs`) corrects them afterwards.
     pub(super) fn from_schema(schema: &Value) -> Option<Self> {
         let tagging = &schema["tagging"];
@@ -64,7 +64,7 @@ impl Tagging {
             on_create: !is_switched_off(tagging, "tagOnCreate"),
             updatable: !is_switched_off(tagging, "tagUpdatable"),
             accepts_marks: true,
-            most: MOST_TAGS,
+            max_count: MOST_TAGS,
         })
     }
 
@@ -80,7 +80,7 @@ impl Tagging {
             on_create: flags_and_limit.contains(&"create"),
             updatable: flags_and_limit.contains(&"update"),
             accepts_marks: !flags_and_limit.contains(&"unmarked"),
-            most: flags_and_limit.iter().find_map(|word| word.parse().ok()).unwrap_or(MOST_TAGS),
+            max_count: flags_and_limit.iter().find_map(|word| word.parse().ok()).unwrap_or(MOST_TAGS),
         })
     }
 }
@@ -93,7 +93,7 @@ impl fmt::Display for Tagging {
         f.write_str(if self.on_create { ":create" } else { "" })?;
         f.write_str(if self.updatable { ":update" } else { "" })?;
         f.write_str(if self.accepts_marks { "" } else { ":unmarked" })?;
-        if self.most == MOST_TAGS { Ok(()) } else { write!(f, ":{}", self.most) }
+        if self.max_count == MOST_TAGS { Ok(()) } else { write!(f, ":{}", self.max_count) }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::value::Secret;
 
 /// The version of the examination. Increase it whenever a new version of cdkd finds plaintexts that the one before has missed, so
 /// that everything is examined again.
-pub(crate) const EXAMINER: u64 = 4;
+pub(crate) const EXAMINATION_VERSION: u64 = 4;
 
 /// Returns the key of the document in the state bucket: `cdkd-scrub/{prefix}/{region}.json`.
 pub fn object_key(prefix: &str, region: &Region) -> String {
@@ -122,10 +122,10 @@ struct DocumentStack {
 }
 
 impl CleanStacks {
-    /// Reads the document. Returns `None` if it is invalid or from another `EXAMINER`. Then everything is examined.
+    /// Reads the document. Returns `None` if it is invalid or from another `EXAMINATION_VERSION`. Then everything is examined.
     pub fn parse(body: &[u8], region: &Region) -> Option<Self> {
         let document: Document = serde_json::from_slice(body).ok()?;
-        if document.examiner != EXAMINER || document.region != *region {
+        if document.examiner != EXAMINATION_VERSION || document.region != *region {
             return None;
         }
 
@@ -157,7 +157,7 @@ impl CleanStacks {
         }
 
         let document = Document {
-            examiner: EXAMINER,
+            examiner: EXAMINATION_VERSION,
             region: region.clone(),
             runs_until: self.runs_until,
             index: self.index.clone(),

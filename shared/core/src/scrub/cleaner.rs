@@ -18,7 +18,7 @@ use indexmap::IndexMap;
 use super::evidence::Evidence;
 use crate::resource_types::facts;
 use crate::schema::{PropertyPath, TypeSchema};
-use crate::secrets::chance::{is_common, is_inside_word};
+use crate::secrets::chance::{is_inside_word, is_plain_word_or_number};
 use crate::secrets::redactor::{Found, Redactor, find_counterpart};
 use crate::value::{MASK, Node, Piece, Secret, Text};
 
@@ -29,23 +29,23 @@ pub struct Finding {
     /// Which plaintexts matched, as indexes into the list of secret values that the caller gave to the [`Redactor`]. The report
     /// uses them to tell a current value from a rotated one. The list is empty if no known value was matched, as when only the
     /// template shows that the text is a secret.
-    pub numbers: Vec<usize>,
+    pub plaintext_indexes: Vec<usize>,
     /// The location in the document, such as `resources.Db.properties.Password`, without plaintexts.
     pub location: String,
     /// Why the plaintext stays, or `None` if it was replaced.
-    pub stays: Option<Obstacle>,
+    pub obstacle: Option<Obstacle>,
 }
 
 impl Finding {
     /// Whether the text is no leak, but an ordinary value that happens to equal the secret.
     pub fn is_by_chance(&self) -> bool {
-        matches!(self.stays, Some(Obstacle::Chance | Obstacle::InOutput))
+        matches!(self.obstacle, Some(Obstacle::Chance | Obstacle::InOutput))
     }
 
     /// Whether this is certainly a leak, whether or not it could be replaced. Only then may the scrub delete old S3
     /// versions and revisions that contain it.
     pub fn is_certain(&self) -> bool {
-        !self.is_by_chance() && self.stays != Some(Obstacle::OnlyLooksRandom)
+        !self.is_by_chance() && self.obstacle != Some(Obstacle::OnlyLooksRandom)
     }
 }
 
@@ -111,7 +111,7 @@ pub enum Field<'f> {
     /// unless the property in the same place has a reference.
     FromAws,
     /// A text in a stored document other than a state record, such as a template, a plan or a journal.
-    Written,
+    InDocument,
     /// Any other value: an output, a parameter, a tag.
     Other,
 }
@@ -181,7 +181,12 @@ impl<'c> Cleaner<'c> {
     fn add_finding(&mut self, secret: &Secret, numbers: Vec<usize>, stays: Option<Obstacle>) {
         // A key may have the plaintext of a secret, and the path becomes a part of the report.
         let location = self.redactor.text(&self.path.join("."));
-        self.findings.push(Finding { secret: secret.clone(), numbers, location, stays });
+        self.findings.push(Finding {
+            secret: secret.clone(),
+            plaintext_indexes: numbers,
+            location,
+            obstacle: stays,
+        });
     }
 
     /// Reports the plaintexts in a name. A name is never changed (requirement S10), and a plain word in it is not taken for a
@@ -189,7 +194,7 @@ impl<'c> Cleaner<'c> {
     pub fn report_name(&mut self, name: &str, default_obstacle: Obstacle) {
         for found in self.redactor.find(name) {
             if let Some(secret) = self.secret_of(&found)
-                && !is_common(name.get(found.range.clone()).unwrap_or_default())
+                && !is_plain_word_or_number(name.get(found.range.clone()).unwrap_or_default())
             {
                 self.add_finding_in_name(name, &secret, found, default_obstacle);
             }
@@ -217,8 +222,8 @@ impl<'c> Cleaner<'c> {
         // The new findings with `Obstacle::Name` are the real leaks: the evidence had no other explanation for them.
         let mut has_leak = false;
         for new_finding in self.findings.iter_mut().skip(earlier_count) {
-            if new_finding.stays == Some(Obstacle::Name) {
-                new_finding.stays = None;
+            if new_finding.obstacle == Some(Obstacle::Name) {
+                new_finding.obstacle = None;
                 has_leak = true;
             }
         }
@@ -280,7 +285,7 @@ impl<'c> Cleaner<'c> {
 
     /// Whether an earlier finding says that the same secret stays, and agrees on whether the match is by chance.
     fn is_reported_as_staying(&self, finding: &Finding) -> bool {
-        let mut staying = self.findings.iter().filter(|earlier| earlier.stays.is_some());
+        let mut staying = self.findings.iter().filter(|earlier| earlier.obstacle.is_some());
         staying.any(|earlier| {
             earlier.secret == finding.secret && earlier.is_by_chance() == finding.is_by_chance()
         })
@@ -450,8 +455,8 @@ impl<'c> Cleaner<'c> {
 
             // A plain word or number, such as `postgres`, is not even reported where it may occur by chance: in a text
             // that comes from a template, or inside of a longer word.
-            let is_of_template = matches!(field, Field::Property(_) | Field::Written);
-            if is_common(part) && (is_of_template || is_inside_word(text, &found.range)) {
+            let is_of_template = matches!(field, Field::Property(_) | Field::InDocument);
+            if is_plain_word_or_number(part) && (is_of_template || is_inside_word(text, &found.range)) {
                 continue;
             }
 
@@ -500,7 +505,7 @@ impl<'c> Cleaner<'c> {
 enum Part<'t> {
     Text(&'t str),
     /// The template has `secret` where the stored text has `part`. If that is a known plaintext, `number` is its index, as in
-    /// [`Finding::numbers`].
+    /// [`Finding::plaintext_indexes`].
     Secret {
         secret: Secret,
         part: &'t str,

@@ -94,7 +94,7 @@ fn clean_in_place(value: &mut Value, cleaner: &mut Cleaner<'_>) {
 /// that has to stay.
 fn cleaned_text(text: &str, cleaner: &mut Cleaner<'_>) -> Option<String> {
     let node = Node::text(text);
-    let replaced = cleaner.clean_node(node.clone(), None, Field::Written);
+    let replaced = cleaner.clean_node(node.clone(), None, Field::InDocument);
     if replaced == node {
         return None;
     }

@@ -24,8 +24,8 @@ use crate::name::{Account, RecordKey, Region};
 use crate::provider::identifiers;
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath};
-use crate::secrets::attribute_store::is_kept;
-use crate::secrets::chance::{KnownTexts, is_arn, is_common, names_credential};
+use crate::secrets::attribute_store::is_in_attribute_store;
+use crate::secrets::chance::{KnownTexts, is_arn, is_plain_word_or_number, names_credential};
 use crate::secrets::dynamic_reference::find_all;
 use crate::secrets::redactor::{Sensitivity, may_be_public, may_be_returned_id, may_be_setting};
 use crate::state::{Record, ResourceState};
@@ -118,7 +118,7 @@ impl Evidence {
 
         // A setting, or a plain word such as `postgres`, is a leak only if nothing else explains it. Unless it is a
         // credential, there must also be a sign that it was copied out of the secret.
-        if sensitivity == Sensitivity::Setting || is_common(matched_text) {
+        if sensitivity == Sensitivity::Setting || is_plain_word_or_number(matched_text) {
             let may_have_leaked = sensitivity == Sensitivity::Credential
                 || self.may_have_leaked_as_setting(secret, matched_text);
             let is_leak = may_have_leaked && !self.explained.contains(matched_text);
@@ -157,7 +157,7 @@ impl Evidence {
 
     /// Whether there is a sign that a setting was copied out of the secret. A plain word is never taken for such a copy.
     fn may_have_leaked_as_setting(&self, secret: &Secret, text: &str) -> bool {
-        if is_common(text) {
+        if is_plain_word_or_number(text) {
             return false;
         }
         self.from_other_tools.contains(text) || self.has_leaked_in_stacks(secret)
@@ -184,7 +184,7 @@ impl Evidence {
         }
         // An attribute that cdkd keeps in an attribute store (a secret in Secrets Manager) never changes, so its
         // reference can always take its place.
-        if is_kept(secret) {
+        if is_in_attribute_store(secret) {
             return false;
         }
         // cdkd itself always writes references. So a computed plaintext is the app's own, unless it may have come from
@@ -340,7 +340,7 @@ fn add_chosen_by_aws(texts: &mut KnownTexts, state: &ResourceState) {
     let Some(schema) = schema::lookup(state.type_name()) else { return };
 
     // The attributes of a resource that was given a secret may repeat that secret.
-    if !state.lifted().secrets().is_empty() {
+    if !state.parsed_properties().secrets().is_empty() {
         return;
     }
     for (name, value) in state.attributes() {

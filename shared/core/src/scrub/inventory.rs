@@ -274,7 +274,7 @@ impl Inventory {
     ///
     /// `clean` has what earlier scrubs have found, by region, and `is_rotated` says whether a secret has a value that they did
     /// not know.
-    pub fn changed(
+    pub fn into_changed_units(
         self,
         selection: &Selection,
         clean: &BTreeMap<Region, CleanStacks>,
@@ -503,7 +503,7 @@ mod tests {
             region: "eu-west-1".into(),
             versions: Some(vec!["v1".into()]),
         };
-        let (units, unchanged) = inventory(&["w1"]).changed(&all, &BTreeMap::new(), |_| false);
+        let (units, unchanged) = inventory(&["w1"]).into_changed_units(&all, &BTreeMap::new(), |_| false);
         assert_eq!(owners(&units), ["Api (eu-west-1) 2", "Web (eu-west-1) 2", "run n of 1"]);
         assert_eq!(unchanged, 0);
 
@@ -519,18 +519,18 @@ mod tests {
         assert_eq!(CleanStacks::parse(&body, &region()), Some(clean.clone()));
         assert_eq!(CleanStacks::parse(&body, &"us-east-1".parse().unwrap()), None);
         let clean = BTreeMap::from([(region(), clean)]);
-        let (units, unchanged) = inventory(&["w1"]).changed(&all, &clean, |_| false);
+        let (units, unchanged) = inventory(&["w1"]).into_changed_units(&all, &clean, |_| false);
         assert_eq!((owners(&units).len(), unchanged), (0, 2));
         // Of a record that was written twice since then, two versions are new. That of the nested stack is read again
         // with them. The secrets are known.
-        let (units, unchanged) = inventory(&["w3", "w2", "w1"]).changed(&all, &clean, |_| false);
+        let (units, unchanged) = inventory(&["w3", "w2", "w1"]).into_changed_units(&all, &clean, |_| false);
         assert_eq!((owners(&units), unchanged), (vec!["Web (eu-west-1) 3".to_owned()], 1));
         assert_eq!(units[0].secrets, [secret]);
         // The version that was remembered is gone, so nobody knows which are older.
-        let (units, _) = inventory(&["w3", "w0"]).changed(&all, &clean, |_| false);
+        let (units, _) = inventory(&["w3", "w0"]).into_changed_units(&all, &clean, |_| false);
         assert_eq!(owners(&units), ["Web (eu-west-1) 3"]);
         // A secret has a new value, which may stand anywhere.
-        let (units, _) = inventory(&["w1"]).changed(&all, &clean, |_| true);
+        let (units, _) = inventory(&["w1"]).into_changed_units(&all, &clean, |_| true);
         assert_eq!(owners(&units), ["Api (eu-west-1) 2", "Web (eu-west-1) 2"]);
     }
 
@@ -539,7 +539,7 @@ mod tests {
         let select = |region: Option<&str>, stacks: &[&str]| {
             let stacks = stacks.iter().map(|stack| stack.parse().unwrap()).collect();
             let selection = Selection { region: region.map(|region| region.parse().unwrap()), stacks };
-            owners(&inventory(&["w1"]).changed(&selection, &BTreeMap::new(), |_| false).0)
+            owners(&inventory(&["w1"]).into_changed_units(&selection, &BTreeMap::new(), |_| false).0)
         };
         assert_eq!(select(None, &["Web"]), ["Web (eu-west-1) 2"]);
         assert_eq!(select(Some("eu-west-1"), &["Api"]), ["Api (eu-west-1) 2", "run n of 1"]);

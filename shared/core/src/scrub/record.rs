@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 use super::cleaner::{Cleaner, Field, Finding, Obstacle};
 use super::evidence::Evidence;
-use super::template::{Wanted, may_have_secrets};
+use super::template::{TemplateValues, may_have_secrets};
 use crate::json::strings;
 use crate::name::{PhysicalId, RecordKey, Region};
 use crate::references::extract::digest;
@@ -65,7 +65,8 @@ pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
         output_reads: Value,
     }
 
-    if has_custom_resources(body) || may_have_secrets(body) || schema::names_minted_secrets(body) {
+    if has_custom_resources(body) || may_have_secrets(body) || schema::mentions_type_with_minted_secrets(body)
+    {
         return serde_json::from_slice(body);
     }
     let Reads { imports, output_reads } = serde_json::from_slice(body)?;
@@ -183,7 +184,7 @@ fn resource_states(record: &Map<String, Value>) -> impl Iterator<Item = &Value> 
 /// Returns the findings, and the new record if anything has changed.
 pub fn clean(
     record: &Map<String, Value>,
-    in_template: &Wanted,
+    in_template: &TemplateValues,
     redactor: &Redactor,
     unreadable_secrets: &BTreeSet<Secret>,
     evidence: &Evidence,
@@ -235,7 +236,7 @@ fn set_output_notes(record: &mut Map<String, Value>, notes: SecretNotes) {
 /// Knows the fields of a record, and gives each to the [`Cleaner`] with what the template says about it.
 struct RecordCleaner<'w> {
     cleaner: Cleaner<'w>,
-    in_template: &'w Wanted,
+    in_template: &'w TemplateValues,
 }
 
 impl RecordCleaner<'_> {
@@ -524,14 +525,14 @@ mod tests {
     /// Cleans a record with these secrets, each with one plaintext. Returns the places of the findings, with `!` behind
     /// those that stay, and the record.
     #[track_caller]
-    fn cleaned(secrets: &[(&str, &str)], wanted: &Wanted, record: &Value) -> (Vec<String>, Value) {
+    fn cleaned(secrets: &[(&str, &str)], wanted: &TemplateValues, record: &Value) -> (Vec<String>, Value) {
         let all: Vec<(String, Secret)> =
             secrets.iter().map(|(plain, token)| ((*plain).to_owned(), Secret::own(*token))).collect();
         let redactor = Redactor::new(all.iter().map(|(plain, secret)| KnownSecret { plain, secret }));
         let record = object(record.clone());
         let (found, cleaned) = clean(&record, wanted, &redactor, &BTreeSet::new(), &Evidence::default());
         let location = |finding: &Finding| {
-            format!("{}{}", finding.location, if finding.stays.is_some() { "!" } else { "" })
+            format!("{}{}", finding.location, if finding.obstacle.is_some() { "!" } else { "" })
         };
         (found.iter().map(location).collect(), Value::Object(cleaned.unwrap_or(record)))
     }
@@ -565,7 +566,7 @@ mod tests {
     #[test]
     fn s9_s10_plaintexts_are_replaced_in_every_place_and_names_stay() {
         let secrets = [("hunter2-db", DB), ("hunter2-api", API)];
-        let (found, record) = cleaned(&secrets, &Wanted::default(), &leaky());
+        let (found, record) = cleaned(&secrets, &TemplateValues::default(), &leaky());
         let expected = json!({
             "version": 8, "stackName": "Web", "region": "eu-west-1",
             "resources": {"Db": {
@@ -591,7 +592,7 @@ mod tests {
         assert_eq!(stays, [&format!("outputs.pre-{DB}!"), "imports!"]);
         assert_eq!(found.len(), 13, "{found:?}");
         // Nothing is left to do.
-        let (again, same) = cleaned(&secrets, &Wanted::default(), &record);
+        let (again, same) = cleaned(&secrets, &TemplateValues::default(), &record);
         assert_eq!((again.len(), same), (2, record));
     }
 
@@ -639,7 +640,7 @@ mod tests {
         let records = planted(&record, "planted-7");
         assert!(records.len() > 70, "{}", records.len());
         for record in records {
-            let (found, now) = cleaned(&[("planted-7", DB)], &Wanted::default(), &record);
+            let (found, now) = cleaned(&[("planted-7", DB)], &TemplateValues::default(), &record);
             let is_reported = found.iter().any(|location| location.ends_with('!'));
             assert_eq!(now.to_string().contains("planted-7"), is_reported, "{found:?} in {record}");
             assert!(!found.is_empty() && !found.concat().contains("planted-7"), "{found:?} in {record}");
@@ -649,17 +650,17 @@ mod tests {
     #[test]
     fn s10_a_secret_of_three_characters_is_found_only_as_the_whole_text() {
         let record = json!({"version": 8, "outputs": {"abc": "v", "xabc": "abc", "y": "abcd"}});
-        let (found, record) = cleaned(&[("abc", DB)], &Wanted::default(), &record);
+        let (found, record) = cleaned(&[("abc", DB)], &TemplateValues::default(), &record);
         assert_eq!(found, ["outputs.abc!", "outputs.xabc"]);
         assert_eq!(record["outputs"], json!({"abc": "v", "xabc": DB, "y": "abcd"}));
     }
 
-    fn wanted(properties: &Value, outputs: &Value) -> Wanted {
+    fn wanted(properties: &Value, outputs: &Value) -> TemplateValues {
         let nodes = |values: &Value| {
             let Node::Map(map) = lift(values, None) else { panic!("an object") };
             map
         };
-        Wanted {
+        TemplateValues {
             resources: [("R".to_owned(), nodes(properties))].into(),
             outputs: nodes(outputs).into_iter().collect(),
             warnings: Vec::new(),
@@ -693,7 +694,7 @@ mod tests {
             "properties": {"Engine": "postgres", "DBInstanceIdentifier": "db-hunter2-x", "MasterUserPassword": "postgres"},
         }}});
         let secrets = [("postgres", DB), ("hunter2-x", API)];
-        let (found, same) = cleaned(&secrets, &Wanted::default(), &record);
+        let (found, same) = cleaned(&secrets, &TemplateValues::default(), &record);
         assert_eq!(
             (found, &same),
             (vec!["resources.R.properties.DBInstanceIdentifier!".to_owned()], &record)
@@ -718,7 +719,8 @@ mod tests {
         ];
         for (plain, is_removed) in table {
             let state = json!({"physicalId": "p", "resourceType": "AWS::SSM::Parameter", "properties": {"Value": plain}});
-            let (_, now) = cleaned(&[(plain, DB)], &Wanted::default(), &json!({"resources": {"P": state}}));
+            let (_, now) =
+                cleaned(&[(plain, DB)], &TemplateValues::default(), &json!({"resources": {"P": state}}));
             assert_eq!(now["resources"]["P"]["properties"]["Value"], if is_removed { DB } else { plain });
         }
     }
@@ -736,7 +738,7 @@ mod tests {
             now["resources"]["R"]["properties"],
             json!({"Url": format!("x://{DB}@host"), "Host": "old-value"})
         );
-        assert_eq!((found.len(), found[0].numbers.len()), (1, 0));
+        assert_eq!((found.len(), found[0].plaintext_indexes.len()), (1, 0));
     }
 
     #[test]
@@ -755,7 +757,7 @@ mod tests {
         assert_eq!(generated.len(), 1);
         let redactor = Redactor::new(generated.iter().map(|(secret, plain)| KnownSecret { plain, secret }));
         let (found, now) =
-            clean(&record, &Wanted::default(), &redactor, &BTreeSet::new(), &Evidence::default());
+            clean(&record, &TemplateValues::default(), &redactor, &BTreeSet::new(), &Evidence::default());
         let now = now.unwrap();
         assert_eq!(found.len(), 3);
         assert_eq!(now["resources"]["Client"]["attributes"]["ClientSecret"], "***");
@@ -763,7 +765,7 @@ mod tests {
         let shown = ResourceState::from_value(&now["resources"]["Shown"]).unwrap();
         assert_eq!(shown.properties()["Value"], "s=***");
         // The record still knows which secret it is, so the next deploy finds no change.
-        assert_eq!(shown.lifted().secrets()[0].minted, generated[0].0.minted);
+        assert_eq!(shown.parsed_properties().secrets()[0].minted, generated[0].0.minted);
         assert!(generated_secrets(&now).is_empty());
     }
 

@@ -204,7 +204,7 @@ impl Examined {
     }
 
     /// Removes what only the search itself needs, and no report shows.
-    pub fn drop_notes(&mut self) {
+    pub fn drop_internal_fields(&mut self) {
         self.clean = None;
         self.depends_on_app = false;
         self.settings.clear();
@@ -223,7 +223,7 @@ pub struct Findings {
     /// The leaked secrets, by reference and region.
     secrets: BTreeMap<(String, String), FoundSecret>,
     /// Whether any leaked plaintext could not be removed. Matches by chance do not count.
-    pub left: bool,
+    pub has_unremoved_leak: bool,
     /// See [`Examined::depends_on_app`].
     depends_on_app: bool,
     /// For each reference whose value matches only by chance, the location of the first match.
@@ -241,7 +241,7 @@ impl Findings {
             Outcome::Clean
         } else if dry_run {
             Outcome::Found
-        } else if self.left {
+        } else if self.has_unremoved_leak {
             Outcome::Left
         } else {
             Outcome::Cleaned
@@ -258,7 +258,7 @@ impl Findings {
         region: &str,
         is_newest: impl Fn(usize) -> Option<bool>,
     ) {
-        for finding @ Finding { secret, numbers, location, stays } in found {
+        for finding @ Finding { secret, plaintext_indexes: numbers, location, obstacle: stays } in found {
             // A deploy can remove these obstacles without changing the object, so they have to be judged again.
             self.depends_on_app |=
                 matches!(stays, Some(Obstacle::InApp | Obstacle::InOutput | Obstacle::OnlyLooksRandom));
@@ -267,7 +267,7 @@ impl Findings {
                 continue;
             }
 
-            self.left |= stays.is_some();
+            self.has_unremoved_leak |= stays.is_some();
             let reference = display_name(secret);
             let region = secret.region.as_deref().unwrap_or(region).to_owned();
             let entry =
@@ -403,7 +403,7 @@ impl Report {
     }
 
     /// Returns the number of secrets that were found.
-    pub fn found(&self) -> usize {
+    pub fn secret_count(&self) -> usize {
         self.secrets().len()
     }
 
@@ -572,9 +572,9 @@ mod tests {
         let secret = Secret::own("{{resolve:secretsmanager:prod/db-AbCdEf:SecretString:password::}}");
         let location = |location: &str, number, stays| Finding {
             secret: secret.clone(),
-            numbers: vec![number],
+            plaintext_indexes: vec![number],
             location: location.into(),
-            stays,
+            obstacle: stays,
         };
         let mut findings = Findings::default();
         let password = "resources.Db.properties.MasterUserPassword";

@@ -24,7 +24,7 @@ use crate::value::{Node, Reason, Secret, Text};
 /// The values that the template gives to the recorded properties and outputs. The scrub compares the record with them,
 /// to see where it should have which secret.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Wanted {
+pub struct TemplateValues {
     /// The properties by the logical id of their resource. A property that cannot be evaluated is missing.
     pub resources: BTreeMap<String, IndexMap<String, Node>>,
     /// The values by the keys that they have in the `outputs` of the record. A key is missing if the template does not say
@@ -33,7 +33,7 @@ pub struct Wanted {
     pub warnings: Vec<String>,
 }
 
-impl Wanted {
+impl TemplateValues {
     /// Returns the secrets that the template refers to.
     pub fn secrets(&self) -> BTreeSet<Secret> {
         let properties = self.resources.values().flat_map(IndexMap::values);
@@ -47,7 +47,7 @@ pub fn may_have_secrets(template: &[u8]) -> bool {
     memchr::memmem::find(template, HEAD.as_bytes()).is_some()
 }
 
-/// Returns the dynamic references that are written in one piece. Those that are built with `Fn::Join` are found by [`wanted`].
+/// Returns the dynamic references that are written in one piece. Those that are built with `Fn::Join` are found by [`template_values`].
 pub fn references(template: &[u8]) -> BTreeSet<Secret> {
     let text = String::from_utf8_lossy(template);
     find_all(&text).iter().map(DynamicReference::secret).collect()
@@ -58,13 +58,13 @@ pub fn references(template: &[u8]) -> BTreeSet<Secret> {
 ///
 /// # Errors
 /// Returns `InvalidTemplate` if the template cannot be parsed.
-pub fn wanted(
+pub fn template_values(
     template: &[u8],
     record: &Record,
     key: &RecordKey,
     account: &Account,
     lookups: &Lookups,
-) -> Result<Wanted> {
+) -> Result<TemplateValues> {
     let template = Template::parse(template, key.stack.as_str())?;
 
     // Use the pseudo parameters and parameters of the last deploy, as far as the record has them.
@@ -102,16 +102,16 @@ pub fn wanted(
     let evaluate = |value: &Value| template::evaluate(value, &scope, &location);
     let resources = evaluate_resources(&template, evaluate);
     let (outputs, warnings) = evaluate_outputs(&template, evaluate);
-    Ok(Wanted { resources, outputs, warnings })
+    Ok(TemplateValues { resources, outputs, warnings })
 }
 
 /// Returns the result for a template that cannot be evaluated: no values, and a warning.
-fn not_evaluated(key: &RecordKey) -> Wanted {
+fn not_evaluated(key: &RecordKey) -> TemplateValues {
     let warning = format!(
         "the template of {key} cannot be evaluated, so its state was searched only for the values of known secrets; \
          nothing has to be done"
     );
-    Wanted { warnings: vec![warning], ..Wanted::default() }
+    TemplateValues { warnings: vec![warning], ..TemplateValues::default() }
 }
 
 /// Returns the properties of each resource by its logical id. A property that cannot be evaluated is left out, and the others stay.
@@ -229,11 +229,12 @@ mod tests {
 
     const DB: &str = "{{resolve:secretsmanager:db}}";
 
-    fn evaluated(template: &Value, record: &Value) -> Wanted {
+    fn evaluated(template: &Value, record: &Value) -> TemplateValues {
         let key = RecordKey::parse("Web", "eu-west-1").unwrap();
         let record = Record::parse(record.to_string().as_bytes(), &key).unwrap();
         let account = "123456789012".parse().unwrap();
-        wanted(template.to_string().as_bytes(), &record, &key, &account, &Lookups::default()).unwrap()
+        template_values(template.to_string().as_bytes(), &record, &key, &account, &Lookups::default())
+            .unwrap()
     }
 
     fn outputs_of(outputs: &Value) -> (Vec<String>, usize) {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 use zeroize::{Zeroize, Zeroizing};
 
-use super::chance::{is_address, is_common};
+use super::chance::{is_address, is_plain_word_or_number};
 use super::dynamic_reference::{HEAD, TAIL, find_all, pieces_with};
 use super::redactor::{Found, Redactor};
 use super::reference::{Reference, parse};
@@ -56,18 +56,20 @@ fn store_and_key(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns the name of the first attribute store to which a dynamic reference in the text refers.
-pub(crate) fn named_in(text: &str) -> Option<&str> {
+pub(crate) fn store_named_in(text: &str) -> Option<&str> {
     store_and_key(text).map(|(store, _)| store)
 }
 
 /// Whether a secret is kept in an attribute store.
-pub fn is_kept(secret: &Secret) -> bool {
-    named_in(&secret.token).is_some()
+pub fn is_in_attribute_store(secret: &Secret) -> bool {
+    store_named_in(&secret.token).is_some()
 }
 
 /// Splits an attribute into text and references to attribute stores. Any other dynamic reference in it stays text (requirement S15).
 pub fn pieces(attribute: &str) -> Text {
-    pieces_with(attribute, |token| is_kept(&token.secret()).then(|| Piece::Secret(token.secret())))
+    pieces_with(attribute, |token| {
+        is_in_attribute_store(&token.secret()).then(|| Piece::Secret(token.secret()))
+    })
 }
 
 /// Whether a kept part of an attribute may contain `delimiter`. `Fn::Split` cannot be evaluated then, because it does not see the
@@ -121,7 +123,7 @@ impl<'k> KeptResponse<'k> {
 /// Returns a secret that stands for `Fn::Base64` of a text, so that the text can be encoded once its secrets are read. Returns
 /// `None` unless all secrets in the text are kept attributes.
 pub(crate) fn in_base64(text: &Text) -> Option<Secret> {
-    if !text.secrets().all(is_kept) {
+    if !text.secrets().all(is_in_attribute_store) {
         return None;
     }
 
@@ -219,7 +221,7 @@ impl AttributeStore {
     /// Like [`Self::conceal_parts`], for an attribute whose name says that it is a credential. A part such as a URL or `true`
     /// stays visible.
     pub(crate) fn conceal_credential(&mut self, text: &str, delimiters: &BTreeSet<String>) -> String {
-        self.keep_parts(text, CREDENTIAL_LABEL, delimiters, &is_no_credential)
+        self.keep_parts(text, CREDENTIAL_LABEL, delimiters, &cannot_be_credential)
     }
 
     /// Keeps the data of a response with `NoEcho`, together with the execution that has got it.
@@ -267,7 +269,7 @@ impl AttributeStore {
     /// Conceals a value that may be an ordinary setting, in a way that templates can still split. A plain word, such as the name
     /// of a stage, stays visible, because it may become part of a resource's name.
     fn conceal_setting(&mut self, text: &str) -> String {
-        if is_common(text) && text.chars().all(char::is_alphabetic) {
+        if is_plain_word_or_number(text) && text.chars().all(char::is_alphabetic) {
             return text.to_owned();
         }
         let no_part_is_visible = |_: &str| false;
@@ -317,7 +319,7 @@ impl AttributeStore {
 
 /// Whether a value cannot be a credential, whatever its name says: it is empty, a boolean, the mask, or an address such
 /// as a URL or an ARN.
-pub(crate) fn is_no_credential(text: &str) -> bool {
+pub(crate) fn cannot_be_credential(text: &str) -> bool {
     text.is_empty() || is_address(text) || ["true", "false", MASK].contains(&text)
 }
 
@@ -335,7 +337,7 @@ mod tests {
     fn a_value_keeps_its_reference_and_only_unused_values_make_room() {
         let mut store = AttributeStore::new(&name("seed"), "");
         let reference = store.keep("in use", "secret");
-        assert_eq!(named_in(&reference), Some(name("seed").as_str()));
+        assert_eq!(store_named_in(&reference), Some(name("seed").as_str()));
 
         for number in 0..40 {
             assert_ne!(store.keep(&format!("{number:04000}"), "secret"), reference);

@@ -85,7 +85,7 @@ fn is_id_of_ec2(text: &str) -> bool {
 
 /// Whether a text is a plain word or number, such as `postgres` or `5432`, which occurs in many places by chance. A long text or
 /// one with mixed case is not, because generated passwords look like that.
-pub(crate) fn is_common(text: &str) -> bool {
+pub(crate) fn is_plain_word_or_number(text: &str) -> bool {
     let text = text.as_bytes();
     let is_word = match text {
         [first, rest @ ..] => first.is_ascii_alphabetic() && rest.iter().all(u8::is_ascii_lowercase),
@@ -171,7 +171,8 @@ fn is_passphrase(key: &str, value: &str) -> bool {
 /// secret has probably got it from that resource.
 pub(super) fn may_be_id(key: &str, value: &str) -> bool {
     let is_hex = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
-    !is_credential_by_key(key, value) && value.split(['-', '/']).all(|part| is_hex(part) || is_common(part))
+    !is_credential_by_key(key, value)
+        && value.split(['-', '/']).all(|part| is_hex(part) || is_plain_word_or_number(part))
 }
 
 /// Splits a name such as `dbPassword` or `DB_PASSWORD` into its words, in lower case. Digits are left out.

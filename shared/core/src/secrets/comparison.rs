@@ -8,7 +8,7 @@
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-use super::attribute_store::is_kept;
+use super::attribute_store::is_in_attribute_store;
 use super::pattern::Pattern;
 use super::redactor::is_name_key;
 use crate::json;
@@ -40,8 +40,10 @@ impl UndecidedValue {
     /// Whether the text on record refers to a secret of the user, and the desired one no longer refers to that secret.
     /// Generated secrets and those in an attribute store are not the user's.
     pub(crate) fn drops_reference(&self) -> bool {
-        let mut user_secrets =
-            self.recorded.secrets().filter(|secret| secret.minted.is_none() && !is_kept(secret));
+        let mut user_secrets = self
+            .recorded
+            .secrets()
+            .filter(|secret| secret.minted.is_none() && !is_in_attribute_store(secret));
         user_secrets.any(|secret| self.desired.secrets().all(|other| other.token != secret.token))
     }
 
@@ -54,7 +56,7 @@ impl UndecidedValue {
         // or if the desired value differs outside of them, the value in AWS is not needed.
         let pattern = Pattern::new(&self.recorded.stored().unwrap_or_default());
         let live_forms_are_equal = recorded_live == Some(desired_live);
-        if pattern.gaps() == 0 {
+        if pattern.gap_count() == 0 {
             return if live_forms_are_equal { Comparison::Same } else { Comparison::Different };
         }
         if !pattern.matches(desired_live) {
@@ -99,7 +101,7 @@ impl UndecidedValue {
                 desired = &desired[index];
                 candidates = candidates
                     .into_iter()
-                    .flat_map(json::listed)
+                    .flat_map(json::items_or_single)
                     .filter(|item| !has_other_name(item, desired))
                     .collect();
             } else {

@@ -133,7 +133,7 @@ pub(crate) fn pieces_with(text: &str, piece_for: impl Fn(&DynamicReference<'_>) 
 
 /// Returns the service of the first dynamic reference that begins in a string, even if it does not end there.
 /// CDK writes such references as an `Fn::Join` whose first element is `{{resolve:secretsmanager:`.
-pub fn begins(text: &str) -> Option<Service> {
+pub fn service_of_first_head(text: &str) -> Option<Service> {
     if cannot_contain_reference(text) {
         return None;
     }
@@ -190,10 +190,10 @@ mod tests {
 
     #[test]
     fn a_dynamic_reference_that_does_not_end_in_the_string_is_recognized() {
-        assert_eq!(begins("{{resolve:secretsmanager:"), Some(Service::SecretsManager));
-        assert_eq!(begins("a {{resolve:ssm-secure:x}}"), Some(Service::SsmSecure));
-        assert_eq!(begins("{{resolve:ssm}} {{resolve:ssm:p"), Some(Service::Ssm));
-        assert_eq!(begins("{{resolve:ssm}}"), None);
+        assert_eq!(service_of_first_head("{{resolve:secretsmanager:"), Some(Service::SecretsManager));
+        assert_eq!(service_of_first_head("a {{resolve:ssm-secure:x}}"), Some(Service::SsmSecure));
+        assert_eq!(service_of_first_head("{{resolve:ssm}} {{resolve:ssm:p"), Some(Service::Ssm));
+        assert_eq!(service_of_first_head("{{resolve:ssm}}"), None);
     }
 
     proptest! {

@@ -19,7 +19,7 @@ impl Pattern {
     }
 
     /// Returns the number of gaps. It is 0 for a text without a mask or a dynamic reference.
-    pub fn gaps(&self) -> usize {
+    pub fn gap_count(&self) -> usize {
         self.parts.len() - 1
     }
 
@@ -38,7 +38,7 @@ impl Pattern {
 
     /// Whether the gaps can be filled so that this text results.
     pub fn matches(&self, text: &str) -> bool {
-        if self.gaps() == 0 {
+        if self.gap_count() == 0 {
             return text == self.prefix();
         }
         text.strip_suffix(self.suffix()).is_some_and(|rest| self.start_of_last_gap(rest).is_some())
@@ -68,7 +68,7 @@ impl Pattern {
     /// Matches the pattern up to its last gap against the start of a text, and returns the position at which that gap begins.
     fn start_of_last_gap(&self, text: &str) -> Option<usize> {
         let mut rest = text.strip_prefix(self.prefix())?;
-        for part in self.parts.get(1..self.gaps())? {
+        for part in self.parts.get(1..self.gap_count())? {
             (_, rest) = rest.split_once(part.as_str())?;
         }
         Some(text.len() - rest.len())
@@ -76,10 +76,10 @@ impl Pattern {
 
     /// Whether some text matches both patterns.
     pub fn overlaps(&self, other: &Self) -> bool {
-        if self.gaps() == 0 {
+        if self.gap_count() == 0 {
             return other.matches(self.prefix());
         }
-        if other.gaps() == 0 {
+        if other.gap_count() == 0 {
             return self.matches(other.prefix());
         }
 

@@ -23,7 +23,7 @@ use std::fmt::Write as _;
 use serde_json::{Map, Value};
 
 use super::dynamic_reference::{self, HEAD};
-use crate::json::{edit_strings, member};
+use crate::json::{edit_strings, member_pointer};
 use crate::value::{MASK, Node, Piece, Reason, Secret, Text};
 
 const OPEN: char = '\u{fdd0}';
@@ -169,7 +169,7 @@ impl SecretPlaceholders {
             }
             Value::Object(map) => {
                 for (key, item) in map {
-                    self.collect_notes(item, &member(pointer, key), notes);
+                    self.collect_notes(item, &member_pointer(pointer, key), notes);
                 }
             }
             _ => {}
@@ -224,7 +224,7 @@ fn lift_at(stored: &Value, pointer: &str, notes: Option<&Value>) -> Node {
         }
         Value::Object(map) => Node::Map(
             map.iter()
-                .map(|(key, item)| (key.clone(), lift_at(item, &member(pointer, key), notes)))
+                .map(|(key, item)| (key.clone(), lift_at(item, &member_pointer(pointer, key), notes)))
                 .collect(),
         ),
         plain => Node::literal(plain),

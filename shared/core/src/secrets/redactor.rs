@@ -12,7 +12,7 @@
 //! The values in a JSON secret are its *fields*, and each is searched for by itself. Some fields are ordinary settings,
 //! such as a region, so `Sensitivity` says how serious a match is.
 //!
-//! Most secrets are the user's. A *kept* secret (`is_kept`) is an attribute of a resource that cdkd itself has written
+//! Most secrets are the user's. A *kept* secret (`is_in_attribute_store`) is an attribute of a resource that cdkd itself has written
 //! to Secrets Manager. cdkd has made up its JSON key, so the rules for the user's keys do not apply to it.
 
 use std::collections::BTreeSet;
@@ -21,10 +21,10 @@ use std::ops::Range;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
-use super::attribute_store::{is_kept, is_kept_on_suspicion};
+use super::attribute_store::{is_in_attribute_store, is_kept_on_suspicion};
 use super::chance::{
-    KnownTexts, LONGEST_BY_CHANCE, is_address, is_arn, is_common, is_credential_by_key, is_inside_word,
-    may_be_id, names_credential, names_resource,
+    KnownTexts, LONGEST_BY_CHANCE, is_address, is_arn, is_credential_by_key, is_inside_word,
+    is_plain_word_or_number, may_be_id, names_credential, names_resource,
 };
 use super::dynamic_reference::{HEAD, TAIL, find_all};
 use super::field_kind::FieldKind;
@@ -77,7 +77,7 @@ pub struct SecretFlow {
     pub visible: KnownTexts,
     /// The values that the app shows in its outputs already. Unlike `visible`, they matter only with `reads_secrets`: a
     /// field of a secret that is not in `given` stays unmasked if it is one of them and its key names no credential.
-    pub shown: BTreeSet<String>,
+    pub shown_in_outputs: BTreeSet<String>,
 }
 
 /// A plaintext to search for: a whole secret, or one field of a JSON secret.
@@ -110,7 +110,7 @@ impl SearchedValue {
         let (is_connection_field, is_setting) = match json_key_of(&secret) {
             // The key of a kept value is cdkd's own and says nothing about it. A value that is kept only as a precaution counts as
             // a setting.
-            Some(_) if is_kept(&secret) => (false, is_kept_on_suspicion(&secret)),
+            Some(_) if is_in_attribute_store(&secret) => (false, is_kept_on_suspicion(&secret)),
             Some(key) => {
                 (CONNECTION_KEYS.contains(&key), FieldKind::classify(key, plain) == FieldKind::Setting)
             }
@@ -126,23 +126,23 @@ impl SearchedValue {
         match outer {
             // A field that the app does not refer to must not hide a credential. But it may contain a weak one by chance.
             Sensitivity::OtherSetting | Sensitivity::OtherRandomField => {
-                self.sensitivity == Sensitivity::Credential && !is_common(self.forms.plain())
+                self.sensitivity == Sensitivity::Credential && !is_plain_word_or_number(self.forms.plain())
             }
             // A field inside of a setting is taken for a part of that setting, unless its key names a credential. Kept
             // secrets and whole secrets have no key to judge by, so they always count. A `Credential` cannot be raised
             // further.
             Sensitivity::Setting | Sensitivity::Credential => {
-                is_kept(&self.secret) || json_key_of(&self.secret).is_none_or(names_credential)
+                is_in_attribute_store(&self.secret) || json_key_of(&self.secret).is_none_or(names_credential)
             }
         }
     }
 
     /// Whether the value is so clearly a credential that it is masked even in a resource to which it was never sent.
-    /// That is not so for a plain word or number, for a setting that the app shows in its outputs (`shown`), and for
+    /// That is not so for a plain word or number, for a setting that the app shows in its outputs (`shown_in_outputs`), and for
     /// what looks like an id that a handler has returned.
     fn is_clear_credential(&self, shown: &BTreeSet<String>) -> bool {
         let plain = self.forms.plain();
-        if self.sensitivity != Sensitivity::Credential || is_common(plain) {
+        if self.sensitivity != Sensitivity::Credential || is_plain_word_or_number(plain) {
             return false;
         }
 
@@ -283,7 +283,7 @@ impl Redactor {
             let has_own_entry =
                 secrets.get(searched.number).is_some_and(|given| *given.secret == searched.secret);
             if has_own_entry
-                && !is_kept(&searched.secret)
+                && !is_in_attribute_store(&searched.secret)
                 && let Some(key) = json_key_of(&searched.secret)
             {
                 searched.sensitivity =
@@ -300,10 +300,14 @@ impl Redactor {
 
         // A resource that reads secrets itself may return any of them. Only clear credentials are masked then.
         if flow.reads_secrets {
-            let not_given =
-                secrets.iter().copied().filter(|known| !is_given(known) && !is_kept(known.secret));
+            let not_given = secrets
+                .iter()
+                .copied()
+                .filter(|known| !is_given(known) && !is_in_attribute_store(known.secret));
             let not_given = Self::new(not_given).secrets.into_iter();
-            redactor.secrets.extend(not_given.filter(|searched| searched.is_clear_credential(&flow.shown)));
+            redactor
+                .secrets
+                .extend(not_given.filter(|searched| searched.is_clear_credential(&flow.shown_in_outputs)));
         }
         Self { visible: Some(flow.visible.clone()), ..redactor }
     }
@@ -314,7 +318,7 @@ impl Redactor {
     fn is_harmless(&self, text: &str, range: &Range<usize>) -> bool {
         let Some(visible) = &self.visible else { return false };
         let part = text.get(range.clone()).unwrap_or_default();
-        let is_part_of_other_word = is_common(part) && is_inside_word(text, range);
+        let is_part_of_other_word = is_plain_word_or_number(part) && is_inside_word(text, range);
         is_arn(text) || visible.contains(part) || is_part_of_other_word
     }
 
@@ -330,7 +334,7 @@ impl Redactor {
     }
 
     /// Whether a text contains a plaintext.
-    pub fn finds(&self, text: &str) -> bool {
+    pub fn finds_plaintext_in(&self, text: &str) -> bool {
         self.replace_plaintexts(text, Replacement::Mask).is_some()
     }
 
@@ -502,19 +506,19 @@ impl Redactor {
 /// Whether the value of a field may be an id that a custom resource has returned, and from which the secret has got it:
 /// its key names no credential, and it consists of hexadecimal parts and plain words.
 pub(crate) fn may_be_returned_id(secret: &Secret, plain: &str) -> bool {
-    !is_kept(secret) && json_key_of(secret).is_some_and(|key| may_be_id(key, plain))
+    !is_in_attribute_store(secret) && json_key_of(secret).is_some_and(|key| may_be_id(key, plain))
 }
 
 /// Whether a field may be a setting or a public id, judged by both its key and its value. `may_be_setting` differs in
 /// that it goes by the key, and so also accepts a value that contains a password or a token.
 pub(crate) fn may_be_public(secret: &Secret, plain: &str) -> bool {
-    !is_kept(secret)
+    !is_in_attribute_store(secret)
         && json_key_of(secret).is_some_and(|key| FieldKind::classify(key, plain) != FieldKind::Credential)
 }
 
 /// Whether a secret is a field whose key does not name a credential, so that its value may be a setting.
 pub(crate) fn may_be_setting(secret: &Secret, plain: &str) -> bool {
-    !is_kept(secret) && json_key_of(secret).is_some_and(|key| !is_credential_by_key(key, plain))
+    !is_in_attribute_store(secret) && json_key_of(secret).is_some_and(|key| !is_credential_by_key(key, plain))
 }
 
 /// Returns the JSON key of a dynamic reference to one field. Returns `None` for a whole secret and for an SSM
@@ -560,7 +564,7 @@ fn split_into_fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<Str
 /// and the connection fields of a database. The given field may be among them. `whole_plaintext` is the text of the
 /// whole secret.
 pub fn fields_beside(field: &Secret, whole_plaintext: &str) -> Vec<(Secret, Zeroizing<String>)> {
-    if is_kept(field) {
+    if is_in_attribute_store(field) {
         return Vec::new();
     }
     let tokens = find_all(&field.token);
@@ -571,7 +575,7 @@ pub fn fields_beside(field: &Secret, whole_plaintext: &str) -> Vec<(Secret, Zero
         &Secret { token: format!("{{{{resolve:secretsmanager:{id}{TAIL}"), ..field.clone() },
         whole_plaintext,
     );
-    found.retain(|(_, plain)| !is_common(plain));
+    found.retain(|(_, plain)| !is_plain_word_or_number(plain));
     found
 }
 
@@ -731,7 +735,7 @@ mod tests {
                     "Own": "***-is-mine", "Tags": {"***": {"deep": [true, null, "***"]}},
                 })
             );
-            assert!(redactor.finds("a hunter2") && !redactor.finds("a hunter"));
+            assert!(redactor.finds_plaintext_in("a hunter2") && !redactor.finds_plaintext_in("a hunter"));
         });
     }
 
@@ -749,7 +753,7 @@ mod tests {
         });
         // The reference names one field, so the others are not known.
         with_redactor(&[("hunter2", "{{resolve:secretsmanager:a:SecretString:password::}}")], |redactor| {
-            assert!(redactor.finds(text) && !redactor.finds("123456"));
+            assert!(redactor.finds_plaintext_in(text) && !redactor.finds_plaintext_in("123456"));
         });
     }
 

@@ -218,7 +218,7 @@ pub fn is_wanted(template: &Template, conditions: &IndexMap<String, bool>, logic
 /// Whether cdkd skips a resource, so that it is neither deployed nor recorded. Examples are the metadata of CDK, and a resource
 /// that adds the CloudFormation stack itself to an application.
 pub(super) fn is_passed_over(resource: &Resource) -> bool {
-    facts(&resource.type_name).plan.is_passed_over.is_some_and(|applies_to| applies_to(&resource.properties))
+    facts(&resource.type_name).plan.is_skipped.is_some_and(|applies_to| applies_to(&resource.properties))
 }
 
 /// Returns the warning that the type of a resource has about its properties.
@@ -276,7 +276,7 @@ impl Planner<'_> {
             let Some((stack, resource)) = self.tree.resource(id) else { continue };
 
             if is_passed_over(resource) {
-                let reason = facts(&resource.type_name).plan.passed_over_because;
+                let reason = facts(&resource.type_name).plan.skip_reason;
                 planned.warnings.extend(reason.map(|reason| format!("`{id}` is left out, because {reason}")));
                 continue;
             }

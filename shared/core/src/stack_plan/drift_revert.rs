@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use super::changes::masked;
-use super::{Operation, Step, take_spelling};
+use super::{Operation, Step, copy_equivalent_spelling};
 use crate::preview::Preview;
 use crate::resource_types::holds_data;
 use crate::schema;
@@ -55,7 +55,7 @@ pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
 /// masked secrets, and values that are not known yet.
 fn without_apparent_differences(recorded: &Value, step: &Step) -> Value {
     let mut respelled = Cow::Borrowed(recorded);
-    take_spelling(&step.type_name, &mut respelled, || step.desired.clone());
+    copy_equivalent_spelling(&step.type_name, &mut respelled, || step.desired.clone());
 
     let undecided = masked::undecided_pointers(&respelled, &step.desired);
     let mut deployed = masked::assume_same(&respelled, &step.desired, &undecided);

@@ -165,7 +165,7 @@ pub fn described(type_name: &ResourceType, properties: &Value) -> Vec<Described>
 }
 
 /// Returns the attachments that are declared as list items in these `properties` of a resource, such as the `Policies` of a role.
-pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
+pub(crate) fn embedded_attachments(state: &ResourceState, properties: &Value) -> Vec<Described> {
     let Some(embedding) = &facts(state.type_name()).identity.embedded else { return Vec::new() };
     let Some(items) = properties[embedding.list].as_array() else { return Vec::new() };
 
@@ -180,20 +180,21 @@ pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Describ
 }
 
 /// Returns the identities of all that a resource state stands for: its `physical_resources`, and the attachments that
-/// are `embedded` in its properties. That includes the attachments that a failed update may have added.
+/// are `embedded_attachments` in its properties. That includes the attachments that a failed update may have added.
 pub fn identities(address: &ResourceAddress, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
-    let embedded_items =
-        [state.properties(), &attempted].into_iter().flat_map(|properties| embedded(state, properties));
+    let embedded_items = [state.properties(), &attempted]
+        .into_iter()
+        .flat_map(|properties| embedded_attachments(state, properties));
     let own_identities = physical_resources(address, state).into_iter().map(|physical| physical.identity);
     own_identities.chain(embedded_items.map(|item| item.identity)).collect()
 }
 
 /// Whether a text in some properties is a physical id, or an ARN that ends with it.
-pub fn names(properties: &Value, physical_id: &PhysicalId) -> bool {
+pub fn mentions_physical_id(properties: &Value, physical_id: &PhysicalId) -> bool {
     match properties {
-        Value::Object(members) => members.values().any(|member| names(member, physical_id)),
-        Value::Array(items) => items.iter().any(|item| names(item, physical_id)),
+        Value::Object(members) => members.values().any(|member| mentions_physical_id(member, physical_id)),
+        Value::Array(items) => items.iter().any(|item| mentions_physical_id(item, physical_id)),
         Value::String(text) => text
             .strip_suffix(physical_id.as_str())
             .is_some_and(|prefix| prefix.is_empty() || prefix.ends_with([':', '/'])),

@@ -31,7 +31,7 @@ use crate::value::{MASK, Node, Piece, Secret};
 /// In old records, a mask looks like asterisks that the app has written. They are taken as literal text if `template_properties`,
 /// the properties from the template, has asterisks too.
 pub fn properties_with_placeholders(state: &ResourceState, template_properties: &Value) -> Vec<String> {
-    let Node::Map(properties) = state.lifted() else { return Vec::new() };
+    let Node::Map(properties) = state.parsed_properties() else { return Vec::new() };
 
     let mut names = Vec::new();
     for (name, value) in properties {

@@ -37,9 +37,9 @@ pub(crate) use adoption::resource_import::{adopt_existing, check_id_of_policy, n
 pub use adoption::stack::{adopt, check_adoption, warn_of_unadopted_resources};
 pub use build::{build, is_wanted};
 pub(crate) use build::{build_with_options, differs_on_record, is_wanted_in};
-pub(crate) use changes::diff::{changes_shared_list, kept_by_aws, shared_lists, take_spelling};
+pub(crate) use changes::diff::{changes_shared_list, copy_equivalent_spelling, kept_by_aws, shared_lists};
 pub use changes::diff::{
-    comparable, complete_patch, depends_on_model, keep_items_of_others, patch, updatable,
+    comparable, complete_patch, depends_on_model, keep_items_of_others, patch, without_unsendable_parts,
 };
 pub use changes::echoes::drop_refused_echoes;
 pub(crate) use changes::echoes::has_refused_echoes;
@@ -62,15 +62,15 @@ pub(crate) use order::dependencies_first;
 pub use order::{typical_seconds, weights};
 pub(crate) use permission_changes::denying;
 pub use removal::deletes::{Retained, deletes, destroy};
-pub(crate) use removal::deletes::{deletes_in, is_deleted, is_deleting, policy_of};
+pub(crate) use removal::deletes::{deletes_in, is_deleted_by_policy, is_deleting, policy_of};
 pub(crate) use removal::parts::deleted_with_parent;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use values::exposure::Exposure;
 pub(crate) use values::exposure::fingerprints;
-pub(crate) use values::planned_values::{PlannedResources, has_to_be_read};
+pub(crate) use values::planned_values::{PlannedResources, needs_read_after_update};
 pub use values::recorded::Recorded;
-pub(crate) use values::recorded::{RecordedSoFar, unread_attributes};
+pub(crate) use values::recorded::{RecordedSoFar, readable_missing_attributes};
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
@@ -416,13 +416,13 @@ impl Step {
     /// Whether the step may delete its resource before the clean-up, to make room for the replacement. No type with data needs that.
     pub(crate) fn deletes_early(&self) -> bool {
         let Some(old) = &self.before else { return false };
-        self.removes() && is_deleted_first(self.policy, old, &self.type_name)
+        self.may_remove_resource() && is_deleted_first(self.policy, old, &self.type_name)
     }
 
     /// Whether the resource from before the step is still recorded: as a resource of `record`, or among the pending deletes
     /// `waiting`.
     pub(crate) fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {
-        let Some(old) = self.pending() else { return false };
+        let Some(old) = self.as_pending_delete() else { return false };
         if waiting.iter().any(|pending_delete| pending_delete.is_same_resource(&old)) {
             return true;
         }
@@ -445,7 +445,7 @@ impl Step {
     }
 
     /// Whether the step deletes, retains or replaces its resource, or may replace it.
-    pub fn removes(&self) -> bool {
+    pub fn may_remove_resource(&self) -> bool {
         let may_be_replaced = self.may_replace && !self.refuses_replacement;
         may_be_replaced
             || matches!(self.operation, Operation::Delete | Operation::Replace | Operation::Retain)
@@ -480,7 +480,7 @@ impl Step {
     }
 
     /// Returns the physical resource that a delete step deletes.
-    pub fn pending(&self) -> Option<PendingDelete> {
+    pub fn as_pending_delete(&self) -> Option<PendingDelete> {
         Some(PendingDelete::new(&self.address, self.before.clone()?))
     }
 }

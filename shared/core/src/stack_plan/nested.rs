@@ -149,7 +149,7 @@ pub(super) enum ReplacedResources {
 ///
 /// `Included` can cause cycles, because an earlier template may have had its dependencies the other way round. The
 /// caller then tries again with `LeftOut`.
-pub(super) fn before_delete(
+pub(super) fn steps_waiting_for_deletes(
     record: &Record,
     resources_to_delete: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
     replaced: ReplacedResources,

@@ -56,7 +56,7 @@ impl Taint {
     }
 
     /// Records that a resource is tainted. The app has never used it, so it is deleted whatever its `DeletionPolicy` says.
-    pub fn note(self, state: &mut ResourceState) {
+    pub fn record_in(self, state: &mut ResourceState) {
         state.change_cdkd_metadata(|metadata| metadata.remnant.set(Some(self)));
         state.set_deletion_policy(Some(DeletionPolicy::Delete));
     }

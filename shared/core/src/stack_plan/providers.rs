@@ -5,7 +5,7 @@
 
 use super::{Operation, Plan, Step, patch};
 use crate::name::PhysicalId;
-use crate::provider::{ProviderCall, ProviderKind, Routing, Subject, choose, delete_options, identifiers};
+use crate::provider::{ProviderCall, ProviderKind, Routing, Subject, choose, delete_body, identifiers};
 use crate::secrets::placeholders;
 use crate::state::tree::NESTED;
 use crate::template::DeletionPolicy;
@@ -36,7 +36,7 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
             (direct_calls::Operation::Update, patch.into(), &step.desired)
         }
         Operation::Delete => {
-            let options = delete_options(state?, step.policy == Some(DeletionPolicy::Snapshot));
+            let options = delete_body(state?, step.policy == Some(DeletionPolicy::Snapshot));
             (direct_calls::Operation::Delete, options, state?.properties())
         }
         // These operations change only the record.

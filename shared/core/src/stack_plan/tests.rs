@@ -692,5 +692,5 @@ fn attributes_that_are_not_on_record_are_read_before_anything_changes() {
     assert_eq!(case(unknown).plan().unwrap_err().code(), Code::UnresolvedReference);
     let record = case(queue_and_topic(&json!({}))).record;
     let error = template::Resources::attribute(&Recorded(&record), &"Queue".into(), "QueueName").unwrap_err();
-    assert_eq!(unread_attributes(&record, &error), [("Queue".into(), "QueueName".into())]);
+    assert_eq!(readable_missing_attributes(&record, &error), [("Queue".into(), "QueueName".into())]);
 }

@@ -100,7 +100,7 @@ pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Re
 
     // A record that does not list its exports gets a version in which every output counts as one.
     document["version"] =
-        json!(if record.says_exports() { CURRENT_VERSION } else { LAST_VERSION_WITHOUT_EXPORT_NAMES });
+        json!(if record.lists_exports() { CURRENT_VERSION } else { LAST_VERSION_WITHOUT_EXPORT_NAMES });
     remove_fields(&mut document, &STALE_STACK_FIELDS);
     if let Some(states) = document["resources"].as_object_mut() {
         for state in states.values_mut() {
@@ -206,7 +206,7 @@ mod tests {
         });
         fields(of_stack).for_each(|(name, value)| document[name] = value.clone());
         fields(of_state).for_each(|(name, value)| document["resources"]["Q"][name] = value.clone());
-        let record = Record::parse_other(document.to_string().as_bytes(), &key("Net")).unwrap();
+        let record = Record::parse_read_only(document.to_string().as_bytes(), &key("Net")).unwrap();
         assert!(is_needed(&record));
         convert(&"123456789012".parse().unwrap(), &key("Net"), &record)
     }

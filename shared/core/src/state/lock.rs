@@ -110,7 +110,7 @@ impl Lock {
         format::write(self)
     }
 
-    /// Returns the owner's name for messages. Use `execution` or `is_of` to find out which run holds the lock.
+    /// Returns the owner's name for messages. Use `execution` or `is_held_by` to find out which run holds the lock.
     pub fn owner(&self) -> &str {
         self.owner.as_deref().unwrap_or("someone")
     }
@@ -155,7 +155,7 @@ impl Lock {
     }
 
     /// Whether this run holds the lock under this nonce.
-    pub fn is_of(&self, execution: &str, nonce: &str) -> bool {
+    pub fn is_held_by(&self, execution: &str, nonce: &str) -> bool {
         self.execution() == Some(execution) && self.nonce() == Some(nonce)
     }
 
@@ -305,7 +305,7 @@ mod tests {
             if lock.wants_renewal(now) {
                 lock = lock.renewed(now);
             }
-            assert!(lock.is_of("arn:me", "n"));
+            assert!(lock.is_held_by("arn:me", "n"));
         }
         assert!(!lock.wants_renewal(NOW + Duration::from_mins(179)));
     }
@@ -363,10 +363,10 @@ mod tests {
             ("arn:other", "n", false),
         ];
         for (execution, nonce, own) in table {
-            assert_eq!(lock.is_of(execution, nonce), own, "{execution} {nonce}");
+            assert_eq!(lock.is_held_by(execution, nonce), own, "{execution} {nonce}");
         }
         // A lock without a nonce belongs to another tool.
-        assert!(!the_tools(NOW).is_of("", ""));
+        assert!(!the_tools(NOW).is_held_by("", ""));
     }
 
     #[test]
@@ -394,8 +394,8 @@ mod tests {
             "execution": "arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "nonce": "n",
         });
         assert_eq!(lock.to_bytes(), expected.to_string().as_bytes());
-        assert!(lock.is_of("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "n"));
-        assert!(!lock.is_of("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "m"));
+        assert!(lock.is_held_by("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "n"));
+        assert!(!lock.is_held_by("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "m"));
         assert!(!lock.wants_renewal(NOW + HOLDS_FOR / 3));
         assert!(lock.wants_renewal(NOW + HOLDS_FOR / 3 + Duration::from_millis(1)));
     }

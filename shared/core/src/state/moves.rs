@@ -108,7 +108,7 @@ impl ResourceState {
     /// Returns the resource state that stays behind as a pending delete. Its policy retains the resource, so
     /// that a version of cdkd which knows no moves does not delete it either.
     #[must_use]
-    pub fn departed(mut self, to: &ResourceLocation) -> Self {
+    pub fn into_departure(mut self, to: &ResourceLocation) -> Self {
         self.restore_policy();
         let departure = Departure { to: to.clone(), deletion_policy: self.deletion_policy.clone() };
         self.change_cdkd_metadata(|metadata| metadata.departure.set(Some(departure.into())));
@@ -119,7 +119,7 @@ impl ResourceState {
 
     /// Returns the resource state for the record of the destination.
     #[must_use]
-    pub fn arrived(mut self, from: &ResourceLocation, to: &ResourceLocation) -> Self {
+    pub fn into_arrival(mut self, from: &ResourceLocation, to: &ResourceLocation) -> Self {
         // After the moves from `A` to `B` and from `B` to `C` without a deploy, the deployed template still has `A`, so
         // the arrival keeps `A`. After a move back from `B` to `A`, the arrival names `B`.
         let deployed_location = match self.arrival() {
@@ -136,7 +136,7 @@ impl ResourceState {
         self
     }
 
-    /// Restores the deletion policy that [`Self::departed`] has replaced with `Retain`.
+    /// Restores the deletion policy that [`Self::into_departure`] has replaced with `Retain`.
     fn restore_policy(&mut self) {
         let Some(Departure { deletion_policy: policy, .. }) = self.cdkd_metadata().departure.cloned() else {
             return;
@@ -201,7 +201,7 @@ impl Record {
     }
 
     /// Sets `Arrival::published` in all arrivals. They stay in the record until `finish_arrivals` removes them.
-    pub fn publish_arrivals(&mut self) {
+    pub fn mark_arrivals_published(&mut self) {
         self.change_arrivals(|arrival| Some(Arrival { published: true, ..arrival }));
     }
 

@@ -311,7 +311,7 @@ impl Record {
     ///
     /// # Errors
     /// Fails as [`Self::parse`] does, but accepts the known versions of the npm tool.
-    pub fn parse_other(body: &[u8], key: &RecordKey) -> Result<Self> {
+    pub fn parse_read_only(body: &[u8], key: &RecordKey) -> Result<Self> {
         Self::parse_up_to(NEWEST_KNOWN_VERSION, body, key)
     }
 
@@ -384,13 +384,13 @@ impl Record {
             return None;
         }
         self.version = CURRENT_VERSION;
-        self.locate(key);
+        self.add_missing_region(key);
         Some(old_version)
     }
 
     /// Adds the region to a record of version 1 that does not name it. Its key did not contain the region
     /// either.
-    pub fn locate(&mut self, key: &RecordKey) {
+    pub fn add_missing_region(&mut self, key: &RecordKey) {
         if self.region.get().is_none() {
             self.region.set(Some(key.region.to_string()));
         }
@@ -688,7 +688,7 @@ impl PendingDelete {
 
     /// Whether `state`, the current resource at `address`, uses the physical resource of this pending delete, so that
     /// no delete is needed.
-    pub fn is_held_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+    pub fn is_in_use_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         if !crate::state::is_same(&self.state, state) {
             return false;
         }
@@ -804,11 +804,11 @@ mod tests {
     fn records_of_other_stacks_are_read_up_to_the_newest_known_version() {
         let of = |version: u64| FIXTURES[9].replace("\"version\": 10", &format!("\"version\": {version}"));
         for version in 10..=16 {
-            let record = Record::parse_other(of(version).as_bytes(), &key()).unwrap();
+            let record = Record::parse_read_only(of(version).as_bytes(), &key()).unwrap();
             assert_eq!((record.owned_names(), record.len()), (vec!["JobsArn".to_owned()], 2));
             assert!(Record::parse(of(version).as_bytes(), &key()).is_err());
         }
-        let error = Record::parse_other(of(17).as_bytes(), &key()).unwrap_err();
+        let error = Record::parse_read_only(of(17).as_bytes(), &key()).unwrap_err();
         assert_eq!(error.code(), Code::UnsupportedStateVersion);
         assert!(error.message().contains("version 17") && error.message().contains("up to 16"), "{error}");
     }
@@ -816,7 +816,7 @@ mod tests {
     #[test]
     fn a_newer_record_without_a_list_of_exports_may_export_every_output() {
         let body = FIXTURES[9].replace("exportNames", "somethingElse");
-        let record = Record::parse_other(body.as_bytes(), &key()).unwrap();
+        let record = Record::parse_read_only(body.as_bytes(), &key()).unwrap();
         assert!(record.export("JobsArn").is_some());
         assert!(record.owned_names().is_empty());
     }
@@ -929,7 +929,7 @@ mod tests {
             let one = of(type_name, "One");
             let other = of(type_name, "Other");
             assert_eq!(
-                one.is_held_by(&other.logical_id.as_str().into(), &other.state),
+                one.is_in_use_by(&other.logical_id.as_str().into(), &other.state),
                 expected,
                 "{type_name}"
             );

@@ -260,14 +260,14 @@ impl Record {
     }
 
     /// Whether the record lists the imports of its stack. Records below version 4 do not (requirement E35).
-    pub fn says_imports(&self) -> bool {
+    pub fn lists_imports(&self) -> bool {
         self.version() >= FIRST_VERSION_WITH_IMPORTS || self.imports.get().is_some()
     }
 
     /// Whether the record tells which of its outputs are exports. A record below version 9 never does. In version 9, a
     /// missing `exportNames` means that the stack has no exports. In versions above 9, which only the npm tool `cdkd`
     /// writes, a missing list means that the exports are unknown.
-    pub fn says_exports(&self) -> bool {
+    pub fn lists_exports(&self) -> bool {
         if self.version() > FIRST_VERSION_WITH_EXPORTS {
             return self.export_names.get().is_some();
         }
@@ -396,7 +396,7 @@ impl Record {
     /// Exports that a run is removing are always left out.
     pub fn importable(&self) -> Map<String, Value> {
         let mut outputs = self.outputs();
-        if self.says_exports() {
+        if self.lists_exports() {
             let names = self.exported_names();
             outputs.retain(|name, _| names.contains(ExportName::borrowed(name)));
         }
@@ -413,7 +413,7 @@ impl Record {
     /// Returns the names that no other stack in the region may export: the exports, the claimed names, and the exports that a run is
     /// removing (a refused run publishes them again). A record below version 9 reserves only its claimed names.
     pub fn reserved_names(&self) -> Vec<ExportName> {
-        if !self.says_exports() {
+        if !self.lists_exports() {
             return self.claimed_names();
         }
         let mut names = self.exported_names();
@@ -458,9 +458,9 @@ mod tests {
 
     #[test]
     fn e35_which_records_say_what_they_import() {
-        assert!(!record(&json!({"version": 3})).says_imports());
-        assert!(record(&json!({"version": 3, "imports": []})).says_imports());
-        assert!(record(&json!({"version": 4})).says_imports());
+        assert!(!record(&json!({"version": 3})).lists_imports());
+        assert!(record(&json!({"version": 3, "imports": []})).lists_imports());
+        assert!(record(&json!({"version": 4})).lists_imports());
     }
 
     #[test]

@@ -28,7 +28,7 @@ impl super::Record {
 
 impl ResourceState {
     /// Returns the properties as a tree in which the references to secrets are parsed.
-    pub fn lifted(&self) -> Node {
+    pub fn parsed_properties(&self) -> Node {
         placeholders::lift(self.properties(), self.cdkd_metadata().texts.as_ref())
     }
 
@@ -40,7 +40,7 @@ impl ResourceState {
     /// Like `set_attributes`, but if the attributes refer to an attribute store, also records it as the store of this
     /// resource, which is deleted with the resource.
     pub(crate) fn set_own_attributes(&mut self, attributes: Map<String, Value>) {
-        let store = attributes.values().flat_map(json::strings).find_map(attribute_store::named_in);
+        let store = attributes.values().flat_map(json::strings).find_map(attribute_store::store_named_in);
         if let Some(store) = store {
             self.change_cdkd_metadata(|metadata| metadata.attribute_store.set(Some(store.to_owned())));
         }
@@ -53,7 +53,7 @@ impl ResourceState {
         if self.cdkd_metadata().texts.is_none() {
             return Vec::new();
         }
-        self.lifted().secrets().iter().filter_map(|secret| secret.minted.clone()).collect()
+        self.parsed_properties().secrets().iter().filter_map(|secret| secret.minted.clone()).collect()
     }
 
     /// Returns the responses of custom resource handlers whose secrets the properties use. A [response](Self::response)
@@ -67,7 +67,7 @@ impl ResourceState {
     /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response. Both
     /// are given by the client tokens of their calls. A rollback needs this, because a custom resource that was rolled
     /// back has a new response, while the state to restore still names the old one.
-    pub fn use_response(&mut self, earlier: &str, present: &str) {
+    pub fn redirect_response(&mut self, earlier: &str, present: &str) {
         let Some(notes) = &self.cdkd_metadata().texts else { return };
 
         // The notes name a response by a JSON string. Replacing it together with its quotes matches only whole strings.
@@ -87,7 +87,7 @@ impl ResourceState {
 
         for (name, old_value) in earlier.attributes() {
             if let Some(old_reference) = old_value.as_str()
-                && attribute_store::named_in(old_reference).is_some()
+                && attribute_store::store_named_in(old_reference).is_some()
                 && let Some(Value::String(new_reference)) = present.get(&name)
             {
                 json::edit_strings(&mut properties, &mut |text| {
@@ -101,7 +101,7 @@ impl ResourceState {
     /// Returns the properties that the last update has sent, even if it failed. The handler of a custom resource gets them as
     /// `OldResourceProperties`.
     pub fn last_sent(&self) -> Node {
-        let mut node = self.lifted();
+        let mut node = self.parsed_properties();
         if let Node::Map(properties) = &mut node {
             // Add what a failed update has tried to set. `null` stands for a property that it has tried to remove.
             for (name, value) in self.attempted() {
@@ -126,7 +126,7 @@ impl ResourceState {
     ///
     /// The new forms are copied from `source` at the JSON `pointers`. `nonce` identifies the run, so that it can roll this back.
     pub(crate) fn respell(&mut self, source: &Node, pointers: &[String], nonce: &str) {
-        let mut properties = self.lifted();
+        let mut properties = self.parsed_properties();
         for pointer in pointers {
             if let (Some(old), Some(new)) = (properties.pointer_mut(pointer), source.pointer(pointer)) {
                 old.clone_from(new);
@@ -152,7 +152,7 @@ impl ResourceState {
         }
 
         let mut state = self.clone();
-        state.respell(&earlier.lifted(), &pointers, nonce);
+        state.respell(&earlier.parsed_properties(), &pointers, nonce);
         state.change_cdkd_metadata(|metadata| {
             metadata.respelled.clone_from(&earlier.cdkd_metadata().respelled);
             metadata.respelled_by.clone_from(&earlier.cdkd_metadata().respelled_by);
@@ -177,7 +177,7 @@ impl ResourceState {
         }
 
         let mut state = self.clone();
-        state.respell(&earlier.lifted(), &plain_pointers, nonce);
+        state.respell(&earlier.parsed_properties(), &plain_pointers, nonce);
         state.change_cdkd_metadata(|metadata| {
             metadata.respelled_by.set((!secret_pointers.is_empty()).then(|| nonce.to_owned()));
             metadata.respelled.set_items(secret_pointers);

@@ -33,7 +33,7 @@ use crate::json;
 use crate::name::{PhysicalId, ResourceType};
 use crate::resource_types::facts;
 use crate::schema;
-use crate::schema::{changed, does_harm_again};
+use crate::schema::{changed, is_harmful_to_resend};
 use crate::secrets::pattern::Pattern;
 use crate::value::MASK;
 
@@ -413,7 +413,7 @@ impl ResourceState {
 
         // Leave out the properties that must not be sent twice, such as the snapshot from which a database is restored.
         for name in changed {
-            if !does_harm_again(&schema, &name) {
+            if !is_harmful_to_resend(&schema, &name) {
                 let value = desired.get(&name).cloned().unwrap_or_default();
                 attempted_values.insert(name, value);
             }
@@ -696,11 +696,14 @@ mod tests {
             (state.deletion_policy(), state.update_replace_policy()),
             (Some(DeletionPolicy::Retain), None)
         );
-        assert!(!crate::stack_plan::is_deleted(&state));
+        assert!(!crate::stack_plan::is_deleted_by_policy(&state));
         assert_eq!(state.to_value(), stored);
         let place =
             crate::state::ResourceLocation { stack: "Other".parse().unwrap(), logical_id: "Q".into() };
-        assert_eq!(state.departed(&place).arrived(&place, &place).to_value()["deletionPolicy"], "Archive");
+        assert_eq!(
+            state.into_departure(&place).into_arrival(&place, &place).to_value()["deletionPolicy"],
+            "Archive"
+        );
     }
 
     #[test]

@@ -211,7 +211,7 @@ impl StackRecords {
         self.stored.insert(path.to_owned(), record.clone());
         if path.is_root() {
             // The write has added the region, if it was missing, and its time.
-            self.record.locate(&self.root);
+            self.record.add_missing_region(&self.root);
             if let Some(at) = record.written_at() {
                 self.record.touch(at);
             }

@@ -210,7 +210,7 @@ fn seen_from_own_stack(state: &ResourceState, path: &StackPath) -> ResourceState
 }
 
 /// Returns these addresses, the nested stacks that contain them, and everything that they depend on, directly or indirectly.
-pub(crate) fn with_sources(
+pub(crate) fn with_dependencies_and_ancestors(
     record: &Record,
     addresses: impl IntoIterator<Item = ResourceAddress>,
 ) -> BTreeSet<ResourceAddress> {

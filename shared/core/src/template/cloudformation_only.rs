@@ -7,7 +7,7 @@
 //! So their references become dependencies, and a changed attribute is planned like a changed property. For example, an Auto Scaling
 //! group with a rolling update gets the property `UpdatePolicy`.
 //!
-//! `Template::parse` first calls `note_macros`. Then it calls `copy_attributes_into_properties`, or `remove_attributes`
+//! `Template::parse` first calls `copy_macros_into_properties`. Then it calls `copy_attributes_into_properties`, or `remove_attributes`
 //! if the template is marked with `BY_CLOUDFORMATION`. The other functions answer questions about the result.
 //!
 //! Source: AWS CloudFormation Template Reference, "`UpdatePolicy` attribute", "`CreationPolicy` attribute", "cfn-signal",
@@ -94,7 +94,7 @@ pub fn find_resource_with_macro(template: &Value) -> Option<&str> {
 pub(super) fn missing_macro(resource: &Resource) -> Option<(&'static str, &'static str)> {
     const NEWEST_MACRO_VERSIONS: [&str; 2] = ["AWS::SecretsManager-2024-09-16", "AWS::Serverless-2016-10-31"];
 
-    // `note_macros` has added this property if the template declares the macro, so then nothing is missing.
+    // `copy_macros_into_properties` has added this property if the template declares the macro, so then nothing is missing.
     if resource.properties.get(TRANSFORM).is_some() {
         return None;
     }
@@ -105,7 +105,7 @@ pub(super) fn missing_macro(resource: &Resource) -> Option<(&'static str, &'stat
 
 /// Whether a resource needs a single-resource stack because of its attributes. `properties` must come from a parsed
 /// template or a record, where the attributes are already among the properties.
-pub fn is_needed(type_name: &ResourceType, properties: &Value) -> bool {
+pub fn has_copied_attributes(type_name: &ResourceType, properties: &Value) -> bool {
     may_have_attributes(type_name) && ATTRIBUTES.iter().any(|name| properties.get(name).is_some())
 }
 
@@ -131,7 +131,10 @@ pub(super) fn remove_attributes(resources: &mut IndexMap<LogicalId, Resource>) {
 }
 
 /// Gives each resource that needs a macro the property `Transform` with the macro's name, if the template declares that macro.
-pub(super) fn note_macros(resources: &mut IndexMap<LogicalId, Resource>, declared_macros: &[String]) {
+pub(super) fn copy_macros_into_properties(
+    resources: &mut IndexMap<LogicalId, Resource>,
+    declared_macros: &[String],
+) {
     for resource in resources.values_mut() {
         let Some((_, prefix)) = needed_macro(&resource.type_name, &resource.properties) else { continue };
         if let Some(name) = declared_macros.iter().find(|name| name.starts_with(prefix)) {
@@ -153,7 +156,7 @@ pub(super) fn copy_attributes_into_properties(resources: &mut IndexMap<LogicalId
         if is_used_by_instances {
             let stack_name_parts = json!([STACK_PREFIX, { "Ref": "AWS::StackName" }, format!("-{id}")]);
             resource.properties[STACK_NAME] = json!({ "Fn::Join": ["", stack_name_parts] });
-            resource.properties["Metadata"] = instances::configuration(resource).into();
+            resource.properties["Metadata"] = instances::cfn_init_metadata(resource).into();
         }
         for (name, attribute) in
             [("CreationPolicy", &resource.creation_policy), ("UpdatePolicy", &resource.update_policy)]

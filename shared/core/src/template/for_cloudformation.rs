@@ -28,7 +28,7 @@ use serde_json::{Map, Value, json};
 
 /// How many bytes a template may have in a request. A longer one has to be an object in S3 (AWS CloudFormation User
 /// Guide, "Quotas").
-pub const LONGEST_BODY: usize = 51_200;
+pub const MAX_TEMPLATE_BODY_BYTES: usize = 51_200;
 
 /// The `Metadata` entry of a resource that saves its original policies. The entry also makes the update a real change, because
 /// CloudFormation may ignore one that changes only policies.
@@ -61,7 +61,8 @@ pub fn in_ascii(template: &Value) -> String {
 pub fn is_retained(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flatten();
     resources.all(|(id, resource)| {
-        id == probes::SECRET || POLICY_ATTRIBUTES.iter().all(|policy| resource[*policy] == "Retain")
+        id == probes::SECRET_LOGICAL_ID
+            || POLICY_ATTRIBUTES.iter().all(|policy| resource[*policy] == "Retain")
     })
 }
 
@@ -126,7 +127,7 @@ fn remove_if_empty(template: &mut Value, section: &str) {
 pub fn retained(template: &Value) -> Value {
     let mut template = template.clone();
     for (id, resource) in template["Resources"].as_object_mut().into_iter().flatten() {
-        if id == probes::SECRET {
+        if id == probes::SECRET_LOGICAL_ID {
             continue;
         }
         // If the template was edited before, its policies are already `Retain` and must not replace the saved ones.
@@ -156,7 +157,10 @@ fn save_policies(resource: &mut Value) {
 
 /// Returns a template in which these outputs have literal values. Each pair has the name of an output and its value.
 /// An output that is no function call stays as it is.
-pub fn with_literals<'o>(template: &Value, outputs: impl IntoIterator<Item = (&'o str, &'o str)>) -> Value {
+pub fn with_literal_outputs<'o>(
+    template: &Value,
+    outputs: impl IntoIterator<Item = (&'o str, &'o str)>,
+) -> Value {
     let mut template = template.clone();
     for (name, value) in outputs {
         let expression = &template["Outputs"][name]["Value"];
@@ -181,7 +185,7 @@ pub fn original(template: &Value) -> Value {
     template
 }
 
-/// Reverts [`with_literals`].
+/// Reverts [`with_literal_outputs`].
 fn restore_output_expressions(template: &mut Value) {
     let Value::Object(saved_expressions) = take_metadata(template, ORIGINAL_EXPRESSIONS) else { return };
     for (name, expression_json) in &saved_expressions {
@@ -243,7 +247,7 @@ mod tests {
             "Outputs": { "Id": { "Value": { "Ref": "C" } } },
         });
         let protection = StackProtection { policy: "{}".to_owned(), termination_protection: true };
-        let mut changed = retained(&with_literals(&template, [("Id", "c-1")]));
+        let mut changed = retained(&with_literal_outputs(&template, [("Id", "c-1")]));
         protection.add_to(&mut changed);
         let probe = probes::Probe { logical_id: "C".into(), attribute: "Url".into(), is_list: false };
         let changed = probes::with(&changed, &[probe], "name");

@@ -58,7 +58,7 @@ pub struct Lookups {
     /// The open lookups, which an evaluation has asked for and which have no result yet.
     unanswered: RefCell<BTreeSet<Lookup>>,
     /// The lookups of SSM parameters that do not exist yet. Unlike the `unanswered` ones, they are not asked for again.
-    /// Only `before_others` sets this field. With `None`, every SSM parameter has to exist.
+    /// Only `allowing_missing_parameters` sets this field. With `None`, every SSM parameter has to exist.
     missing_parameters: Option<RefCell<BTreeSet<Lookup>>>,
 }
 
@@ -66,7 +66,7 @@ impl Lookups {
     /// Creates lookups for a stack that is evaluated before other stacks of the run are deployed. An SSM
     /// parameter may be missing then, because one of these stacks creates it. Its value is unknown until
     /// later.
-    pub fn before_others() -> Self {
+    pub fn allowing_missing_parameters() -> Self {
         Self { missing_parameters: Some(RefCell::default()), ..Self::default() }
     }
 
@@ -91,7 +91,7 @@ impl Lookups {
     }
 
     /// Notes that an SSM parameter does not exist. Returns false if these lookups allow no missing parameters.
-    pub fn note_missing(&self, lookup: &Lookup) -> bool {
+    pub fn try_mark_missing(&self, lookup: &Lookup) -> bool {
         let Some(missing_parameters) = &self.missing_parameters else { return false };
         missing_parameters.borrow_mut().insert(lookup.clone());
         true
@@ -113,7 +113,7 @@ impl Lookups {
     }
 
     /// Whether there is a result that a deploy may change. That is any result but a list of availability zones.
-    pub fn reads_resources(&self) -> bool {
+    pub fn has_changeable_results(&self) -> bool {
         self.answers.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
     }
 
@@ -127,7 +127,7 @@ impl Lookups {
     }
 
     /// Returns the open lookups and forgets them.
-    pub fn take_asked(&self) -> BTreeSet<Lookup> {
+    pub fn take_unanswered(&self) -> BTreeSet<Lookup> {
         self.unanswered.take()
     }
 
@@ -202,11 +202,16 @@ mod tests {
     #[test]
     fn a_parameter_may_be_missing_while_earlier_stacks_are_not_deployed() {
         let parameter = || Lookup::Parameter("/made/by/another/stack".into());
-        for (lookups, tolerated) in [(Lookups::before_others(), true), (Lookups::default(), false)] {
+        for (lookups, tolerated) in
+            [(Lookups::allowing_missing_parameters(), true), (Lookups::default(), false)]
+        {
             assert_eq!(lookups.get(parameter()), None);
-            assert_eq!((lookups.take_asked().len(), lookups.note_missing(&parameter())), (1, tolerated));
+            assert_eq!(
+                (lookups.take_unanswered().len(), lookups.try_mark_missing(&parameter())),
+                (1, tolerated)
+            );
             assert_eq!(lookups.get(parameter()), None);
-            assert_eq!(lookups.take_asked().is_empty(), tolerated, "it is not looked up again");
+            assert_eq!(lookups.take_unanswered().is_empty(), tolerated, "it is not looked up again");
         }
     }
 
@@ -216,7 +221,7 @@ mod tests {
         let zones = || Lookup::Zones("eu-west-1".into());
         assert_eq!(lookups.get(zones()), None);
         assert_eq!(lookups.ssm_reference("{{resolve:ssm:/p}}"), None);
-        let asked = lookups.take_asked();
+        let asked = lookups.take_unanswered();
         assert_eq!(asked, [Lookup::Token("{{resolve:ssm:/p}}".into()), zones()].into());
         lookups.extend([
             (zones(), LookupResult::List(vec!["a".into(), "b".into()])),
@@ -225,7 +230,7 @@ mod tests {
             (Lookup::All("AWS::EC2::VPC::Id".into()), LookupResult::List(vec!["vpc-1".into()])),
         ]);
         assert!(matches!(lookups.ssm_reference("{{resolve:ssm:/p}}"), Some(Piece::Secret(_))));
-        assert!(lookups.take_asked().is_empty());
+        assert!(lookups.take_unanswered().is_empty());
         let document = json!(LookupResults::from(&lookups));
         let kept = json!({
             "tokens": {"{{resolve:ssm:/p}}": null},

@@ -47,7 +47,7 @@ pub use sections::conditions::conditions;
 pub(crate) use sections::outputs::exported_resources;
 pub use sections::outputs::{OutputValue, outputs};
 pub use sections::parameters::{Parameter, ParameterType};
-pub use sections::rules::TAGS;
+pub use sections::rules::TAG_ATTRIBUTE_PREFIX;
 use serde_json::{Map, Value};
 pub(crate) use syntax::parse::parse_document;
 pub(crate) use tree::nest;

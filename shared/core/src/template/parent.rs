@@ -54,7 +54,7 @@ impl<'a> Parent<'a> {
     ///
     /// # Errors
     /// Returns the errors of the evaluation.
-    pub fn passed(&self, logical_id: &LogicalId) -> Result<IndexMap<String, Node>> {
+    pub fn passed_parameters(&self, logical_id: &LogicalId) -> Result<IndexMap<String, Node>> {
         match self.evaluate_property(logical_id, "Parameters", &UnknownImports)? {
             Node::Map(passed) => Ok(passed),
             _ => Ok(IndexMap::new()),

@@ -180,7 +180,10 @@ impl<'t> StackTree<'t> {
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::open`].
-    pub fn unread(root: RootStack<'t>, stack_id: impl Fn(&StackPath) -> String) -> Result<Self> {
+    pub fn whole_with_unknown_imports(
+        root: RootStack<'t>,
+        stack_id: impl Fn(&StackPath) -> String,
+    ) -> Result<Self> {
         Self::whole(root, &UnknownImports, stack_id)
     }
 
@@ -296,7 +299,7 @@ impl<'t> StackTree<'t> {
     }
 
     /// Returns the names of the SSM parameters that conditions depend on, and that an earlier stack of the run has yet to write.
-    pub fn unwritten_in_conditions(&self) -> Result<BTreeSet<String>> {
+    pub fn unwritten_ssm_parameters_in_conditions(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         if !self.root.lookups.lacks_parameters() {
             return Ok(names);
@@ -329,8 +332,8 @@ impl<'t> StackTree<'t> {
             return Err(Error::new(Code::InvalidTemplate, message).location(&location));
         };
         let mut bound = bind(template, &ParameterSources { passed, ..ParameterSources::default() })?;
-        // A parameter of the type `AWS::SSM::Parameter::Value<…>` has only a name so far. `fill` looks up its value.
-        bound.fill(template, self.root.lookups)?;
+        // A parameter of the type `AWS::SSM::Parameter::Value<…>` has only a name so far. `fill_from_ssm` looks up its value.
+        bound.fill_from_ssm(template, self.root.lookups)?;
         Ok(bound)
     }
 

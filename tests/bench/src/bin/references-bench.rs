@@ -93,7 +93,7 @@ impl Bench {
         let view = View::new(&self.invocation);
         let imported = view.import(&own, &reads, &PlannedStacks::default(), &DroppedExports::default()).await;
         let imported = imported.map_err(|error| told(&error))?;
-        let sources = imported.sources();
+        let sources = imported.producers_to_recheck();
         let values: usize = sources.iter().map(|source| source.exports.len()).sum();
         if (sources.len(), values) == (PRODUCERS, PRODUCERS * OUTPUTS) {
             return Ok(());

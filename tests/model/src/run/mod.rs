@@ -344,7 +344,7 @@ impl Run {
 
     fn holds(&self, at: usize, world: &World) -> bool {
         let lock = world.locks.get(&self.parts[at].key);
-        lock.is_some_and(|lock| lock.is_of(&self.execution, &self.holder().nonce))
+        lock.is_some_and(|lock| lock.is_held_by(&self.execution, &self.holder().nonce))
     }
 
     fn fail(&mut self, error: &Error, world: &mut World) {
@@ -369,7 +369,7 @@ impl Run {
                 let of_deploy = group == Group::CleanUp && self.part().job != Job::Destroy;
                 let left = if of_deploy { clean_up::after_failure(error).ok() } else { None };
                 self.part_mut().keep =
-                    Keep::Attempt(left.unwrap_or_else(|| UnfinishedState::from_error(error)));
+                    Keep::FailedDeploy(left.unwrap_or_else(|| UnfinishedState::from_error(error)));
                 self.later.retain(|(other, _)| *other != at);
                 self.hold_back();
                 if self.holds(at, world) {
@@ -501,12 +501,12 @@ impl Run {
 
     fn came_to(&mut self, output: Output, world: &mut World, switched: Option<Safeguard>) {
         match (self.step(), output) {
-            (Some(Step::Acquire), Output::Taken(taken)) => self.part_mut().over = taken.over,
+            (Some(Step::Acquire), Output::Taken(taken)) => self.part_mut().over = taken.was_already_locked,
             (Some(Step::TakeOver | Step::Enter), Output::Entered(entered)) => {
-                self.memory.intents = entered.now.intents;
+                self.memory.intents = entered.with_own_fence.intents;
                 self.memory.open.clone_from(&entered.found.open);
                 self.memory.found = entered.found;
-                self.memory.now = entered.now;
+                self.memory.now = entered.with_own_fence;
                 self.memory.next = entered.next;
                 self.memory.until = Some(entered.until.as_millis());
             }
@@ -678,7 +678,7 @@ impl Run {
                     | Effect::DeleteLock { .. }
                     | Effect::WriteJournal { .. }
                     | Effect::Save { .. }
-                    | Effect::Rewrite
+                    | Effect::RewriteRecords
                     | Effect::Send(_)
             )
         };

@@ -18,7 +18,7 @@ use cdkd_core::references::imports::{RecordAction, Save, record_imports};
 use cdkd_core::references::resolve::FoundValue;
 use cdkd_core::references::{origins, scan};
 use cdkd_core::run::documents::begun::Begun;
-use cdkd_core::run::plan::{PreparedStack, held};
+use cdkd_core::run::plan::{PreparedStack, exports_to_hold};
 use cdkd_core::run::stack::references::{intent, retired_exports};
 use cdkd_core::run::stack::{Planned, StackChanges, before};
 use cdkd_core::run::steps::abort::{self, Keep};
@@ -253,8 +253,9 @@ impl Run {
             let records: Vec<_> = records.collect();
             let records = records.iter().map(|(key, record)| (*key, Ok(record)));
             let found = scan::consumers(self.key(), None, records).unwrap_or_default();
-            self.part_mut().held =
-                held(&difference, &found, |consumer| inside.contains(&root_stack_of(&consumer.key)));
+            self.part_mut().held = exports_to_hold(&difference, &found, |consumer| {
+                inside.contains(&root_stack_of(&consumer.key))
+            });
         }
     }
 
@@ -278,7 +279,7 @@ impl Run {
             let found = FoundValue {
                 producer: producer.clone(),
                 value,
-                text: None,
+                secrets_note: None,
                 provenance,
                 needs_index_patch: false,
                 may_be_stabilizing: false,
@@ -320,12 +321,12 @@ impl Run {
         retired_exports::keep(&mut deletes, &retired.values().flatten().cloned().collect());
         deletes.extend(replaced.clone().map(|state| replace(&queue, state)));
         Exposure::from_records(records.all_records().map(|(_, record)| record)).mark(&mut deletes);
-        let doomed = DeletedResources::from_deletes(&deletes, &records.record);
+        let doomed = DeletedResources::from_certain_deletes(&deletes, &records.record);
         let mut listing = OutputEntries::default();
         if let Some(name) = template.export {
             let there = if replaced.is_none() { state } else { None };
             let value = there.map_or_else(known_later, |state| Node::text(state.physical_id()));
-            let line = OutputEntry { output: name.to_owned(), export: true, value };
+            let line = OutputEntry { output: name.to_owned(), is_export: true, value };
             listing.entries.insert(name.to_owned(), line);
         }
         let logical_id = queue.logical_id();
@@ -342,7 +343,7 @@ impl Run {
         paths.insert(&own_path);
         let part = |path: &StackPath| {
             let own = records.all_records().find(|(own, _)| *own == path).map(|(_, record)| before(record));
-            let own = retired_exports::without(
+            let own = retired_exports::without_retired(
                 own.unwrap_or_else(|| Record::new(&records.key_of(path))),
                 retired.keys(),
             );
@@ -469,7 +470,7 @@ impl Run {
         let left = match self.part().keep {
             Keep::Journal => return,
             Keep::JournalWithoutClaims => None,
-            Keep::Attempt(left) => Some(left),
+            Keep::FailedDeploy(left) => Some(left),
         };
         let begun = self.part().begun.clone();
         let down = abort::close_unfinished(self.records_mut(), left, begun.as_deref(), &[]);

@@ -4,7 +4,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::step::{Draft, Effect, Reply, Seen};
 use cdkd_core::provider::{Progress, Refused, Status};
-use cdkd_core::references::export_state::conflicts;
+use cdkd_core::references::export_state::check_name_conflicts;
 use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::{dependents, scan};
 use cdkd_core::state::lock::Liveness;
@@ -61,7 +61,7 @@ impl Run {
                 }
                 Reply::Done
             }
-            Effect::Rewrite => {
+            Effect::RewriteRecords => {
                 let all = switched != Some(Safeguard::Rewritten);
                 return written(self.write(world, all, switched), || Reply::Done);
             }
@@ -77,7 +77,7 @@ impl Run {
                 let saved = Reply::Saved { changed: true, withdrawing };
                 return written(self.write(world, false, switched), || saved);
             }
-            Effect::Save { draft: Draft::Found, .. } => {
+            Effect::Save { draft: Draft::BeforeIntent, .. } => {
                 if self.memory.writes.is_none() {
                     if let Some(left) = self.roll_back_nested(world, switched) {
                         return left.err().map(Reply::Failed);
@@ -106,7 +106,8 @@ impl Run {
                     .map(|(key, record)| (key, RecordReferences::from_record(record)))
                     .collect();
                 let records = extracts.iter().map(|(key, extract)| (*key, extract));
-                conflicts(&own, &names, &dropped, records).map_or_else(Reply::Failed, |()| Reply::Done)
+                check_name_conflicts(&own, &names, &dropped, records)
+                    .map_or_else(Reply::Failed, |()| Reply::Done)
             }
             Effect::Scan { producer, exports } => {
                 let records = self.scan(world, off(Safeguard::Scan))?;

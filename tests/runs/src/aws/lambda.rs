@@ -214,7 +214,7 @@ pub async fn invoke(function: &str, payload: Value, execution: Option<&str>) -> 
         let said = end.as_ref().map_or_else(|error| error.cause.clone(), Value::to_string);
         account.look_for(&[SECRET], said.as_bytes(), || format!("the response of {label}"));
         if let Err(error) = &end {
-            account.tell(|| format!("  {label} fails with {}: {}", error.error, error.explain().message()));
+            account.tell(|| format!("  {label} fails with {}: {}", error.error, error.to_error().message()));
         }
         account.lambda.running.set(account.lambda.running.get() - 1);
         drop(sender.send(end));

@@ -110,8 +110,8 @@ fn update(
     }
 
     let applied = operations.iter().take(if is_partial { 1 } else { usize::MAX }).cloned();
-    let (of_policies, own): (Vec<_>, Vec<_>) =
-        applied.partition(|operation| schema::patched(operation).is_some_and(|name| name == "Policies"));
+    let (of_policies, own): (Vec<_>, Vec<_>) = applied
+        .partition(|operation| schema::patched_property(operation).is_some_and(|name| name == "Policies"));
 
     cloud.update(actor, id, |properties| *properties = patched(properties, &own.into()))?;
     for operation in of_policies {
@@ -127,7 +127,7 @@ fn check_patch(type_name: &str, model: &Value, operations: &[Value]) -> Result<(
     }
 
     let removals = operations.iter().filter(|operation| operation["op"] == "remove");
-    if removals.filter_map(schema::patched).any(|name| model.get(&name).is_none()) {
+    if removals.filter_map(schema::patched_property).any(|name| model.get(&name).is_none()) {
         return Err(Refusal::ValidationException);
     }
 

@@ -71,7 +71,11 @@ impl CloudFormation {
     ///
     /// # Errors
     /// Fails with `CannotAdopt` if an operation on the stack is under way or has failed.
-    pub async fn stack(&self, region: &Region, name: &str) -> Result<Option<StackDescription>> {
+    pub async fn describe_for_adoption(
+        &self,
+        region: &Region,
+        name: &str,
+    ) -> Result<Option<StackDescription>> {
         let client = self.client(region);
         let Some(stack) = describe(&client, name).await? else { return Ok(None) };
         let status = status(&stack);
@@ -249,7 +253,7 @@ async fn list_importers(client: &Client, region: &Region, export: ExportName) ->
     Ok(importers)
 }
 
-/// Returns a proxy stack that has the outputs of `stack` with these names.
+/// Returns a proxy stack that has the outputs of `describe_for_adoption` with these names.
 fn proxy_with_outputs(stack: &Stack, names: &[String]) -> Proxy {
     let mut proxy = Proxy::default();
     for output in stack.outputs() {
@@ -426,7 +430,7 @@ fn output_names_by_export(stack: &Stack) -> BTreeMap<String, String> {
 /// physical id is concealed.
 fn logical_and_physical_id(resource: &StackResourceSummary) -> Option<(String, PhysicalId)> {
     let logical_id = resource.logical_resource_id()?;
-    if logical_id == probes::SECRET {
+    if logical_id == probes::SECRET_LOGICAL_ID {
         return None;
     }
     let physical_id = concealed(resource.resource_type()?, resource.physical_resource_id()?);

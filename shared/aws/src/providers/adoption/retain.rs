@@ -20,7 +20,7 @@ use cdkd_core::run::adoption::survey::{ProbedAttributes, Survey};
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::secrets::attribute_store;
 use cdkd_core::template::for_cloudformation::{
-    StackProtection, is_being_adopted, is_retained, probes, retained, texts, with_literals,
+    StackProtection, is_being_adopted, is_retained, probes, retained, texts, with_literal_outputs,
 };
 use cdkd_core::{Code, Error, Result};
 use serde_json::Value;
@@ -150,7 +150,7 @@ impl<'r> Retention<'r> {
             Some(tree) if !has_state_record => proxy_with_exports(stack, &tree.kept_outputs),
             _ => Proxy::default(),
         };
-        let with_literal_exports = with_literals(
+        let with_literal_exports = with_literal_outputs(
             template,
             kept_proxy.outputs.iter().map(|(name, output)| (name.as_str(), output.value.as_str())),
         );
@@ -191,7 +191,7 @@ impl<'r> Retention<'r> {
         let stack_id = update.stack.stack_id().unwrap_or_default();
         let Some(wanted_attributes) = self.survey.attributes.get(stack_id) else { return Ok(false) };
         let probing = self.probed.stacks.entry(stack_id.to_owned()).or_default();
-        let Some(batch) = probing.advance(wanted_attributes, template)? else { return Ok(false) };
+        let Some(batch) = probing.next_probes(wanted_attributes, template)? else { return Ok(false) };
 
         // The probes write to a temporary secret. The name of a deleted secret is not free at once, so each try uses a new name.
         let secret_name = attribute_store::name(&format!("{stack_id} {}", settings::now().as_millis()));

@@ -115,7 +115,7 @@ impl Update<'_> {
     /// Whether the stack policy allows modifying every resource of a template.
     async fn policy_allows_modifying(&self, template: &Value) -> Result<bool> {
         let current_policy = read_policy(self.client, self.id()).await?;
-        Ok(stack_policy::frozen(&current_policy, template).is_empty())
+        Ok(stack_policy::ids_denied_modify(&current_policy, template).is_empty())
     }
 
     /// Returns a template in which the parameters of Parameter Store keep the values that were deployed. Each is replaced in the
@@ -340,7 +340,7 @@ async fn list_changes(client: &Client, stack_id: &str, change_set: &str) -> Resu
 fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> {
     let id = change.logical_resource_id().unwrap_or_default();
     // cdkd itself adds and removes this temporary secret, through which it reads attributes.
-    if id == probes::SECRET {
+    if id == probes::SECRET_LOGICAL_ID {
         return Vec::new();
     }
     if change.action() != Some(&ChangeAction::Modify) {

@@ -27,7 +27,7 @@ use cdkd_core::assembly::source::{Source as _, ZipBytes};
 use cdkd_core::assembly::stacks::accounts::{Accounts, split};
 use cdkd_core::assembly::stacks::bundling::Documents;
 use cdkd_core::assembly::{AssemblyReader, Request, Selection};
-use cdkd_core::assets::mode::{CDK_JSON, opted_out};
+use cdkd_core::assets::mode::{CDK_JSON, uses_cdk_bootstrap_assets};
 use cdkd_core::json::to_utf8;
 use clap::Args;
 use tempfile::TempDir;
@@ -213,14 +213,14 @@ impl App {
     /// Whether the `cdk.json` of the app says that its assets stay in the storage of `cdk bootstrap`.
     pub fn uses_cdk_bootstrap_assets(&self) -> Result<bool> {
         let cdk_json = std::fs::read(self.settings.folder.join(CDK_JSON)).ok();
-        Ok(opted_out(None, cdk_json.as_deref())?)
+        Ok(uses_cdk_bootstrap_assets(None, cdk_json.as_deref())?)
     }
 
     /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing. Afterwards,
     /// `self.assembly` usually points to a temporary folder, from which [`Self::all_stacks`] reads the stacks.
     pub fn list(&mut self, client: Option<&Client>, config: &Config, terminal: &Terminal) -> Result<()> {
         let Some(source) = &self.source else { return Ok(()) };
-        terminal.keeping_results_apart().note(&format!("synthesizing {}", source.display()));
+        terminal.with_progress_on_stderr().note(&format!("synthesizing {}", source.display()));
 
         let with_usual_folder = self.clone();
         let last_synthesis = self.synthesized_at();

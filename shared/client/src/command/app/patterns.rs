@@ -149,7 +149,7 @@ pub fn select(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Re
 
 /// Translates the words into the list `stacks` for the input of a deploy. The deploy has simpler rules for patterns, so a word is passed on
 /// only if both rules select the same stacks. Any other word is replaced by the names of its stacks.
-pub fn for_input(assembly: &Assembly, words: &[String], account: &str) -> Result<Vec<String>> {
+pub fn stacks_for_deploy_input(assembly: &Assembly, words: &[String], account: &str) -> Result<Vec<String>> {
     if words.iter().any(|word| is_exclusion(word)) {
         return names_after_exclusions(assembly, words, account);
     }
@@ -220,7 +220,7 @@ mod tests {
         ];
         for (line, expected) in table {
             let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            let found = for_input(&assembly, &words, "123456789012");
+            let found = stacks_for_deploy_input(&assembly, &words, "123456789012");
             assert_eq!(
                 found.map_or_else(|error| error.code.clone(), |names| names.join(" ")),
                 expected,

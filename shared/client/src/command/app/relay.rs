@@ -64,7 +64,7 @@ pub fn run(command: Command, relayed: Relayed, route: Route) -> Result<()> {
     let (status, errors) =
         ended.map_err(|error| Error::with_code(Code::SynthesisFailed, format!("{program}: {error}")))?;
 
-    check(status).map_err(|error| {
+    check_cdk_synth_status(status).map_err(|error| {
         let mut cause = Cause::clone(&error);
         cause.details.insert(COMPILER_ERRORS.to_owned(), errors.masked(unicode_variables()).into());
         cause.into()
@@ -84,7 +84,7 @@ pub fn run_other(command: Command, relayed: Relayed, route: Route, failure: &str
 }
 
 /// Fails unless `cdk synth` has succeeded.
-pub fn check(status: ExitStatus) -> Result<()> {
+pub fn check_cdk_synth_status(status: ExitStatus) -> Result<()> {
     if status.success() {
         return Ok(());
     }
@@ -128,19 +128,19 @@ fn wait_for(
     let mut child = command.stderr(writer).spawn()?;
     // The reader sees the end of the pipe only after `command` has dropped its copy of the writing end.
     drop(command);
-    let messages = Messages::relay(reader);
+    let messages = OutputRelay::relay(reader);
     let status = child.wait();
     let errors = messages.finish();
     Ok((status?, errors))
 }
 
 /// A thread that reads the output of a child from a pipe, and prints each line to the standard error.
-pub struct Messages {
+pub struct OutputRelay {
     /// The lines that the thread has printed.
     printed: mpsc::Receiver<String>,
 }
 
-impl Messages {
+impl OutputRelay {
     pub fn relay(reader: io::PipeReader) -> Self {
         let (sender, printed) = mpsc::channel();
         thread::spawn(move || {

@@ -1,7 +1,7 @@
 //! Tables that say how `cdkdctl` treats the flags, settings and commands of aws-cdk 2.1149 that it does not have itself.
 //!
 //! Scripts written for `cdk` should keep working, but must never silently do something else. So each such flag is ignored, passed on to the
-//! CDK CLI, or refused with advice. `command_line` looks flags up with [`use_of`]. All lists here are strings of words separated by spaces.
+//! CDK CLI, or refused with advice. `command_line` looks flags up with [`treatment_of`]. All lists here are strings of words separated by spaces.
 
 use self::Advice::{Text, WithCommand};
 use std::fmt;
@@ -16,7 +16,7 @@ use crate::deploy::approve::LEVELS;
 
 /// How a flag of the CDK CLI is treated.
 #[derive(Clone, Copy, Debug)]
-pub enum Use {
+pub enum Treatment {
     /// It cannot change the result.
     Ignored,
     /// The CDK command line tool gets it when it runs the app.
@@ -55,7 +55,7 @@ const PASSED_ON_FLAGS: &str = "--notices --telemetry --telemetry-file --version-
 struct CommandRule {
     flags: &'static str,
     commands: &'static str,
-    treatment: Use,
+    treatment: Treatment,
 }
 
 /// Rules for particular commands, which override the general lists.
@@ -324,7 +324,7 @@ pub(super) fn list_contains(list: &str, word: &str) -> bool {
 }
 
 /// Returns what a command does with a flag, or `None` if no list has it.
-pub fn use_of(flag: &str, command: &str) -> Option<Use> {
+pub fn treatment_of(flag: &str, command: &str) -> Option<Treatment> {
     for rule in COMMAND_RULES {
         if list_contains(rule.commands, command) && list_contains(rule.flags, flag) {
             return Some(rule.treatment);

@@ -150,7 +150,7 @@ mod tests {
                 let is_own =
                     spellings.iter().any(|own| command_line::own_flag([command, &root], own).is_some());
                 assert!(
-                    is_own || cdk_flags::use_of(flag, name).is_some(),
+                    is_own || cdk_flags::treatment_of(flag, name).is_some(),
                     "nothing says what `{name} {flag}` does"
                 );
             }

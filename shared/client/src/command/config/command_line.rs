@@ -13,7 +13,7 @@ use std::iter::Peekable;
 
 use clap::{Arg, Command};
 
-use super::cdk_flags::{self, Use, list_contains};
+use super::cdk_flags::{self, Treatment, list_contains};
 use super::cdk_options::{self, CdkOption};
 use super::origin::{Origin, Setting};
 
@@ -233,9 +233,10 @@ impl<'c> CommandLine<'c> {
     /// The tables in `cdk_flags` decide, with one exception. The CDK CLI ignores an option that belongs to another of
     /// its commands, such as `--hotswap` in `cdk diff`. `cdkdctl` ignores it too, with a note, if the tables do not
     /// list it, or if they refuse it but this command changes nothing.
-    fn choose_treatment(&mut self, option: CdkOption) -> Option<Use> {
+    fn choose_treatment(&mut self, option: CdkOption) -> Option<Treatment> {
         let command = self.command();
-        let listed_treatment = option.spellings().find_map(|spelling| cdk_flags::use_of(spelling, command));
+        let listed_treatment =
+            option.spellings().find_map(|spelling| cdk_flags::treatment_of(spelling, command));
         let is_of_other_command = cdk_options::has_command(command)
             && !cdk_options::for_command(command).any(|option_of_command| option_of_command == option);
         if !is_of_other_command {

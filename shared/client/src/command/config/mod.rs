@@ -148,7 +148,7 @@ impl Config {
         {
             command = command.with_output(&folder.to_string_lossy());
         }
-        if let Some(region) = self.only_region() {
+        if let Some(region) = self.region_on_command_line() {
             command = command.in_region(region);
         }
         command
@@ -161,13 +161,13 @@ impl Config {
 
     /// Returns the region if `--region` is on the command line. Unlike a variable or a key, the flag also excludes deployed stacks in other
     /// regions.
-    pub fn only_region(&self) -> Option<&str> {
+    pub fn region_on_command_line(&self) -> Option<&str> {
         if self.is_on_command_line("region") { self.region.as_deref() } else { None }
     }
 
     /// Returns a sentence that names the variables and keys that have chosen the profile or the region. It is `None`
     /// if there are none.
-    pub fn choices(&self) -> Option<String> {
+    pub fn describe_profile_and_region_origins(&self) -> Option<String> {
         let mut choices = Vec::new();
         for (name, value) in [("profile", &self.profile), ("region", &self.region)] {
             if let Some(value) = value

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use cdkd_client::Result;
 use cdkd_core::input::options::Approval;
 
-use super::cdk_flags::{self, Use, list_contains};
+use super::cdk_flags::{self, Treatment, list_contains};
 use super::cdk_options::{self, CdkOption};
 use super::command_line::CommandLine;
 use super::variables::FlagVariable;
@@ -71,7 +71,7 @@ impl Setting {
         }
         // A flag that `cdk_flags` refuses is added, so that it causes its error. An ignored flag need not be added,
         // and neither does one that is passed on, because the CDK CLI reads the variable itself.
-        matches!(cdk_flags::use_of(self.flag, line.command()), Some(Use::Refused { .. }))
+        matches!(cdk_flags::treatment_of(self.flag, line.command()), Some(Use::Refused { .. }))
     }
 }
 

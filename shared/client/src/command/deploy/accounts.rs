@@ -100,7 +100,7 @@ impl Installations {
             for (account, planned) in
                 earlier_results.iter().filter(|(account, _)| run.needs.contains(account))
             {
-                input.start.pending_outputs.add(account.as_str(), planned.shown());
+                input.start.pending_outputs.add(account.as_str(), planned.stack_plans());
             }
             let account = run.account.clone();
             let terminal = terminal.for_account(run.account.as_str());
@@ -113,7 +113,7 @@ impl Installations {
         };
         // A dry run that has produced plans is usable even if it has failed, as it does with `--fail` when there are
         // changes.
-        let is_usable = |ended: &Ended| ended.error.is_none() || !ended.shown().is_empty();
+        let is_usable = |ended: &Ended| ended.error.is_none() || !ended.stack_plans().is_empty();
         let mut results =
             run_in_dependency_order(runs, |run| (&run.account, &run.needs), plan_account, is_usable).await?;
 
@@ -174,7 +174,7 @@ impl Installations {
     }
 
     /// Deploys the saved plan of each account as soon as the accounts that it depends on have succeeded.
-    pub async fn deploy(
+    pub async fn deploy_saved_plans(
         &self,
         plans: &[AccountPlan],
         input: &DeployRequest,
@@ -236,7 +236,7 @@ fn denial_error(home: &Client, denied_accounts: &[String]) -> Error {
 
 /// Whether the dry run of an account has saved its plan, or has succeeded without finding a stack to plan.
 fn is_saved_or_empty(planned: &Ended) -> bool {
-    let has_nothing_to_save = planned.error.is_none() && planned.shown().is_empty();
+    let has_nothing_to_save = planned.error.is_none() && planned.stack_plans().is_empty();
     planned.plan_id().is_some() || has_nothing_to_save
 }
 

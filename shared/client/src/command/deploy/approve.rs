@@ -5,10 +5,10 @@
 //!
 //! Otherwise, or after such a failure, the command makes a saved plan, shows it, asks, and deploys exactly that plan.
 //!
-//! If a person can be asked (`Approver::asks`), a plan with any *concern*, which is a reason to ask, leads to a
-//! question. If nobody can, a plan that needs an approval at the level `Approver::demanded` is refused.
+//! If a person can be asked (`Approver::may_ask`), a plan with any *concern*, which is a reason to ask, leads to a
+//! question. If nobody can, a plan that needs an approval at the level `Approver::level_without_question` is refused.
 //!
-//! A plan is the result of a dry run, so it is an `Ended` like that of any other run. `shown` returns the plan of
+//! A plan is the result of a dry run, so it is an `Ended` like that of any other run. `stack_plans` returns the plan of
 //! each stack.
 
 use cdkd_client::{Error, Result};
@@ -46,7 +46,7 @@ const CONCERN_CANNOT_MOVE: &str =
     "some resources look renamed, but cannot be moved, so it would delete and recreate them";
 
 /// Parses an approval level, such as the value of `--require-approval`.
-pub fn level(text: &str) -> std::result::Result<Approval, String> {
+pub fn parse_level(text: &str) -> std::result::Result<Approval, String> {
     serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))
 }
 
@@ -79,7 +79,7 @@ impl EarlierEvents<'_> {
         if self.has_lost_place {
             concerns.push(CONCERN_LOST_PLACE.to_owned());
         }
-        if self.has_confirmed_other_plan && planned.shown().iter().any(|plan| plan.changes) {
+        if self.has_confirmed_other_plan && planned.stack_plans().iter().any(|plan| plan.changes) {
             concerns.push(CONCERN_PLAN_CHANGED.to_owned());
         }
         if matches!(self.moves, Moves::Impossible) {
@@ -125,11 +125,11 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     // If a person can be asked, this run may stop for a question, so its id is hidden until it changes something or
     // fails. Otherwise the id is printed at once, because a CI job may be killed at any time.
     let first_run_terminal =
-        &if approver.asks(terminal) { terminal.for_tentative_run() } else { terminal.clone() };
+        &if approver.may_ask(terminal) { terminal.for_tentative_run() } else { terminal.clone() };
     let guarded_input = approver.guarded_input(request, terminal);
     let ended = Box::pin(request.deploy_guarded(guarded_input, first_run_terminal)).await?;
 
-    let is_guarded = approver.asks(terminal) || has_guards(request, approver);
+    let is_guarded = approver.may_ask(terminal) || has_guards(request, approver);
     match &ended.error {
         // A guard has stopped the run before any change. The plan is shown, and then confirmed or refused.
         Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
@@ -148,7 +148,7 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
 
 /// Whether the run has to enforce something even if nobody is asked, such as an approval level or the refusal of data loss.
 fn has_guards(request: &Request, approver: Approver) -> bool {
-    approver.demanded() != Approval::Never || needs_recent_installation(&request.input)
+    approver.level_without_question() != Approval::Never || needs_recent_installation(&request.input)
 }
 
 /// Whether the command has to show a plan before it starts a deploy, instead of leaving the checks to the run. `stops_to_ask` and
@@ -159,7 +159,7 @@ async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Ter
         return true;
     }
 
-    if approver.asks(terminal) {
+    if approver.may_ask(terminal) {
         // A run that stops for a question after it has waited in line would lose its place. With `any-change`, every
         // change leads to a question. In both cases it is better to ask first.
         let expects_question = request.waits_in_line() || approver.approval == Some(Approval::AnyChange);
@@ -189,10 +189,10 @@ async fn plan_and_deploy(
     let mut attempts = Attempts::default();
     let mut stacks_changed_so_far = failed_run.map(changed_stacks).unwrap_or_default();
 
-    // If a guard has refused that run and `asks` is false, the refusal is kept. It is returned below if the new plan
+    // If a guard has refused that run and `may_ask` is false, the refusal is kept. It is returned below if the new plan
     // needs no consent, so that a refused deploy never goes on unconfirmed. Any other error of that run is dropped.
     let mut refusal = match failed_run.and_then(|ended| ended.error.as_ref()) {
-        Some(error) if !approver.asks(terminal) && is_explained_by_plan(error) => Some(error.clone()),
+        Some(error) if !approver.may_ask(terminal) && is_explained_by_plan(error) => Some(error.clone()),
         _ => None,
     };
 
@@ -206,7 +206,7 @@ async fn plan_and_deploy(
         let outcome = Box::pin(approver.plan_and_approve(request, earlier, terminal)).await;
         let (planned, consent) =
             outcome.map_err(|error| with_changed_stacks(&stacks_changed_so_far, &error))?;
-        has_confirmed |= consent == Consent::Confirmed && approver.asks(terminal);
+        has_confirmed |= consent == Consent::Confirmed && approver.may_ask(terminal);
         if let Some(refusal) = refusal.take()
             && consent == Consent::NotNeeded
         {
@@ -232,7 +232,7 @@ async fn plan_and_deploy(
         let was_refused_after_waiting = replans_after_waiting && is_explained_by_plan(error);
         let needs_new_plan = error.is(Code::PlanOutdated) || was_refused_after_waiting;
         // Another try would queue behind newer deploys, and only a person can agree to that.
-        let may_try_again = !request.waits_in_line() || approver.asks(terminal);
+        let may_try_again = !request.waits_in_line() || approver.may_ask(terminal);
         if !needs_new_plan || !may_try_again || attempts.are_used_up() {
             return Ok(ended);
         }
@@ -249,12 +249,12 @@ async fn plan_and_deploy(
 
 impl Approver {
     /// Returns the approval level that applies even without a terminal. With `--yes`, or if the user has set none, it is `Never`.
-    pub fn demanded(self) -> Approval {
+    pub fn level_without_question(self) -> Approval {
         if self.has_yes_flag { Approval::default() } else { self.approval.unwrap_or_default() }
     }
 
     /// Whether the user may be asked about a plan.
-    pub fn asks(self, terminal: &Terminal) -> bool {
+    pub fn may_ask(self, terminal: &Terminal) -> bool {
         terminal.can_ask() && !self.has_yes_flag && self.approval != Some(Approval::Never)
     }
 
@@ -268,9 +268,9 @@ impl Approver {
     fn guarded_input(self, request: &Request, terminal: &Terminal) -> DeployRequest {
         let mut input = request.whole_input();
         input.keep_owners = self.has_no_approval_setting();
-        input.start.options.require_approval = self.demanded();
+        input.start.options.require_approval = self.level_without_question();
 
-        if self.asks(terminal) {
+        if self.may_ask(terminal) {
             // The run then also fails for everything else about which a person is asked, such as an offer to move resources.
             input.stop_to_ask = true;
             input.start.options.require_approval = self.approval.unwrap_or(Approval::Broadening);
@@ -303,15 +303,15 @@ impl Approver {
             return Err(saved_plans::refusal(saved_plan_reason, NextCommand::deploy(), planned.plan_id()));
         }
 
-        // With that rule, a person is asked even after `--require-approval never`, for which `asks` is false.
-        if saved_plan_reason.is_none() && !self.asks(terminal) {
+        // With that rule, a person is asked even after `--require-approval never`, for which `may_ask` is false.
+        if saved_plan_reason.is_none() && !self.may_ask(terminal) {
             let Some(reason) = self.reason_to_refuse_unasked(planned) else { return Ok(Consent::NotNeeded) };
             show_plan();
             return Err(approval_required(&reason, planned.plan_id()));
         }
 
         // From here on, a person can answer. The plan is deployed without a question if there is no reason to ask.
-        let mut concerns = approval::concerns(planned.shown(), self.approval);
+        let mut concerns = approval::concerns(planned.stack_plans(), self.approval);
         concerns.extend(saved_plan_reason);
         if !predictions.is_empty() {
             concerns.push(approval::PREDICTED_REFUSAL.to_owned());
@@ -333,9 +333,9 @@ impl Approver {
     /// Returns why a plan needs an approval when nobody is asked, or `None` if it needs none.
     fn reason_to_refuse_unasked(self, planned: &Ended) -> Option<String> {
         if self.has_no_approval_setting() {
-            approval::change_of_owner(planned.shown())
+            approval::change_of_owner(planned.stack_plans())
         } else {
-            approval::reason(planned.shown(), self.demanded())
+            approval::reason(planned.stack_plans(), self.level_without_question())
         }
     }
 
@@ -352,7 +352,7 @@ impl Approver {
         let planned = request.plan(planning_terminal).await?.succeeded()?;
         check_installation_is_recent_enough(&planned, &request.input)?;
 
-        if offers_moves(&planned) && self.asks(terminal) {
+        if offers_moves(&planned) && self.may_ask(terminal) {
             let moves_as_given = request.input.move_resources.clone();
             request.input.move_resources.get_or_insert_default().auto = true;
             let with_moves = request.plan(planning_terminal).await?.succeeded()?;
@@ -416,7 +416,7 @@ fn ask_about_moves(
     if can_recreate {
         terminal.announce_plan(&format!(
             "\n{}\n",
-            without_moves(plan_with_moves.shown(), plan_without_moves.shown(), terminal.width())
+            without_moves(plan_with_moves.stack_plans(), plan_without_moves.stack_plans(), terminal.width())
         ));
     }
     announce_concerns(concerns, terminal);
@@ -436,7 +436,7 @@ fn ask_about_moves(
 /// Fails if the plan comes from an installation that would ignore a part of `input`.
 fn check_installation_is_recent_enough(planned: &Ended, input: &StartDeploy) -> Result<()> {
     // Only an old installation returns plans without saving them.
-    let is_old_installation = planned.plan_id().is_none() && !planned.shown().is_empty();
+    let is_old_installation = planned.plan_id().is_none() && !planned.stack_plans().is_empty();
     if is_old_installation && needs_recent_installation(input) {
         let message =
             "the installed version of cdkd is too old to move or recreate resources, or to refuse data loss";
@@ -511,7 +511,7 @@ fn with_changed_stacks(changed: &[String], error: &Error) -> Error {
 }
 
 fn offers_moves(planned: &Ended) -> bool {
-    planned.shown().iter().any(|plan| !plan.offered_moves.is_empty())
+    planned.stack_plans().iter().any(|plan| !plan.offered_moves.is_empty())
 }
 
 /// Removes from a result the notices and warnings that the user has just read in the plan. The JSON keeps them.

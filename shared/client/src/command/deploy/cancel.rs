@@ -58,7 +58,7 @@ enum TargetMatch {
 
 impl ActiveRun {
     fn short_name(&self) -> &str {
-        show::short(self.execution.name())
+        show::short_run_id(self.execution.name())
     }
 
     /// Whether `name` is the ARN, the run id or the short id of this run. Unlike `match_with`, it accepts no other
@@ -111,7 +111,7 @@ impl Cancel {
         }
 
         // Without a target, the only run in progress was chosen, and that may not be the one that the user means.
-        let is_started_by_other = run.started_by != show::person(&client.caller);
+        let is_started_by_other = run.started_by != show::caller_name(&client.caller);
         let asks_first = self.target.is_none() && is_started_by_other && terminal.can_ask();
         if asks_first
             && !terminal.confirm(&format!("Cancel {}, which someone else started?", run.describe()))?
@@ -149,8 +149,10 @@ impl Cancel {
             return Error::with_code(Code::InvalidInput, "no deploy or destroy is in progress").hint(hint);
         };
 
-        if let Ok(key) =
-            deployed.client.find_stack(&target.replace('/', "-"), deployed.config.only_region()).await
+        if let Ok(key) = deployed
+            .client
+            .find_stack(&target.replace('/', "-"), deployed.config.region_on_command_line())
+            .await
         {
             hint = format!(
                 "{hint}, and {} undoes the last deploy of {}",
@@ -185,7 +187,7 @@ pub async fn name_canceller(client: &Client, run: &str, error: &mut Error) {
     if error.message.contains(anonymous_error.message())
         && let Ok(Some(caller)) = client.cancelled_by(run).await
     {
-        let message_with_canceller = format!("{} cancelled the deploy", one_line(show::person(&caller)));
+        let message_with_canceller = format!("{} cancelled the deploy", one_line(show::caller_name(&caller)));
         *error = Cause {
             message: error.message.replace(anonymous_error.message(), &message_with_canceller),
             ..Cause::clone(error)
@@ -267,18 +269,18 @@ fn choose(mut runs: Vec<ActiveRun>, target: Option<&str>, stack: Option<&str>) -
 async fn way_back(client: &Client, run: &ActiveRun, ended: &Ended) -> Option<WayBack> {
     let detail = ended.error.as_ref().and_then(|error| error.details.get(WayBack::DETAIL));
     if let Some(way_back) = detail.and_then(|detail| serde_json::from_value(detail.clone()).ok()) {
-        return Some(show::with_short_run(way_back));
+        return Some(show::way_back_with_short_run_id(way_back));
     }
 
     // A deploy that has succeeded has no error, so the history has to tell whether it was the first deploy of its stacks.
     if ended.error.is_none()
         && let Ok(Some(way_back)) = client.way_back_from(run.execution.name()).await
     {
-        return Some(show::with_short_run(way_back));
+        return Some(show::way_back_with_short_run_id(way_back));
     }
 
     // An earlier version of cdkd writes no such detail, and the caller may not be allowed to read the history.
-    let stacks = cancellation::to_roll_back(ended.view.stacks.iter().map(|stack| &stack.summary));
+    let stacks = cancellation::stacks_to_roll_back(ended.view.stacks.iter().map(|stack| &stack.summary));
     (!stacks.is_empty()).then(|| WayBack::Rollback {
         stacks: stacks.into_iter().collect(),
         before: run.short_name().to_owned(),

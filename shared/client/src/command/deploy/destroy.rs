@@ -21,7 +21,7 @@ use cdkd_core::render::plan::security;
 use cdkd_core::resource_types::holds_data;
 use cdkd_core::run::documents::constructs::Constructs;
 use cdkd_core::run::id_in_run;
-use cdkd_core::stack_plan::removal::losses::deletes_data;
+use cdkd_core::stack_plan::removal::losses::is_emptying_companion;
 use cdkd_core::stack_plan::view::{ViewContext, view};
 use cdkd_core::stack_plan::{self, Retained};
 use cdkd_core::state::Record;
@@ -36,9 +36,9 @@ use crate::account::connect;
 use crate::config::Config;
 use crate::deploy::region_runs::NamedStacks;
 use crate::deploy::saved_plans;
-use crate::deployed::{Deployed, Existing, Stacks, logical_ids, resources_of};
+use crate::deployed::{Deployed, Existing, StacksToSearch, logical_ids, resources_of};
 use crate::inspect::readers::OutputReads;
-use crate::screen::follow::{Ended, follow, follow_with};
+use crate::screen::follow::{Ended, follow, follow_with_construct_paths};
 use crate::screen::terminal::{Color, Terminal};
 use crate::screen::{print, show};
 
@@ -112,7 +112,7 @@ impl Destroy {
         }
 
         // There is more than one run only if a selected name is deployed in several regions.
-        let stacks_per_run = existing.runs();
+        let stacks_per_run = existing.into_destroy_runs();
         if stacks_per_run.is_empty() {
             print_nothing_to_destroy(config, terminal);
             return Ok(());
@@ -245,7 +245,7 @@ impl Destroy {
             lock_wait_seconds: self.wait_in_line.unwrap_or(0),
             stack_concurrency: self.stack_concurrency,
             dry_run: self.dry_run,
-            started_by: show::person(&client.caller).to_owned(),
+            started_by: show::caller_name(&client.caller).to_owned(),
         }
     }
 
@@ -283,7 +283,7 @@ impl Destroy {
     ) -> Result<()> {
         let start_and_follow = async |input: StartDestroy| {
             let execution = client.start(Machine::Destroy, &json!(input)).await?;
-            follow_with(client, &execution, constructs_of(resources), terminal).await
+            follow_with_construct_paths(client, &execution, constructs_of(resources), terminal).await
         };
         let mut ended = Box::pin(start_and_follow(self.input(client))).await?;
         if let Some(refusal) = ended.error.clone().filter(saved_plans::is_demanded_by) {
@@ -785,7 +785,7 @@ fn constructs_of(resources: &[DeployedResource]) -> Constructs {
 
 /// Whether a resource holds data, or is a custom resource that may delete the data of another one.
 fn has_data(resource: &DeployedResource) -> bool {
-    holds_data(resource.state.type_name()) || deletes_data(&resource.state)
+    holds_data(resource.state.type_name()) || is_emptying_companion(&resource.state)
 }
 
 /// The consumers of some stacks, their consumers, and so on.

@@ -3,13 +3,13 @@
 //! For example, cdkd adds the *producer* of an export that a selected stack imports, if that export does not exist yet.
 
 use cdkd_core::assembly::manifests::tree::Assembly;
-use cdkd_core::assembly::stacks::bundling::{Documents, chosen, with_dependencies};
+use cdkd_core::assembly::stacks::bundling::{Documents, stacks_to_deploy, with_dependencies};
 use cdkd_core::assembly::stacks::select::AppExport;
 use cdkd_core::assembly::{self, AssemblyReader};
 
 use crate::app::patterns;
 use crate::app::patterns::{Indices, Wildcards};
-use crate::deploy::request::{Request, StackSelection, selection};
+use crate::deploy::request::{Request, StackSelection, selection_request};
 use crate::screen::terminal::Terminal;
 
 /// How many stacks a warning names.
@@ -21,11 +21,11 @@ const MAX_NAMED_STACKS: usize = 10;
 /// Errors in the request or the assembly are ignored here, because the run reports them.
 pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Terminal) -> bool {
     let Some(app) = &request.app else { return false };
-    let Ok(selected) = selection(&request.input, &request.client) else { return false };
+    let Ok(selected) = selection_request(&request.input, &request.client) else { return false };
 
     // Warns about the stacks that are certainly added, and returns the exports whose producers the run may add as well.
     let warn_and_find_exports = |assembly: &Assembly, documents: Documents<'_>| {
-        let deployed_by_cdkd = chosen(assembly, &selected, documents);
+        let deployed_by_cdkd = stacks_to_deploy(assembly, &selected, documents);
         let extra = &deployed_by_cdkd - &selected_by_cdk(assembly, &app.stacks, arguments);
         if !extra.is_empty() {
             terminal.warn(&format!(

@@ -31,7 +31,7 @@ pub struct FileChanges {
 
 impl FileChanges {
     pub fn watch(files: WatchedFiles) -> Self {
-        let app = files.app.clone();
+        let app = files.app_folder.clone();
         let initial_snapshot = files.snapshot(&Snapshot::default());
 
         let (sender, snapshots) = unbounded_channel();
@@ -121,7 +121,8 @@ fn send_snapshots(
     while !sender.is_closed() {
         // Folders come and go, so each round subscribes again. The next snapshot catches any change between two subscriptions.
         let (_watcher, events) = subscribe(&last_seen).map_err(|error| {
-            unusable(&files.app, &error).hint("leave large folders out with `watch.exclude` in `cdk.json`")
+            unusable(&files.app_folder, &error)
+                .hint("leave large folders out with `watch.exclude` in `cdk.json`")
         })?;
         thread::sleep(SETTLE_TIME);
 

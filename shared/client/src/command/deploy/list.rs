@@ -106,7 +106,7 @@ fn environment_of_cdk(environment: &Environment) -> Value {
 
 /// Returns the construct paths of the stacks that `--all` selects. As in the CDK CLI, stacks in stages are left out. Unlike there, stacks
 /// of other accounts are left out too, with a warning.
-pub fn top_level(
+pub fn paths_selected_by_all_flag(
     app: &App,
     assembly: &Assembly,
     client: &Client,

@@ -50,7 +50,8 @@ pub fn merge<'a>(
         stacks.extend(items(&ended.result["stacks"]).map(with_account));
         shown.extend(items(&ended.result["shown"]).map(with_account));
         // The warnings of a stack are already printed with its plan, so they are not repeated.
-        let plan_warnings: Vec<&String> = ended.shown().iter().flat_map(|plan| &plan.warnings).collect();
+        let plan_warnings: Vec<&String> =
+            ended.stack_plans().iter().flat_map(|plan| &plan.warnings).collect();
         let is_new = |text: &&String| !plan_warnings.contains(text);
         notices.extend(ended.view.notices.iter().filter(is_new).map(|text| with_account_prefix(text)));
         warnings.extend(ended.view.warnings.iter().filter(is_new).map(|text| with_account_prefix(text)));

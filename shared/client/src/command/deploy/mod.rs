@@ -40,7 +40,7 @@ use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
 use cdkd_core::run::steps::commit::is_warning_of_expiry;
 use clap::Args;
 
-use self::approve::{Approver, deploy, level};
+use self::approve::{Approver, deploy, parse_level};
 use self::plan::Plan;
 use self::request::{PlanArguments, Request, StackSelection};
 use self::watch::watch;
@@ -171,7 +171,7 @@ impl Deploy {
         self.protect_data_in_watch_and_hotswap(&mut request, approver, terminal);
 
         if config.print {
-            request.input.options.require_approval = approver.demanded();
+            request.input.options.require_approval = approver.level_without_question();
             request.print(config, terminal);
             return Ok(None);
         }
@@ -223,7 +223,7 @@ impl Deploy {
             request.input.recreate.clear();
         }
         // Unless the user is asked, these modes refuse data loss: saving a file is no consent to it, and CDK's hotswap deletes nothing.
-        if (self.watch || self.hotswap) && !approver.asks(terminal) {
+        if (self.watch || self.hotswap) && !approver.may_ask(terminal) {
             request.input.options.on_data_loss = OnDataLoss::Refuse;
         }
     }
@@ -234,7 +234,7 @@ impl Deploy {
             Box::pin(extra_stacks::warn(request, &self.planning.selection, terminal)).await;
         // If a selected stack imports an export that does not exist yet, the run may also deploy the stack that declares it. Nobody
         // has asked to deploy that stack's edits, so they must not delete data.
-        if may_add_producer && !approver.asks(terminal) {
+        if may_add_producer && !approver.may_ask(terminal) {
             request.input.options.on_data_loss = OnDataLoss::Refuse;
         }
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 use cdkd_client::{Client, Result};
 use cdkd_core::name::RecordKey;
 use cdkd_core::render::result::ResultView;
-use cdkd_core::secrets::attribute_store::{PREFIX, is_kept};
+use cdkd_core::secrets::attribute_store::{PREFIX, is_in_attribute_store};
 use cdkd_core::secrets::placeholders::lift;
 use cdkd_core::value::{MASK, Piece, Text};
 use serde_json::{Map, Value, json};
@@ -71,7 +71,7 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
 }
 
 /// Returns the text with two kinds of secrets filled in: those that AWS has generated as an attribute of a resource (`minted`), and those
-/// that cdkd itself keeps in Secrets Manager (`is_kept`).
+/// that cdkd itself keeps in Secrets Manager (`is_in_attribute_store`).
 async fn plaintext(text: &Text, key: &RecordKey, client: &Client) -> Result<String> {
     let mut plain = String::new();
     for piece in text.pieces() {
@@ -80,7 +80,7 @@ async fn plaintext(text: &Text, key: &RecordKey, client: &Client) -> Result<Stri
             Piece::Secret(secret) if secret.minted.is_some() => {
                 plain.push_str(&client.read_generated_secret(secret, &key.region).await?);
             }
-            Piece::Secret(secret) if is_kept(secret) => {
+            Piece::Secret(secret) if is_in_attribute_store(secret) => {
                 plain.push_str(&client.read_secret(secret, &key.region).await?);
             }
             // CloudFormation does not resolve the dynamic references of an app in its outputs.

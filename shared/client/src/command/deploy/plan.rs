@@ -15,7 +15,7 @@ use clap::Args;
 use crate::app::relay;
 use crate::app::settings::write;
 use crate::config::Config;
-use crate::deploy::approve::level;
+use crate::deploy::approve::parse_level;
 use crate::deploy::request::PlanArguments;
 use crate::screen::follow::Ended;
 use crate::screen::show;
@@ -52,14 +52,14 @@ impl Plan {
                 .hint("leave out either `--markdown` or `--json`"));
         }
         // With `--ci`, the progress would end up in the comment.
-        let terminal = &if self.markdown { terminal.keeping_results_apart() } else { terminal.clone() };
+        let terminal = &if self.markdown { terminal.with_progress_on_stderr() } else { terminal.clone() };
         let made = self.make(config, terminal).await;
         let Some(ended) = made.inspect_err(|error| self.print_failure_comment(error, terminal))? else {
             return Ok(());
         };
 
-        // `shown` returns the plan of each stack.
-        let has_plans = !ended.shown().is_empty();
+        // `stack_plans` returns the plan of each stack.
+        let has_plans = !ended.stack_plans().is_empty();
         match &ended.error {
             Some(error) if !has_plans => self.print_failure_comment(error, terminal),
             // A run that fails because of `--fail` still has a plan to print.
@@ -100,10 +100,10 @@ impl Plan {
     fn render(&self, ended: &Ended, config: &Config, terminal: &Terminal) -> Result<()> {
         let remarks = ended.remarks(terminal);
         if self.markdown {
-            terminal.print(&markdown(ended.shown(), remarks));
+            terminal.print(&markdown(ended.stack_plans(), remarks));
         } else if !config.json {
             let text = if self.security_only {
-                security_in(ended.shown(), terminal.width())
+                security_in(ended.stack_plans(), terminal.width())
             } else if config.quiet {
                 text_of_changed_stacks(ended, terminal)
             } else {
@@ -115,7 +115,7 @@ impl Plan {
         }
 
         if let Some(file) = &self.html {
-            write(file, &page(ended.shown(), remarks))?;
+            write(file, &page(ended.stack_plans(), remarks))?;
         }
         Ok(())
     }
@@ -134,7 +134,7 @@ impl Plan {
         };
         // The levels are those of `--require-approval`, so the plan fails exactly if it would need an approval at that
         // level.
-        let Some(reason_to_fail) = approval::reason(planned.shown(), fail_on) else { return Ok(()) };
+        let Some(reason_to_fail) = approval::reason(planned.stack_plans(), fail_on) else { return Ok(()) };
         Err(Error::with_code(Code::PlanHasChanges, format!("the plan fails, because {reason_to_fail}"))
             .hint("you asked for this with `--fail` or `--fail-on`; review the changes above, and deploy if they are intended"))
     }
@@ -153,8 +153,8 @@ fn write_plan_id(file: &Path, planned: &Ended) -> Result<()> {
 
 /// Leaves out the stacks without changes, as `cdk diff --quiet` does.
 fn text_of_changed_stacks(ended: &Ended, terminal: &Terminal) -> String {
-    let changed: Vec<_> = ended.shown().iter().filter(|plan| plan.changes).cloned().collect();
-    if changed.len() == ended.shown().len() {
+    let changed: Vec<_> = ended.stack_plans().iter().filter(|plan| plan.changes).cloned().collect();
+    if changed.len() == ended.stack_plans().len() {
         return ended.plan_text(terminal);
     }
     if changed.is_empty() {

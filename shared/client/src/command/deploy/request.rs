@@ -16,7 +16,7 @@ use cdkd_core::assembly;
 use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
 use cdkd_core::assembly::manifests::findings::Findings;
 use cdkd_core::assembly::stacks::accounts::{AccountPlan, AccountRun, Accounts};
-use cdkd_core::assembly::stacks::bundling::{Documents, chosen};
+use cdkd_core::assembly::stacks::bundling::{Documents, stacks_to_deploy};
 use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::expiry::Expiry;
@@ -35,7 +35,7 @@ use crate::app::synthesis::{Runner, Standby, Synthesis, unbundled};
 use crate::assignment;
 use crate::config::Config;
 use crate::deploy::accounts::{Connections, Installations, check_input};
-use crate::deploy::list::{AppAndStacks, top_level};
+use crate::deploy::list::{AppAndStacks, paths_selected_by_all_flag};
 use crate::deploy::moves;
 use crate::deploy::no_echo::GivenParameters;
 use crate::screen::follow::{Ended, follow};
@@ -214,7 +214,7 @@ impl Upload {
     /// below [`PLAN_UPLOAD_PREFIX`].
     pub async fn send(&self, client: &Client, only_plans: bool, terminal: &Terminal) -> Result<String> {
         terminal.status("uploading the cloud assembly");
-        let meter = terminal.meter();
+        let meter = terminal.assembly_progress_callback();
         let upload_with_prefix = async |prefix: &str| match self {
             Self::Folder(assembly) => client.upload_below(prefix, assembly, &meter).await,
             Self::Zip(zip) => client.upload_zip_below(prefix, zip.clone(), &meter).await,
@@ -281,7 +281,7 @@ impl StackSelection {
         input.options.exclusively = self.exclusively;
 
         let began = Instant::now();
-        let selected = selection(&input, &client)?;
+        let selected = selection_request(&input, &client)?;
         if app.source.is_none() && zip.is_none() {
             // The user has given a synthesized folder, so there is no app that could bundle the assets that it lacks.
             unbundled::refuse(&app, &selected)?;
@@ -300,7 +300,7 @@ impl StackSelection {
             None => Upload::Folder(Assembly::open_for(
                 &app.assembly,
                 asset_manifests.as_ref(),
-                &terminal.meter(),
+                &terminal.assembly_progress_callback(),
             )?),
         };
         input.options.use_cdk_bootstrap_assets =
@@ -319,9 +319,12 @@ impl StackSelection {
     ) -> Result<Vec<String>> {
         // The outer error is about the assembly, and the inner one about the arguments.
         let names = app.inspect(zip, |assembly, _| {
-            let names_and_patterns =
-                if self.all { top_level(app, assembly, client, terminal)? } else { app.stacks.clone() };
-            patterns::for_input(assembly, &names_and_patterns, &client.account)
+            let names_and_patterns = if self.all {
+                paths_selected_by_all_flag(app, assembly, client, terminal)?
+            } else {
+                app.stacks.clone()
+            };
+            patterns::stacks_for_deploy_input(assembly, &names_and_patterns, &client.account)
         });
         match names {
             // Errors in the assembly are left for the run to report.
@@ -337,7 +340,8 @@ fn refuse_warnings(
     request: &assembly::Request,
     documents: Documents<'_>,
 ) -> Result<()> {
-    let stacks: Vec<_> = patterns::stacks_at(assembly, &chosen(assembly, request, documents)).collect();
+    let stacks: Vec<_> =
+        patterns::stacks_at(assembly, &stacks_to_deploy(assembly, request, documents)).collect();
     let Some(warning) = Findings::from_stacks(&stacks, documents).warnings.into_iter().next() else {
         return Ok(());
     };
@@ -488,7 +492,7 @@ impl PlanArguments {
 }
 
 /// Returns the fields of an input that decide which stacks of the assembly are selected.
-pub fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Request> {
+pub fn selection_request(input: &StartDeploy, client: &Client) -> Result<assembly::Request> {
     Ok(assembly::Request {
         stacks: input.stacks.clone(),
         exclusively: input.options.exclusively,
@@ -506,7 +510,7 @@ pub fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Reque
 impl Request {
     /// Creates a request without an app, in the name of the caller.
     pub fn new(client: Client, mut input: StartDeploy) -> Self {
-        show::person(&client.caller).clone_into(&mut input.started_by);
+        show::caller_name(&client.caller).clone_into(&mut input.started_by);
         Self {
             client,
             input,
@@ -523,7 +527,7 @@ impl Request {
     /// Returns the accounts of the selected stacks, or `None` if there is no app or only the caller's account.
     fn accounts(&self) -> Result<Option<Accounts>> {
         let Some(app) = &self.app else { return Ok(None) };
-        let request = selection(&self.input, &self.client)?;
+        let request = selection_request(&self.input, &self.client)?;
         Ok(app.accounts(self.zip(), &request))
     }
 
@@ -542,7 +546,7 @@ impl Request {
         let request = assembly::Request {
             stacks: vec![stack.to_owned()],
             exclusively: true,
-            ..selection(&self.input, &self.client)?
+            ..selection_request(&self.input, &self.client)?
         };
 
         for stack in app.select(request)?.stacks {
@@ -632,7 +636,7 @@ impl Request {
                 return Err(Error::with_code(Code::StackNotFound, message)
                     .hint(format!("select other stacks; {} shows those of the app", NextCommand::list())));
             };
-            return Box::pin(installations.deploy(&plans, &self.whole_input(), terminal)).await;
+            return Box::pin(installations.deploy_saved_plans(&plans, &self.whole_input(), terminal)).await;
         }
         Box::pin(self.upload(terminal)).await?;
         let execution = self.client.start(Machine::Deploy, &json!(self.whole_input())).await?;

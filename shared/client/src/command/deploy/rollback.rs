@@ -25,7 +25,7 @@ use crate::account::connect;
 use crate::app::folder::is_app;
 use crate::app::settings::Settings;
 use crate::config::Config;
-use crate::deploy::approve::{Approver, deploy, level};
+use crate::deploy::approve::{Approver, deploy, parse_level};
 use crate::deploy::no_echo::GivenParameters;
 use crate::deploy::request::{Request, by_name, parameter, parse_stack_value};
 use crate::deploy::{moves, region_runs};
@@ -170,8 +170,8 @@ impl Rollback {
 
         // One app name may cover deploys to several regions, or with several contexts. So it is not enough if the user
         // has chosen the app or its context, or if a variable or a setting has chosen the region. Only `--region` on
-        // the command line (`only_region`) is meant to exclude the stacks in other regions.
-        let has_region_from_settings = config.region.is_some() && config.only_region().is_none();
+        // the command line (`region_on_command_line`) is meant to exclude the stacks in other regions.
+        let has_region_from_settings = config.region.is_some() && config.region_on_command_line().is_none();
         let is_app_name_insufficient =
             input.app_name.is_none() || has_region_from_settings || is_app_or_context_chosen;
         if has_app && is_app_name_insufficient {
@@ -206,7 +206,7 @@ impl Rollback {
             }
         };
 
-        let keys = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
+        let keys = deployed.keys_with_dependencies(&assembly, &(0..assembly.stacks.len()).collect());
         if keys.is_empty() {
             return Err(Error::with_code(
                 Code::StackNotFound,
@@ -223,7 +223,7 @@ impl Rollback {
 
         let Some(given_target) = &self.to else { return client.before_last_deploy(stacks).await };
         let rollback_to = client.resolve_commit(given_target, &stacks).await?;
-        if client.stacks_of_deploy(&rollback_to).await?.iter().any(|key| stacks.have(key)) {
+        if client.stacks_of_deploy(&rollback_to).await?.iter().any(|key| stacks.includes(key)) {
             return Ok(rollback_to);
         }
 
@@ -243,7 +243,7 @@ impl Rollback {
             is_installation_proven: false,
         };
         if config.print {
-            request.input.options.require_approval = approver.demanded();
+            request.input.options.require_approval = approver.level_without_question();
             request.print(config, terminal);
             return Ok(());
         }
@@ -284,7 +284,7 @@ async fn check_last_deploy_is_of_app(app_name: &str, deployed: Deployed<'_>) -> 
     // The inner error means that the app is missing or cannot be synthesized. The check is then skipped, because a
     // rollback has to work without the source code.
     let Ok((_, assembly)) = deployed.app()? else { return Ok(()) };
-    let app_stacks = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
+    let app_stacks = deployed.keys_with_dependencies(&assembly, &(0..assembly.stacks.len()).collect());
 
     let region = config.region.as_deref().map(str::parse).transpose()?;
     let before_last_deploy =

@@ -19,7 +19,7 @@ const NOTICE: &str = "only by a saved plan";
 pub fn reason(planned: &Ended) -> Option<String> {
     let is_concerned =
         |plan: &&StackView| plan.needs_saved_plan && (plan.changes || !plan.resources.is_empty());
-    let stack_plans = planned.shown();
+    let stack_plans = planned.stack_plans();
     let concerned = stack_plans.iter().filter(is_concerned);
     let stacks: Vec<String> = concerned.map(|plan| format!("{} ({})", plan.stack, plan.region)).collect();
     if stacks.is_empty() {

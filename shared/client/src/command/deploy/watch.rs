@@ -74,7 +74,7 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
         };
         tokio::select! {
             file = Box::pin(next_changed_file) => terminal.announce(&format!("{} has changed", file?)),
-            () = interrupts.pressed() => {
+            () = interrupts.wait_for_signal() => {
                 // `end_command` ends the process by the signal, which runs no destructors. So `standby` is dropped
                 // first, which ends the prepared synthesis and removes its folder.
                 drop(standby);

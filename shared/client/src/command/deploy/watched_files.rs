@@ -154,7 +154,7 @@ pub struct Snapshot {
 
 #[derive(Debug)]
 pub struct WatchedFiles {
-    pub app: PathBuf,
+    pub app_folder: PathBuf,
     include: Vec<Pattern>,
     exclude: Vec<Pattern>,
 }
@@ -185,7 +185,7 @@ impl WatchedFiles {
             exclude.push(Pattern { base: absolute_path(path)?, glob: None });
         }
 
-        Ok(Self { app, include, exclude })
+        Ok(Self { app_folder: app, include, exclude })
     }
 
     /// Records the state of all watched files. A file that vanishes meanwhile is left out.
@@ -233,7 +233,7 @@ impl WatchedFiles {
     /// Whether `path` or a folder above it is excluded. The app's folder and the folders above that never count as excluded.
     fn is_in_excluded_folder(&self, path: &Path) -> bool {
         path.ancestors()
-            .take_while(|folder| !self.app.starts_with(folder))
+            .take_while(|folder| !self.app_folder.starts_with(folder))
             .any(|folder| self.is_excluded(folder))
     }
 

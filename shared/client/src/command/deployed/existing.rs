@@ -16,13 +16,13 @@ use crate::app::App;
 use crate::app::patterns;
 use crate::app::patterns::Wildcards;
 use crate::config::Config;
-use crate::deploy::list::top_level;
+use crate::deploy::list::paths_selected_by_all_flag;
 use crate::deploy::region_runs;
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
 
 /// Which stacks are treated as existing.
 #[derive(Clone, Copy)]
-pub enum Stacks {
+pub enum StacksToSearch {
     /// The stacks that have a state record.
     OnRecord,
     /// Also the stacks that queued deploys (`--wait-in-line`) are going to create.
@@ -55,7 +55,7 @@ pub enum Existing {
 impl Existing {
     /// Returns the runs that destroy the stacks. There is more than one only if a name exists in several regions, and
     /// there is none if no selected stack of the app exists.
-    pub fn runs(self) -> Vec<NamedStacks> {
+    pub fn into_destroy_runs(self) -> Vec<NamedStacks> {
         let (stacks, on_record) = match self {
             Self::Named(named) | Self::Guessed(named) => return vec![named],
             Self::Found { stacks, on_record, .. } => (stacks, on_record),
@@ -105,7 +105,7 @@ impl Deployed<'_> {
     /// For example, the app has `Dev/Api` and `Dev/Web`, and only the first is deployed. `Old` is deployed, but is no
     /// longer in the app. The arguments `'Dev/*' Old` give `Found`, with `Dev-Api` and `Old` in `stacks`, and `Dev-Web`
     /// in `missing`.
-    pub async fn existing(&self, has_all_flag: bool, among: Stacks) -> Result<Existing> {
+    pub async fn existing(&self, has_all_flag: bool, among: StacksToSearch) -> Result<Existing> {
         let (app, assembly) = match self.app()? {
             Ok(listed) => listed,
             Err(error) if has_all_flag => return Err(with_hint_to_use_names(error)),
@@ -119,7 +119,7 @@ impl Deployed<'_> {
         };
 
         let words = if has_all_flag {
-            top_level(&app, &assembly, self.client, self.terminal)?
+            paths_selected_by_all_flag(&app, &assembly, self.client, self.terminal)?
         } else {
             named_stacks_or_only_stack(&app, &assembly, self.config)?
         };
@@ -178,7 +178,7 @@ impl Deployed<'_> {
         let error = Error::from(stack_not_found(assembly, word));
         let name_in_aws = word.replace('/', "-");
         let is_still_deployed = is_exact_name(&name_in_aws)
-            && self.client.find_stack(&name_in_aws, self.config.only_region()).await.is_ok();
+            && self.client.find_stack(&name_in_aws, self.config.region_on_command_line()).await.is_ok();
         if !is_still_deployed {
             return with_hint_to_use_names(error);
         }
@@ -195,7 +195,7 @@ impl Deployed<'_> {
 
     /// Whether all stacks that the app has in this account are deployed.
     async fn is_whole_app_deployed(&self, assembly: &Assembly) -> bool {
-        let app_stacks = self.keys(assembly, &(0..assembly.stacks.len()).collect());
+        let app_stacks = self.keys_with_dependencies(assembly, &(0..assembly.stacks.len()).collect());
         let on_record = self.all_stacks_on_record(&app_stacks).await;
         on_record.is_ok_and(|on_record| app_stacks.keys().all(|key| on_record.contains(key)))
     }

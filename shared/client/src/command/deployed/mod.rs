@@ -9,7 +9,7 @@
 //! - `find`, or `existing` for more detail: the stacks that exist. A pattern is matched only against the app.
 //! - `names`, or `name` for one stack: the names in AWS, even of stacks without a state record. Words that the app lacks are passed on.
 //! - `find_to_read`, `names_to_read` and `filter`: for read-only commands, whose patterns match all deployed stacks if there is no app.
-//! - `to_release` and `in_cloudformation`: for `release` and `adopt`.
+//! - `to_release` and `to_adopt`: for `release` and `adopt`.
 
 mod existing;
 mod released;
@@ -26,7 +26,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 use futures::{StreamExt as _, stream};
 
-pub use self::existing::{Existing, Stacks};
+pub use self::existing::{Existing, StacksToSearch};
 pub use self::to_read::StackFilter;
 use crate::app::App;
 use crate::app::patterns;
@@ -137,9 +137,13 @@ impl Deployed<'_> {
 
     /// Treats words as stack names in AWS. A construct path such as `Dev/Api` becomes CDK's default name for it, `Dev-Api`.
     fn as_names_in_aws(&self, words: &[String]) -> NamedStacks {
-        // `only_region` is that of `--region` on the command line. A region from a variable or a setting locates the named stacks too, but
+        // `region_on_command_line` is that of `--region` on the command line. A region from a variable or a setting locates the named stacks too, but
         // does not limit a command for all stacks to that region.
-        let region = if words.is_empty() { self.config.only_region() } else { self.config.region.as_deref() };
+        let region = if words.is_empty() {
+            self.config.region_on_command_line()
+        } else {
+            self.config.region.as_deref()
+        };
         NamedStacks {
             stacks: words.iter().map(|word| word.replace('/', "-")).collect(),
             region: region.map(str::to_owned),
@@ -157,7 +161,7 @@ impl Deployed<'_> {
         }
 
         let found = patterns::matches(assembly, words, wildcards)?;
-        let in_app = self.keys(assembly, &found.stacks);
+        let in_app = self.keys_with_dependencies(assembly, &found.stacks);
         let mut obstacles =
             patterns::stacks_at(assembly, &found.stacks).filter_map(|stack| self.reachable_key(stack).err());
         if in_app.is_empty() && found.unknown.is_empty() {
@@ -207,7 +211,7 @@ impl Deployed<'_> {
 
         let region = environment.region.as_deref().or(self.config.region.as_deref());
         let key = RecordKey::parse(&stack.artifact.name, region.unwrap_or(self.client.region.as_str()))?;
-        match self.config.only_region() {
+        match self.config.region_on_command_line() {
             Some(asked_region) if !asked_region.eq_ignore_ascii_case(key.region.as_str()) => {
                 let message =
                     format!("the app has `{path}` in {}, but you asked for {asked_region}", key.region);
@@ -219,7 +223,7 @@ impl Deployed<'_> {
     }
 
     /// Returns the keys of the [reachable](Self::reachable_key) stacks among `indices`, each with the stacks on which it depends.
-    pub fn keys(&self, assembly: &Assembly, indices: &Indices) -> Dependencies {
+    pub fn keys_with_dependencies(&self, assembly: &Assembly, indices: &Indices) -> Dependencies {
         let key_of = |index: &usize| self.reachable_key(assembly.stacks.get(*index)?).ok();
 
         let mut dependencies = Dependencies::new();
@@ -267,7 +271,7 @@ impl Deployed<'_> {
     }
 
     /// Resolves the arguments of `adopt`. Returns the stacks grouped into one run per region, and their app if there is one.
-    pub async fn in_cloudformation(&self) -> Result<(Vec<NamedStacks>, Option<App>)> {
+    pub async fn to_adopt(&self) -> Result<(Vec<NamedStacks>, Option<App>)> {
         let client = self.client;
         let words = &self.config.stacks;
         let are_exact_names = !words.is_empty() && words.iter().all(|word| is_exact_name(word));

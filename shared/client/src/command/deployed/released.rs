@@ -9,7 +9,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 
-use super::{Deployed, Existing, Stacks, is_exact_name};
+use super::{Deployed, Existing, StacksToSearch, is_exact_name};
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
 
 impl Deployed<'_> {
@@ -61,7 +61,11 @@ impl Deployed<'_> {
 
     /// Looks for a stack without a record among the released stacks. Returns `None` without a lookup unless `among` is
     /// `AlsoReleased`.
-    pub(super) async fn find_if_released(&self, name: &str, among: Stacks) -> Result<Option<RecordKey>> {
+    pub(super) async fn find_if_released(
+        &self,
+        name: &str,
+        among: StacksToSearch,
+    ) -> Result<Option<RecordKey>> {
         match among {
             Stacks::AlsoReleased => self.client.find_released(name, self.config.region.as_deref()).await,
             Stacks::OnRecord | Stacks::AlsoAwaited => Ok(None),

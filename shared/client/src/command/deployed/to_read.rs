@@ -17,7 +17,7 @@ pub struct StackFilter(NamedStacks);
 
 impl StackFilter {
     /// Whether the filter matches a stack. A word that begins with `!` excludes stacks.
-    pub fn has(&self, key: &RecordKey) -> bool {
+    pub fn matches(&self, key: &RecordKey) -> bool {
         let NamedStacks { stacks: words, region } = &self.0;
         let name = key.stack.as_str();
         let matches = |word: &str| {
@@ -76,7 +76,7 @@ impl Deployed<'_> {
         let filter = self.filter().await?;
         let mut keys: Vec<RecordKey> =
             self.client.stacks().await?.into_iter().map(|stack| stack.key).collect();
-        keys.retain(|key| filter.has(key));
+        keys.retain(|key| filter.matches(key));
 
         if keys.is_empty() { Err(filter.nothing_found()) } else { Ok(keys) }
     }
@@ -109,7 +109,7 @@ mod tests {
             let stacks = words.split_whitespace().map(str::to_owned).collect();
             let filter = StackFilter(NamedStacks { stacks, region: region.map(str::to_owned) });
             let found: Vec<&str> =
-                keys.iter().filter(|key| filter.has(key)).map(|key| key.stack.as_str()).collect();
+                keys.iter().filter(|key| filter.matches(key)).map(|key| key.stack.as_str()).collect();
             assert_eq!(found.join(" "), expected, "{words}");
         }
     }

@@ -10,13 +10,13 @@ use cdkd_core::Code;
 use cdkd_core::name::{RecordKey, StackName};
 use futures::{StreamExt as _, stream};
 
-use super::{Deployed, STACKS_AT_A_TIME, Stacks, is_exact_name};
+use super::{Deployed, STACKS_AT_A_TIME, StacksToSearch, is_exact_name};
 use crate::deploy::region_runs::NamedStacks;
 
 impl Deployed<'_> {
     /// Finds the stacks by their default names. Returns `None` unless the deployed resources confirm each construct path, because the
     /// command may destroy the stack.
-    pub(super) async fn find_without_app(&self, among: Stacks) -> Option<NamedStacks> {
+    pub(super) async fn find_without_app(&self, among: StacksToSearch) -> Option<NamedStacks> {
         let words = &self.config.stacks;
         if !words.is_empty() && words.iter().all(|word| is_exact_name(word)) {
             return Some(self.as_names_in_aws(words));

@@ -51,7 +51,7 @@ impl History {
         }
 
         let filter = Deployed { client: &client, config, terminal }.filter().await?;
-        let is_wanted = |key: &RecordKey| filter.has(key);
+        let is_wanted = |key: &RecordKey| filter.matches(key);
         let items = client.history(is_wanted, self.number).await?;
         if items.is_empty() && !filter.words().is_empty() && self.number > 0 {
             // A destroy or a release removes the history of a stack, but its runs stay in the log of all deploys.
@@ -105,7 +105,7 @@ fn print_former_deploys(deploys: &[FormerDeploy], config: &Config, terminal: &Te
     let rows = deploys.iter().map(|FormerDeploy { stack, run, at, kind, claims, .. }| {
         vec![
             date(*at),
-            show::short(run).to_owned(),
+            show::short_run_id(run).to_owned(),
             stack.stack.to_string(),
             stack.region.to_string(),
             one_line(&claims.started_by).into(),
@@ -146,7 +146,7 @@ fn row(
     };
     vec![
         date(key.time()),
-        show::short(&key.run).to_owned(),
+        show::short_run_id(&key.run).to_owned(),
         stack.stack.to_string(),
         stack.region.to_string(),
         one_line(&entry.claims.started_by).into(),

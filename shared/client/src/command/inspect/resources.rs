@@ -37,7 +37,7 @@ impl Resources {
         }
         let client = connect(config, terminal).await?;
         let deployed = Deployed { client: &client, config, terminal };
-        let only_region = config.only_region();
+        let only_region = config.region_on_command_line();
 
         let Found { mut resources, spans_stacks } = find(deployed, &name).await?;
         resources.retain(|resource| {

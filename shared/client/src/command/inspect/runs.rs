@@ -219,7 +219,7 @@ async fn is_real_run_of_stack(client: &Client, run: &Execution, filter: &StackFi
     for stack in selected.iter().flatten() {
         keys.push(RecordKey::new(stack.stack.clone(), stack.region.clone()));
     }
-    if selected.is_some() && !keys.iter().any(|key| filter.has(key)) {
+    if selected.is_some() && !keys.iter().any(|key| filter.matches(key)) {
         return Ok(false);
     }
 
@@ -231,7 +231,7 @@ async fn is_real_run_of_stack(client: &Client, run: &Execution, filter: &StackFi
     // A run that has failed before it has selected its stacks has only the names in its input.
     let region = input["region"].as_str().unwrap_or(client.region.as_str());
     let is_wanted = |name: &Value| {
-        RecordKey::parse(&show::plain(name).replace('/', "-"), region).is_ok_and(|key| filter.has(&key))
+        RecordKey::parse(&show::plain(name).replace('/', "-"), region).is_ok_and(|key| filter.matches(&key))
     };
     Ok(selected.is_some() || show::items(&input["stacks"]).any(is_wanted))
 }
@@ -262,7 +262,7 @@ impl Timeline {
         let with_plans = false;
         let execution =
             self.positionals.find(Deployed { client: &client, config, terminal }, with_plans).await?;
-        let name = show::short(execution_name(&execution));
+        let name = show::short_run_id(execution_name(&execution));
         let key = format!("{}/timeline.html", folder_of(&execution));
         if config.print {
             let bucket = format!("cdkd-runs-{}-{}", client.account, client.region);

@@ -1,4 +1,4 @@
-//! `status` lists the deployed stacks, and says what needs attention in them.
+//! `status_in_words` lists the deployed stacks, and says what needs attention in them.
 //!
 //! The list comes from the state bucket. [`Details`] adds deploys and destroys that did not finish, resources that wait to be deleted,
 //! expiry dates, outdated references, and *lost* records: state files that were deleted or damaged.
@@ -24,7 +24,7 @@ use crate::config::Config;
 use crate::deployed::{Deployed, StackFilter};
 use crate::inspect::readers::OutputReads;
 use crate::screen::follow::now;
-use crate::screen::terminal::{Color, Terminal, date, span};
+use crate::screen::terminal::{Color, Terminal, date, format_duration};
 use crate::screen::{print, show};
 
 /// How many stacks or resources a line names.
@@ -50,7 +50,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     let filter = Deployed { client: &client, config, terminal }.filter().await?;
     let mut stacks = client.stacks().await?;
     let mut details = Box::pin(Details::read(&client, &stacks, terminal)).await;
-    stacks.retain(|stack| filter.has(&stack.key));
+    stacks.retain(|stack| filter.matches(&stack.key));
     details.keep_only(&filter);
     if stacks.is_empty() && details.lost.is_empty() && !filter.words().is_empty() {
         return Err(filter.nothing_found());
@@ -156,10 +156,10 @@ impl Details {
 
     /// Leaves out the remarks that are about other stacks.
     fn keep_only(&mut self, filter: &StackFilter) {
-        self.lost.retain(|lost| filter.has(&root_stack_of(&lost.key)));
+        self.lost.retain(|lost| filter.matches(&root_stack_of(&lost.key)));
         self.deploys
             .partial
-            .retain(|deploy| deploy.finished.union(&deploy.unfinished).any(|key| filter.has(key)));
+            .retain(|deploy| deploy.finished.union(&deploy.unfinished).any(|key| filter.matches(key)));
     }
 
     /// Returns one sentence for each root stack with a lost record, because one command also restores the records of
@@ -253,7 +253,7 @@ impl Details {
         let mut cells = vec![
             key.stack.to_string(),
             key.region.to_string(),
-            format!("changed {} ago", span(now.since(Timestamp::from_secs(stack.changed)))),
+            format!("changed {} ago", format_duration(now.since(Timestamp::from_secs(stack.changed)))),
         ];
         if !self.deploys.commits.is_empty() {
             let commit = self.deploys.commits.get(key);
@@ -262,15 +262,15 @@ impl Details {
         }
 
         let (color, state) = self.state(stack);
-        cells.push(terminal.paint_result(color, show::status(state)));
+        cells.push(terminal.paint_result(color, show::status_in_words(state)));
 
         let mut notes = Vec::new();
         if let Some(deploy) = self.partial_deploy(key) {
             let progress = if deploy.finished.contains(key) { "finished" } else { "not finished" };
-            notes.push(
-                terminal
-                    .paint_result(Color::Yellow, &format!("{progress} in run {}", show::short(&deploy.run))),
-            );
+            notes.push(terminal.paint_result(
+                Color::Yellow,
+                &format!("{progress} in run {}", show::short_run_id(&deploy.run)),
+            ));
         }
         if let Some(&expires_at) = self.endings.expiring.get(key) {
             let expires_at = Timestamp::from_secs(expires_at);
@@ -372,10 +372,10 @@ fn json_row_of_lost(LossReport { key, problem, .. }: &LossReport) -> Value {
 /// Names the stacks that a deploy has not finished, and the command that undoes the deploy (`way_back`) if there is one.
 fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
     let unfinished: Vec<String> = deploy.unfinished.iter().map(|key| key.stack.to_string()).collect();
-    let way_back = deploy.way_back.clone().map(|way| show::with_short_run(way).advice());
+    let way_back = deploy.way_back.clone().map(|way| show::way_back_with_short_run_id(way).advice());
     format!(
         "the run `{}`{} did not finish deploying {}. To finish it, deploy again{}",
-        show::short(&deploy.run),
+        show::short_run_id(&deploy.run),
         deploy.claims.as_suffix(),
         abridged(&unfinished, MAX_NAMES_IN_LINE, ", "),
         way_back.map(|advice| format!("; {advice}")).unwrap_or_default()

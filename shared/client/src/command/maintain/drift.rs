@@ -138,7 +138,7 @@ impl Drift {
             region: region.clone(),
             accept: self.accept,
             fail: self.fail,
-            started_by: show::person(&client.caller).to_owned(),
+            started_by: show::caller_name(&client.caller).to_owned(),
         });
         if config.print {
             print::start(config, terminal, &client, Machine::Drift, &input);
@@ -194,7 +194,7 @@ impl Drift {
             return Ok(());
         }
 
-        let started_by = show::person(&client.caller).to_owned();
+        let started_by = show::caller_name(&client.caller).to_owned();
         for (region, stacks) in stacks_by_region {
             let stacks: Vec<String> = stacks.into_iter().map(str::to_owned).collect();
             let redeploy = StartDeploy {

@@ -53,7 +53,7 @@ impl CollectGarbage {
         terminal.print(&message);
         let rows = counts.into_iter().map(|(reason, count)| {
             vec![
-                show::status(&reason).to_owned(),
+                show::status_in_words(&reason).to_owned(),
                 several(count.assets, "asset"),
                 DecimalBytes(count.bytes).to_string(),
             ]

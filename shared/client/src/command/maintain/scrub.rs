@@ -41,7 +41,7 @@ impl Scrub {
             region,
             dry_run: self.dry_run,
             fail: self.fail,
-            started_by: show::person(&client.caller).to_owned(),
+            started_by: show::caller_name(&client.caller).to_owned(),
         });
         if config.print {
             print::start(config, terminal, &client, Machine::Scrub, &input);

@@ -59,8 +59,7 @@ impl Adopt {
         let client = connect(config, terminal).await?;
         // Each entry of `runs` names the stacks of one region. `app` is `None` if all arguments are exact stack names
         // and no app could be read.
-        let (runs, app) =
-            Box::pin(Deployed { client: &client, config, terminal }.in_cloudformation()).await?;
+        let (runs, app) = Box::pin(Deployed { client: &client, config, terminal }.to_adopt()).await?;
         // Each region has a run of its own. The parameters of all regions are checked before the first run starts.
         for region_run in &runs {
             Box::pin(GivenParameters(&self.parameters).check_in_cloudformation(&client, region_run)).await?;
@@ -114,7 +113,7 @@ impl Adopt {
             region: region_run.region.clone(),
             parameters: by_name(&parameters),
             options: Options { dry_run: self.dry_run, ..Options::default() },
-            started_by: show::person(&client.caller).to_owned(),
+            started_by: show::caller_name(&client.caller).to_owned(),
             ..StartDeploy::default()
         };
         DeployRequest { texts, ..start.into() }
@@ -259,7 +258,7 @@ async fn run_after_plan(
             return deploy_and_print(client, input, config, terminal).await;
         }
         let is_within_confirmed_drift =
-            confirmation.confirmed_drift.is_some_and(|report| consent::covers(report, planned.shown()));
+            confirmation.confirmed_drift.is_some_and(|report| consent::covers(report, planned.stack_plans()));
         if !is_within_confirmed_drift && !terminal.confirm(confirmation.question)? {
             return Ok(());
         }
@@ -278,7 +277,7 @@ async fn run_after_plan(
         // Without a saved plan, nothing ties the deploy to what the user has confirmed, and somebody else may have
         // deployed while the question was open. So the plan is made again and compared.
         let latest_plan = make_plan(client, input, planning_terminal).await?;
-        if latest_plan.shown() == planned.shown() {
+        if latest_plan.stack_plans() == planned.stack_plans() {
             return deploy_and_print(client, input, config, terminal).await;
         }
         terminal.note("something changed since the plan was made, so here is the new plan");

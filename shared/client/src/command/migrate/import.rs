@@ -74,7 +74,7 @@ impl Import {
         if !self.yes && !terminal.can_ask() {
             let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
             if let Some(id) = planned.plan_id()
-                && planned.shown().iter().all(only_imports)
+                && planned.stack_plans().iter().all(only_imports)
                 && saved_plans::reason(&planned).is_none()
             {
                 return Box::pin(deploy_plan(request, id, terminal)).await;
@@ -164,7 +164,7 @@ fn ids_in_mapping<'m>(
 async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<String, Value>> {
     let planned = request.plan(terminal).await?.succeeded()?;
     let mut ids = Map::new();
-    for plan in planned.shown() {
+    for plan in planned.stack_plans() {
         for resource in plan.resources.iter().filter(|resource| resource.is(Operation::Create)) {
             let name = format!("{}:{}", plan.stack, resource.id);
             let id = terminal.ask(&format!(

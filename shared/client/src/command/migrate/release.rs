@@ -133,7 +133,7 @@ impl Release {
             retain_all: true,
             hand_over: !consumers.is_empty(),
             plan_id: self.plan.clone(),
-            started_by: show::person(&client.caller).to_owned(),
+            started_by: show::caller_name(&client.caller).to_owned(),
             ..StartDestroy::default()
         };
         let destroy_runs =
@@ -226,7 +226,7 @@ impl Release {
         // The stacks are split into runs as `destroy` splits them.
         let stacks_per_run =
             Existing::Found { stacks: stacks.clone(), missing: Vec::new(), on_record: all_recorded_stacks }
-                .runs();
+                .into_destroy_runs();
         if stacks_per_run.len() > 1 && self.plan.is_some() {
             let message = "`--plan` works in one region at a time, and these stacks are in several regions";
             return Err(Error::with_code(Code::AmbiguousStack, message)
@@ -286,7 +286,7 @@ impl Release {
             region: self.region.clone(),
             forget: self.resources.iter().map(id_for_name).collect(),
             options: Options { dry_run: self.dry_run, ..Options::default() },
-            started_by: show::person(&client.caller).to_owned(),
+            started_by: show::caller_name(&client.caller).to_owned(),
             ..StartDeploy::default()
         };
         let question = format!("Leave {} in AWS, no longer managed by cdkd?", self.resources.join(", "));

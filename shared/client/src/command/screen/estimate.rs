@@ -42,18 +42,18 @@ impl Estimates {
 
     /// Returns how long a step is expected to take. An unknown operation (`None`) counts as a create. If no earlier run
     /// had such a step, the built-in typical time of the resource type is used.
-    pub fn step(&self, type_name: Option<&str>, operation: Option<Work>) -> Duration {
+    pub fn expected_duration(&self, type_name: Option<&str>, operation: Option<Work>) -> Duration {
         let type_name = type_name.unwrap_or_default();
         let known = self.0.get(&(type_name.to_owned(), operation.map_or(OperationKind::Create, kind)));
         known.copied().unwrap_or_else(|| Duration::from_secs(typical_seconds(&type_name.into())))
     }
 
     /// Returns the time until all steps of a stack have ended, which is the longest chain of steps that wait for each other.
-    pub fn left(&self, progress: &Progress, now: Timestamp) -> Duration {
+    pub fn time_left(&self, progress: &Progress, now: Timestamp) -> Duration {
         // This maps the address of each step to the time from now until its end.
         let mut ends: BTreeMap<&str, Duration> = BTreeMap::new();
         for step in &progress.running {
-            let expected = self.step(step.type_name.as_deref(), step.operation);
+            let expected = self.expected_duration(step.type_name.as_deref(), step.operation);
             ends.insert(&step.address, (step.started + expected).since(now));
         }
 
@@ -75,7 +75,7 @@ impl Estimates {
                     step.waits_for.iter().filter_map(|dependency| ends.get(dependency.as_str()));
                 let start = dependency_ends.max().copied().unwrap_or_default();
                 // `progress.json` does not say which operation a waiting step will perform.
-                ends.insert(&step.address, start + self.step(step.type_name.as_deref(), None));
+                ends.insert(&step.address, start + self.expected_duration(step.type_name.as_deref(), None));
             }
             if still_waiting.len() == waiting.len() {
                 break;
@@ -115,9 +115,12 @@ mod tests {
         let estimates = Estimates::from_results(
             &[result, json!({})].map(|result| serde_json::from_value(result).unwrap()),
         );
-        assert_eq!(estimates.step(Some("T::A::B"), Some(Work::Replace)).as_millis(), 4000);
-        assert_eq!(estimates.step(Some("T::A::B"), Some(Work::Delete)).as_millis(), 500);
-        assert_eq!(estimates.step(Some("AWS::RDS::DBInstance"), Some(Work::Create)).as_millis(), 339_000);
+        assert_eq!(estimates.expected_duration(Some("T::A::B"), Some(Work::Replace)).as_millis(), 4000);
+        assert_eq!(estimates.expected_duration(Some("T::A::B"), Some(Work::Delete)).as_millis(), 500);
+        assert_eq!(
+            estimates.expected_duration(Some("AWS::RDS::DBInstance"), Some(Work::Create)).as_millis(),
+            339_000
+        );
 
         let progress = json!({
             "execution": "e", "done": 0, "left": 4,
@@ -131,7 +134,11 @@ mod tests {
         let progress: Progress = serde_json::from_value(progress).unwrap();
         let table = [(1000, 12_000), (4000, 9000), (60_000, 8000)];
         for (now, left) in table {
-            assert_eq!(estimates.left(&progress, Timestamp::from_millis(now)).as_millis(), left, "{now}");
+            assert_eq!(
+                estimates.time_left(&progress, Timestamp::from_millis(now)).as_millis(),
+                left,
+                "{now}"
+            );
         }
     }
 }

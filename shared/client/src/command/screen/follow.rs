@@ -39,7 +39,7 @@ use crate::screen::estimate::Estimates;
 use crate::screen::interrupt::Interrupts;
 use crate::screen::leave::{Follower, on_signal};
 use crate::screen::show;
-use crate::screen::terminal::{Color, Terminal, span, table};
+use crate::screen::terminal::{Color, Terminal, format_duration, table};
 
 /// The shortest time between two polls. All runs of an account share a quota of 10 polls per second (AWS Step Functions Developer Guide,
 /// "Service quotas", `DescribeExecution`).
@@ -100,7 +100,7 @@ impl Ended {
     }
 
     /// Returns the plan of each stack of a dry run, as structured data for display.
-    pub fn shown(&self) -> &[StackView] {
+    pub fn stack_plans(&self) -> &[StackView] {
         &self.view.shown
     }
 
@@ -138,7 +138,7 @@ impl Ended {
 
     /// Renders the plans. Falls back to the text that the run has written if the structured plans could not be read.
     fn text_with(&self, remarks: Remarks<'_>, terminal: &Terminal) -> String {
-        if self.shown().is_empty()
+        if self.stack_plans().is_empty()
             && let Some(text_from_run) = &self.plan
         {
             return text_from_run.clone();
@@ -150,7 +150,7 @@ impl Ended {
         };
         let notices = &for_screen(remarks.notices);
         let warnings = &for_screen(remarks.warnings);
-        report_in(self.shown(), Remarks { notices, warnings, ..remarks }, terminal.width())
+        report_in(self.stack_plans(), Remarks { notices, warnings, ..remarks }, terminal.width())
     }
 
     /// Whether the run was only a plan, or was refused for what its plan would do, as for lack of an approval. The command may then ask the
@@ -161,10 +161,14 @@ impl Ended {
 
     /// Returns the plan of a destroy as text. The plan id is left out, because the notices already say how to use it.
     pub fn destroy_text(&self, terminal: &Terminal) -> Option<String> {
-        if self.shown().is_empty() {
+        if self.stack_plans().is_empty() {
             return self.plan.clone();
         }
-        Some(report_in(self.shown(), Remarks { plan_id: None, ..self.remarks(terminal) }, terminal.width()))
+        Some(report_in(
+            self.stack_plans(),
+            Remarks { plan_id: None, ..self.remarks(terminal) },
+            terminal.width(),
+        ))
     }
 
     /// Returns the run if it has succeeded.
@@ -184,11 +188,11 @@ impl Ended {
 /// # Errors
 /// Fails if the person has ended the waiting, or if Step Functions does not answer. The error of the run is in the result.
 pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
-    follow_with(client, execution, Constructs::default(), terminal).await
+    follow_with_construct_paths(client, execution, Constructs::default(), terminal).await
 }
 
 /// Like [`follow`], with construct paths from the caller, for a run whose own documents have none.
-pub async fn follow_with(
+pub async fn follow_with_construct_paths(
     client: &Client,
     execution: &str,
     construct_paths: Constructs,
@@ -217,9 +221,9 @@ async fn follow_as(
         client.account, client.region
     ));
     let kind = if execution.contains(":cdkd-plan:") { " (plan)" } else { "" };
-    let heading = Some(format!("run {}{kind}", show::short(name)));
+    let heading = Some(format!("run {}{kind}", show::short_run_id(name)));
     let mut run_display = RunDisplay {
-        run: show::short(name).to_owned(),
+        run: show::short_run_id(name).to_owned(),
         heading,
         constructs: construct_paths,
         ..RunDisplay::default()
@@ -385,7 +389,7 @@ fn watched_alarms(config: &Value) -> Option<RollbackTriggers> {
 /// Returns a note that the deploy will monitor its alarms after its last step, if it will.
 fn note_on_alarms(config: &Value) -> Option<String> {
     let minutes = watched_alarms(config)?.monitoring_time_minutes;
-    let time = span(Duration::from_mins(minutes.into()));
+    let time = format_duration(Duration::from_mins(minutes.into()));
     (minutes > 0)
         .then(|| format!("after making its changes, the deploy monitors its rollback alarms for {time}"))
 }
@@ -409,7 +413,7 @@ pub async fn steps_of_ended(
     let progress = read_progress(client, folder, &mut run_display).await.unwrap_or_default();
     run_display.read_deleted_paths_of_result(client, folder, &ended.view.stacks).await;
     // `logs` prints these lines as its result. Results and progress each have their own setting for colors.
-    let terminal = &terminal.for_results();
+    let terminal = &terminal.with_style_of_results();
     let mut lines = run_display.remaining_lines(&ended.view.stacks, terminal);
     if ended.error.is_some() {
         for (stack, progress) in &progress {
@@ -640,7 +644,7 @@ impl RunDisplay {
     ) -> Vec<String> {
         let ended = self.new_step_lines(stack, &progress.ended, &progress.failed, terminal);
         let mut lines: Vec<String> = ended.into_iter().map(|line| line.text).collect();
-        if terminal.is_interactive() {
+        if terminal.has_live_display() {
             return lines;
         }
 
@@ -666,10 +670,12 @@ impl RunDisplay {
 
     /// Says that a step is still in progress, and what it waits for or how long it usually takes.
     fn slow_step_line(&self, stack: &str, step: &RunningStep) -> String {
-        let usual_duration = self.estimates.step(step.type_name.as_deref(), step.operation);
+        let usual_duration = self.estimates.expected_duration(step.type_name.as_deref(), step.operation);
         let outlook = match reason_for_waiting(step, &self.run) {
             Some(reason) => reason,
-            None if usual_duration > SLOW_STEP_THRESHOLD => format!("takes about {}", span(usual_duration)),
+            None if usual_duration > SLOW_STEP_THRESHOLD => {
+                format!("takes about {}", format_duration(usual_duration))
+            }
             None => "takes longer than usual".to_owned(),
         };
 
@@ -759,12 +765,12 @@ impl RunDisplay {
     /// Returns the cells of a step in the live display. The first one is empty, which indents the row.
     fn running_step_row(&self, stack: &str, step: &RunningStep, now: Timestamp) -> Vec<String> {
         let type_name = step.type_name.as_deref();
-        let expected = self.estimates.step(type_name, step.operation);
+        let expected = self.estimates.expected_duration(type_name, step.operation);
         let took = now.since(step.started);
         let time = if expected >= MIN_SHOWN_ESTIMATE {
-            format!("{} of about {}", span(took), span(expected))
+            format!("{} of about {}", format_duration(took), format_duration(expected))
         } else {
-            span(took)
+            format_duration(took)
         };
         let doing = step.operation.and_then(verb_forms).map_or("working on", |verb| verb.progressive);
 
@@ -786,17 +792,18 @@ impl RunDisplay {
         let left: usize = self.progress.values().map(|progress| progress.left).sum();
         let total = done + left;
         if total == 0 {
-            return format!("running for {}", span(elapsed));
+            return format!("running for {}", format_duration(elapsed));
         }
 
-        let estimates_by_stack = self.progress.values().map(|progress| self.estimates.left(progress, now));
+        let estimates_by_stack =
+            self.progress.values().map(|progress| self.estimates.time_left(progress, now));
         let time_left = estimates_by_stack.max().unwrap_or_default();
         let outlook = if time_left >= MIN_SHOWN_ESTIMATE {
-            format!(", about {} left", span(time_left))
+            format!(", about {} left", format_duration(time_left))
         } else {
             String::new()
         };
-        format!("{done} of {total} steps done after {}{outlook}", span(elapsed))
+        format!("{done} of {total} steps done after {}{outlook}", format_duration(elapsed))
     }
 }
 
@@ -869,7 +876,7 @@ fn ended_step_line(
     let took = if step.milliseconds < 10_000 {
         format!("{}.{} s", step.milliseconds / 1000, step.milliseconds % 1000 / 100)
     } else {
-        span(step.duration())
+        format_duration(step.duration())
     };
     Some(format!("{stack}  {colored_verb}  {took:>6}  {resource}  {type_name}"))
 }

@@ -16,7 +16,7 @@ const DUPLICATE_WINDOW: Duration = Duration::from_millis(200);
 
 /// Makes a second Ctrl-C end the command, once the first one has set `was_pressed`. This is for `verify`, which catches
 /// signals with handlers of its own instead of an `Interrupts` value.
-pub fn end_command_at_second(was_pressed: Arc<AtomicBool>) {
+pub fn end_command_on_second_ctrl_c(was_pressed: Arc<AtomicBool>) {
     std::thread::spawn(move || {
         while !was_pressed.load(Ordering::SeqCst) {
             std::thread::sleep(DUPLICATE_WINDOW);
@@ -77,7 +77,7 @@ impl Interrupts {
     }
 
     /// Returns when the signal comes.
-    pub async fn pressed(&self) {
+    pub async fn wait_for_signal(&self) {
         while !self.take() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

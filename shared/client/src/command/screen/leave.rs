@@ -37,13 +37,13 @@ pub async fn on_signal(
     let is_ci_job = follower == Follower::Starter && !terminal.can_ask();
     let terminations = is_ci_job.then(Interrupts::catch_termination);
     let wait_for_sigterm = async || match &terminations {
-        Some(terminations) => terminations.pressed().await,
+        Some(terminations) => terminations.wait_for_signal().await,
         None => std::future::pending().await,
     };
 
     loop {
         let is_terminated = tokio::select! {
-            () = interrupts.pressed() => false,
+            () = interrupts.wait_for_signal() => false,
             () = wait_for_sigterm() => true,
         };
         if !is_terminated {
@@ -114,7 +114,7 @@ async fn ask_what_to_do_with_run(
     interrupts: &Interrupts,
     terminal: &Terminal,
 ) -> Result<()> {
-    let name = show::short(execution_name(execution));
+    let name = show::short_run_id(execution_name(execution));
     let still_running = || {
         Error::with_code(Code::StillRunning, "cdkdctl has stopped waiting, but the run continues in AWS")
             .hint(format!(

@@ -15,7 +15,7 @@ use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::screen::follow::Ended;
-use crate::screen::terminal::{Color, Terminal, span};
+use crate::screen::terminal::{Color, Terminal, format_duration};
 
 /// The JSON result of a command that had nothing to do.
 pub const NO_STACKS: &str = r#"{"stacks": []}"#;
@@ -170,13 +170,13 @@ fn color_of_plan_line(line: &str) -> Option<Color> {
 }
 
 /// Returns the name of a user, or of a role with its session, from the ARN: `admin/ada` for `…:assumed-role/admin/ada`.
-pub fn person(caller: &str) -> &str {
+pub fn caller_name(caller: &str) -> &str {
     let name = Arn::parse(caller).map_or(caller, |arn| arn.resource);
     name.split_once('/').map_or(name, |(_, name)| name)
 }
 
 /// Returns the first eight characters of a run's name if it is a UUID, and any other name in full.
-pub fn short(run: &str) -> &str {
+pub fn short_run_id(run: &str) -> &str {
     let is_uuid = run.len() == 36 && run.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     if is_uuid { run.split('-').next().unwrap_or(run) } else { run }
 }
@@ -193,7 +193,7 @@ pub fn with_short_runs(text: &str) -> String {
             text.rmatch_indices(words_before).map(|(position, _)| position + words_before.len()).collect();
         for start in starts {
             let range = start..start + UUID_LENGTH;
-            if let Some(name) = text.get(range.clone()).map(|run| short(run).to_owned()) {
+            if let Some(name) = text.get(range.clone()).map(|run| short_run_id(run).to_owned()) {
                 text.replace_range(range, &name);
             }
         }
@@ -202,10 +202,10 @@ pub fn with_short_runs(text: &str) -> String {
 }
 
 /// Shortens the run id in a suggested rollback.
-pub fn with_short_run(way_back: WayBack) -> WayBack {
+pub fn way_back_with_short_run_id(way_back: WayBack) -> WayBack {
     match way_back {
         WayBack::Rollback { stacks, before } => {
-            WayBack::Rollback { stacks, before: short(&before).to_owned() }
+            WayBack::Rollback { stacks, before: short_run_id(&before).to_owned() }
         }
         WayBack::Destroy { .. } => way_back,
     }
@@ -256,16 +256,16 @@ fn cells_of_run(row: &RunRow) -> Vec<String> {
     let stacks = stacks_in_words(&deploy.stacks, deploy.plan_id.as_deref());
     let result = match row.result.as_str() {
         "destroyed" => Outcome::Destroyed.in_words_of_run(destroy.retain_all),
-        other => status(other),
+        other => status_in_words(other),
     };
     let started = Timestamp::from_secs(row.started);
     let duration = match row.ended {
-        Some(ended) => span(Timestamp::from_secs(ended).since(started)),
+        Some(ended) => format_duration(Timestamp::from_secs(ended).since(started)),
         None => String::new(),
     };
 
     vec![
-        short(&row.name).to_owned(),
+        short_run_id(&row.name).to_owned(),
         format_time(started),
         if deploy.started_by.is_empty() { "-".to_owned() } else { deploy.started_by },
         format!("{operation} {stacks}"),
@@ -287,7 +287,7 @@ fn stacks_in_words(stacks: &[String], plan_id: Option<&str>) -> String {
 }
 
 /// Translates the status of a stack, run or asset from its JSON form into the words of a table.
-pub fn status(in_json: &str) -> &str {
+pub fn status_in_words(in_json: &str) -> &str {
     match in_json {
         "in work" | "at work" => "in progress",
         "rolledBack" => "rolled back",
@@ -354,7 +354,7 @@ mod tests {
             ("arn:aws:iam::123456789012:root", "root"),
         ];
         for (caller, expected) in table {
-            assert_eq!(person(caller), expected);
+            assert_eq!(caller_name(caller), expected);
         }
     }
 
@@ -362,7 +362,7 @@ mod tests {
     fn names_that_nobody_has_chosen_are_short() {
         let table = [("6a1989ca-2712-430d-a15e-93524488c9a7", "6a1989ca"), ("nightly-17", "nightly-17")];
         for (name, expected) in table {
-            assert_eq!(short(name), expected);
+            assert_eq!(short_run_id(name), expected);
         }
     }
 

@@ -236,14 +236,14 @@ impl Terminal {
 
     /// Returns a terminal that sends the progress to the standard error even with `--ci`, so that its standard output
     /// has only results.
-    pub fn keeping_results_apart(&self) -> Self {
+    pub fn with_progress_on_stderr(&self) -> Self {
         Self { sends_progress_to_stdout: false, ..self.clone() }
     }
 
     /// Returns a terminal that formats the progress with the colors and the width of results. The standard output and
     /// the standard error can differ in both, as when only one is redirected. Use this when code that formats progress
     /// produces text for `print`.
-    pub fn for_results(&self) -> Self {
+    pub fn with_style_of_results(&self) -> Self {
         Self { progress_style: self.result_style, ..self.clone() }
     }
 
@@ -258,7 +258,7 @@ impl Terminal {
     }
 
     /// Whether [`Terminal::status`] shows anything.
-    pub fn is_interactive(&self) -> bool {
+    pub fn has_live_display(&self) -> bool {
         self.live_display.is_some()
     }
 
@@ -333,10 +333,12 @@ impl Terminal {
 
     /// Returns a callback that shows the progress of hashing, compressing and uploading an assembly. Its arguments are
     /// the name of the activity, the bytes that are done, and the total bytes.
-    pub fn meter(&self) -> impl Fn(&str, u64, u64) + Sync {
+    pub fn assembly_progress_callback(&self) -> impl Fn(&str, u64, u64) + Sync {
         // When the progress was last shown, and the pause until the next time. In a log, the pause doubles up to a limit.
-        let last_shown_and_pause =
-            Mutex::new((Instant::now(), if self.is_interactive() { REDRAW_INTERVAL } else { LOG_INTERVAL }));
+        let last_shown_and_pause = Mutex::new((
+            Instant::now(),
+            if self.has_live_display() { REDRAW_INTERVAL } else { LOG_INTERVAL },
+        ));
         move |doing, done, total| {
             let (last_shown, pause) =
                 &mut *last_shown_and_pause.lock().unwrap_or_else(PoisonError::into_inner);
@@ -349,7 +351,7 @@ impl Terminal {
                 done / 1_000_000,
                 total.div_ceil(1_000_000)
             );
-            if self.is_interactive() {
+            if self.has_live_display() {
                 self.status(&line);
             } else {
                 *pause = (*pause * 2).min(LOG_INTERVAL * 8);
@@ -427,7 +429,7 @@ impl Terminal {
 
     /// Prints the error of a run as a result of the command.
     pub fn print_error(&self, error: &Error) {
-        self.print(&format!("\n{}", self.for_results().format_error(error)));
+        self.print(&format!("\n{}", self.with_style_of_results().format_error(error)));
     }
 
     /// Formats an error with its hint and its further failures.
@@ -551,7 +553,7 @@ pub fn date(time: Timestamp) -> String {
 }
 
 /// Formats a time span in at most two units.
-pub fn span(duration: Duration) -> String {
+pub fn format_duration(duration: Duration) -> String {
     match duration.as_secs() {
         seconds @ ..60 => format!("{seconds} s"),
         seconds @ ..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
@@ -571,7 +573,7 @@ mod tests {
         assert_eq!(table(&rows), "Net     eu-west-1  deployed\nWebApp  us-east-1\n");
         let table = [(0, "0 s"), (59, "59 s"), (192, "3 min 12 s"), (7500, "2 h 5 min"), (200_000, "2 days")];
         for (seconds, expected) in table {
-            assert_eq!(span(Duration::from_secs(seconds)), expected);
+            assert_eq!(format_duration(Duration::from_secs(seconds)), expected);
         }
     }
 
@@ -594,7 +596,8 @@ mod tests {
     fn only_the_first_error_points_to_explain() {
         let terminal = Terminal::plain();
         let error = Error::with_code(Code::StackLocked, "the stack is locked");
-        let shown = [terminal.format_error(&error), terminal.for_results().format_error(&error)].concat();
+        let shown =
+            [terminal.format_error(&error), terminal.with_style_of_results().format_error(&error)].concat();
         assert_eq!(shown.matches("cdkdctl explain").count(), 1, "{shown}");
     }
 

@@ -258,7 +258,7 @@ async fn warn_of_stacks_left_behind(
 
 /// Shows a step of the installation in the live display, or as a line in a log.
 fn show_step(terminal: &Terminal, line: &str) {
-    if terminal.is_interactive() { terminal.status(line) } else { terminal.note(line) }
+    if terminal.has_live_display() { terminal.status(line) } else { terminal.note(line) }
 }
 
 /// Returns the AWS CLI commands that install a package, for `--print`.

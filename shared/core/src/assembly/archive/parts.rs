@@ -12,7 +12,7 @@ use crate::error::{Code, Error, Result};
 use crate::format::{self, Format};
 
 /// The name of the file in the main zip that lists the parts.
-pub const LIST: &str = "cdkd.parts.json";
+pub const PARTS_FILE: &str = "cdkd.parts.json";
 
 /// How many bytes of assets stay in the main zip. For such small assets, separate parts would cost more than they save.
 const MAX_INLINE_BYTES: u64 = 512 << 10;
@@ -44,8 +44,8 @@ impl Parts {
     pub fn parse(list: &[u8]) -> Result<Self> {
         format::read(list).map_err(|unreadable| {
             // `into_error` has codes for the documents of the state bucket. Its words are kept, with the code for an assembly.
-            let error =
-                unreadable.into_error(&format!("`{LIST}` in the assembly"), "upload the assembly again");
+            let error = unreadable
+                .into_error(&format!("`{PARTS_FILE}` in the assembly"), "upload the assembly again");
             Error::new(Code::InvalidAssembly, error.message()).hint(error.hint_text().unwrap_or_default())
         })
     }

@@ -3,8 +3,8 @@
 //! that directory begins. Every function takes the bytes that the caller has fetched:
 //!
 //! 1. Fetch the last [`TAIL`] bytes of the object, or all of it if it is smaller, and pass them to
-//!    [`locate_end`].
-//! 2. If [`DirectoryRange::within`] says that the tail does not contain the central directory, fetch the
+//!    [`locate_directory`].
+//! 2. If [`DirectoryRange::fits_in_tail`] says that the tail does not contain the central directory, fetch the
 //!    object from [`DirectoryRange::offset`] to its end. Pass either to [`read_directory`].
 //! 3. For each document, fetch the [`ZipIndex::entry_range`] and pass it to [`inflate`].
 //!
@@ -46,7 +46,7 @@ pub struct DirectoryRange {
 
 impl DirectoryRange {
     /// Whether the last `tail` bytes of the object contain the whole range.
-    pub fn within(self, tail: u64) -> bool {
+    pub fn fits_in_tail(self, tail: u64) -> bool {
         self.len <= tail
     }
 }
@@ -161,7 +161,7 @@ impl ZipIndex {
 ///
 /// `tail` are the last bytes of the object, [`TAIL`] or all of them. `object_size` is the size of the whole
 /// object in bytes.
-pub fn locate_end(tail: &[u8], object_size: u64) -> Result<DirectoryRange> {
+pub fn locate_directory(tail: &[u8], object_size: u64) -> Result<DirectoryRange> {
     let archive = locate_archive(tail, object_size)?;
     let offset = archive.directory_offset();
     let len = object_size.saturating_sub(offset);
@@ -551,7 +551,11 @@ mod tests {
             assert_eq!(code_of(open(&bytes[..len])), Code::InvalidAssembly, "{len} of {}", bytes.len());
         }
         assert_eq!(code_of(open(b"{\"version\": \"55.0.0\"}")), Code::InvalidAssembly);
-        assert_eq!(code_of(locate_end(&bytes, 3)), Code::InvalidAssembly, "tail longer than the object");
+        assert_eq!(
+            code_of(locate_directory(&bytes, 3)),
+            Code::InvalidAssembly,
+            "tail longer than the object"
+        );
     }
 
     #[test]
@@ -564,7 +568,7 @@ mod tests {
         };
         let bytes = pack(70_000);
         let tail = &bytes[bytes.len() - usize::try_from(TAIL).unwrap()..];
-        assert!(!locate_end(tail, bytes.len() as u64).unwrap().within(TAIL));
+        assert!(!locate_directory(tail, bytes.len() as u64).unwrap().fits_in_tail(TAIL));
         let source = ZipBytes::new(&bytes).unwrap();
         assert_eq!(source.index().entries().count(), 70_001);
         assert_eq!(source.document("manifest.json").unwrap().unwrap(), b"{}");

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::address::ResourceAddress;
-use crate::template::analysis::account_readers::READ_BY_OTHERS;
+use crate::template::analysis::account_readers::PUBLISHED_OUTPUT_PREFIX;
 
 /// The length of the hash at the end of a logical id.
 const HASH_LENGTH: usize = 8;
@@ -15,7 +15,7 @@ const HASH_LENGTH: usize = 8;
 /// The prefix is `ExportsOutput` for `Fn::ImportValue`, and `PublishOutput` for `Fn::GetStackOutput`.
 fn expression(name: &str) -> Option<&str> {
     let last_part = name.rsplit([':', '~', '.']).next()?;
-    last_part.strip_prefix("ExportsOutput").or_else(|| last_part.strip_prefix(READ_BY_OTHERS))
+    last_part.strip_prefix("ExportsOutput").or_else(|| last_part.strip_prefix(PUBLISHED_OUTPUT_PREFIX))
 }
 
 /// Whether CDK has made an output or export with this name.

@@ -26,7 +26,7 @@ pub(crate) fn path_in(metadata: &Value) -> Option<&str> {
 
 /// Removes `/Resource` and `/Default` from the end of a path. CDK gives these names to the main resource of a
 /// construct, so `Api/Store/Resource` becomes `Api/Store`.
-pub fn shortened(path: &str) -> &str {
+pub fn without_default_child(path: &str) -> &str {
     let path = path.strip_suffix("/Resource").unwrap_or(path);
     path.strip_suffix("/Default").unwrap_or(path)
 }
@@ -61,7 +61,7 @@ pub(crate) fn in_stack<'t>(
         for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
             let path = path_in(&resource["Metadata"]).or_else(|| unique_path(metadata, logical_id));
             let Some(path) = path else { continue };
-            let short_path = shortened(path);
+            let short_path = without_default_child(path);
 
             // The position may be recorded for the resource itself, or for the construct around it.
             let source = metadata.sources.get(path).or_else(|| metadata.sources.get(short_path)).cloned();
@@ -86,7 +86,11 @@ pub(crate) fn do_not_refactor(
     let mut excluded = Vec::new();
     for (address, Construct { path, .. }) in constructs {
         let is_below = |marked: &str| path.strip_prefix(marked).is_some_and(|rest| rest.starts_with('/'));
-        if metadata.do_not_refactor.iter().any(|marked| shortened(marked) == path || is_below(marked)) {
+        if metadata
+            .do_not_refactor
+            .iter()
+            .any(|marked| without_default_child(marked) == path || is_below(marked))
+        {
             excluded.push(address.clone());
         }
     }

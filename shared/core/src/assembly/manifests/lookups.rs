@@ -88,7 +88,7 @@ fn looks_made_up(text: &str) -> bool {
 fn possible_owners<'a>(assembly: &'a Assembly, lookup: &MissingContext) -> Vec<&'a AssemblyStack> {
     // `stack.missing` has the lookups that the manifests list as missing, whichever stack has made them.
     let mut owners: Vec<&AssemblyStack> =
-        assembly.stacks.iter().filter(|stack| stack.missing.contains(lookup)).collect();
+        assembly.stacks.iter().filter(|stack| stack.missing_context.contains(lookup)).collect();
 
     let is_in_environment = |stack: &&AssemblyStack| stack.artifact.environment == lookup.environment;
     if lookup.environment.account.is_some() && owners.iter().any(is_in_environment) {
@@ -101,7 +101,7 @@ fn possible_owners<'a>(assembly: &'a Assembly, lookup: &MissingContext) -> Vec<&
 /// have made.
 pub(crate) fn stacks_to_read<'a>(assembly: &'a Assembly, stack: &AssemblyStack) -> Vec<&'a AssemblyStack> {
     let mut stacks = Vec::new();
-    for lookup in &stack.missing {
+    for lookup in &stack.missing_context {
         let owners = possible_owners(assembly, lookup);
         if owners.iter().any(|owner| is_same_stack(owner, stack)) {
             stacks.extend(owners);
@@ -122,9 +122,9 @@ pub(crate) fn check<'d>(
 ) -> Result<()> {
     // The keys of the context values that a selected stack lacks, or may lack.
     let mut missing_keys = BTreeSet::new();
-    for stack in selected.iter().filter(|stack| !stack.missing.is_empty()) {
+    for stack in selected.iter().filter(|stack| !stack.missing_context.is_empty()) {
         let traces = traces_of(stack);
-        for lookup in &stack.missing {
+        for lookup in &stack.missing_context {
             let owners = possible_owners(assembly, lookup);
             if traces.has_dummy_value(lookup) || may_have_made_lookup(stack, &traces, &owners, &traces_of) {
                 missing_keys.insert(lookup.key.as_str());

@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::asset_manifest::AssetManifest;
-use super::constructs::{Construct, in_stack, shortened};
+use super::constructs::{Construct, in_stack, without_default_child};
 use super::metadata::Metadata;
 use super::tree::{Assembly, AssemblyStack};
 use crate::address::{ResourceAddress, StackPath};
@@ -57,12 +57,12 @@ pub struct DeclaredResource {
     /// The templates of the whole app.
     pub templates: Arc<[DeclaredTemplate]>,
     /// The index in `templates` of the template that declares the resource.
-    pub position: usize,
+    pub template_index: usize,
 }
 
 impl DeclaredResource {
     pub fn template(&self) -> &DeclaredTemplate {
-        &self.templates[self.position]
+        &self.templates[self.template_index]
     }
 
     pub fn type_name(&self) -> &str {
@@ -97,13 +97,14 @@ pub fn find(
         resources.extend(resources_with_types(stack, read_file, types, &mut templates)?);
     }
 
-    let matching = matching_resources(&resources, &templates, shortened(wanted.trim_matches('/')));
+    let matching =
+        matching_resources(&resources, &templates, without_default_child(wanted.trim_matches('/')));
     match matching.as_slice() {
         [only_match] => Ok(DeclaredResource {
             id: only_match.id.clone(),
             name: only_match.name.clone(),
             templates: templates.into(),
-            position: only_match.template_index,
+            template_index: only_match.template_index,
         }),
         [] => {
             let message = format!("the app has no {} `{wanted}`", types.join(" or "));
@@ -233,7 +234,7 @@ fn construct_path(
 
     // If nested stacks use the same logical id, the metadata lists several paths. The shortest is that of the root stack's resource.
     let shortest_path = metadata.paths.get(logical_id)?.iter().min_by_key(|path| path.len())?;
-    Some(shortened(shortest_path).to_owned())
+    Some(without_default_child(shortest_path).to_owned())
 }
 
 /// Expands the `Fn::ForEach` loops of a template with the defaults of its parameters, so that the resources in them

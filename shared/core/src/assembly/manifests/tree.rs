@@ -31,7 +31,7 @@ pub struct AssemblyStack {
     ///
     /// A manifest does not say which of its stacks needs a value, so each stack gets all that its manifest lists. A value that only
     /// manifests without stacks list is added to every stack of the app. `lookups` narrows the list down.
-    pub missing: Vec<MissingContext>,
+    pub missing_context: Vec<MissingContext>,
 }
 
 impl AssemblyStack {
@@ -115,7 +115,12 @@ impl<'a> ManifestWalk<'a> {
                         folder: folder.to_owned(),
                         asset_manifests: asset_manifests(manifest, &artifact.dependencies),
                         dependencies: Vec::new(),
-                        missing: manifest.missing.iter().chain(&missing_for_every_stack).cloned().collect(),
+                        missing_context: manifest
+                            .missing
+                            .iter()
+                            .chain(&missing_for_every_stack)
+                            .cloned()
+                            .collect(),
                     };
                     self.folders.entry(folder).or_default().stacks_by_id.insert(id, self.stacks.len());
                     self.stacks.push(CollectedStack { stack, dependency_ids: artifact.dependencies.clone() });

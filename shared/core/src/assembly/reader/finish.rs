@@ -130,7 +130,7 @@ impl AssemblyReader {
             execution_role: artifact.execution_role,
             template_url: artifact.template_url,
             dependencies: to_deploy.dependencies,
-            depends_on: to_deploy.depends_on,
+            declared_dependencies: to_deploy.declared_dependencies,
             producers_in_other_accounts: to_deploy.producers_in_other_accounts,
             exports: to_deploy.exports,
             asset_manifests,

@@ -46,9 +46,11 @@ impl AssemblyReader {
             let nested_links = links(&template, &ParameterSources::default(), &pseudo);
             stack_links.exports.extend(nested_links.exports);
             stack_links.imports.extend(nested_links.imports);
-            stack_links.outputs.extend(nested_links.outputs);
-            stack_links.outputs_of_other_accounts.extend(nested_links.outputs_of_other_accounts);
-            stack_links.parameters.extend(nested_links.parameters);
+            stack_links.output_producers.extend(nested_links.output_producers);
+            stack_links
+                .output_producers_in_other_accounts
+                .extend(nested_links.output_producers_in_other_accounts);
+            stack_links.created_parameters.extend(nested_links.created_parameters);
             stack_links.read_parameters.extend(nested_links.read_parameters);
         }
         Some(stack_links)

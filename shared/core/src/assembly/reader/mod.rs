@@ -31,7 +31,7 @@ use crate::template::syntax::yaml;
 
 /// Reads one assembly.
 ///
-/// As long as [`need`](Self::need) returns paths, fetch these documents, in parallel if you like, and pass
+/// As long as [`needed_paths`](Self::need) returns paths, fetch these documents, in parallel if you like, and pass
 /// each to [`supply`](Self::supply). Then call [`finish`](Self::finish). After an error the reader cannot be
 /// used any more.
 #[derive(Debug)]
@@ -141,11 +141,11 @@ impl AssemblyReader {
 
     /// Returns the canonical paths of the documents that have to be supplied next. The list is empty when the
     /// reader has everything.
-    pub fn need(&self) -> Vec<String> {
+    pub fn needed_paths(&self) -> Vec<String> {
         self.needed.keys().cloned().collect()
     }
 
-    /// Takes a document that [`need`](Self::need) has returned. `None` means that the assembly does not
+    /// Takes a document that [`needed_paths`](Self::need) has returned. `None` means that the assembly does not
     /// contain it.
     ///
     /// Fails as [`Manifest::parse`] and `StackSelector::start`, with `InvalidAssembly` if a document is

@@ -10,10 +10,10 @@ use crate::assembly::testing::{
 fn rounds(source: &Documents, request: Request) -> (Vec<String>, AssemblyReader) {
     let mut reader = AssemblyReader::new(request);
     let mut rounds = Vec::new();
-    while !reader.need().is_empty() {
+    while !reader.needed_paths().is_empty() {
         // The report is asked for together with the first templates.
-        rounds.push(reader.need().join(" ").replace("validation-report.json ", ""));
-        for path in reader.need() {
+        rounds.push(reader.needed_paths().join(" ").replace("validation-report.json ", ""));
+        for path in reader.needed_paths() {
             reader.supply(&path, crate::assembly::source::Source::document(source, &path).unwrap()).unwrap();
         }
     }

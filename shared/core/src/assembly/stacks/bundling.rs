@@ -5,7 +5,7 @@
 //! The assets of a skipped stack name their source folders, which are outside of the assembly, and they may have
 //! placeholders as hashes.
 //!
-//! [`chosen`] says which stacks to bundle, and [`wrongly_skipped`] checks afterwards whether that was enough.
+//! [`stacks_to_deploy`] says which stacks to bundle, and [`wrongly_skipped`] checks afterwards whether that was enough.
 //! [`partial_bundling`] recognizes an assembly in which a requested stack was skipped.
 
 use std::collections::BTreeSet;
@@ -40,7 +40,11 @@ pub fn with_dependencies(assembly: &Assembly, stacks: BTreeSet<usize>) -> BTreeS
 }
 
 /// Returns the stacks that a request deploys, in all accounts. Errors in the request or the assembly are ignored; the run reports them.
-pub fn chosen(assembly: &Assembly, request: &Request, read_document: Documents<'_>) -> BTreeSet<usize> {
+pub fn stacks_to_deploy(
+    assembly: &Assembly,
+    request: &Request,
+    read_document: Documents<'_>,
+) -> BTreeSet<usize> {
     let mut chosen = named_stacks(assembly, request);
     if request.exclusively {
         return chosen;
@@ -78,7 +82,7 @@ fn named_stacks(assembly: &Assembly, request: &Request) -> BTreeSet<usize> {
     stacks
 }
 
-/// Selects the `chosen` stacks of each account as its run would. Adds the stacks that this selects, and their producers in other accounts.
+/// Selects the `stacks_to_deploy` stacks of each account as its run would. Adds the stacks that this selects, and their producers in other accounts.
 fn add_producers(
     assembly: &Assembly,
     request: &Request,
@@ -116,7 +120,7 @@ fn account_of(stack: &AssemblyStack, request: &Request) -> Account {
     declared_account.unwrap_or_else(|| request.account.clone())
 }
 
-/// Returns the stacks whose bundling was skipped although the `chosen` stacks need it. A skipped stack is needed in three cases:
+/// Returns the stacks whose bundling was skipped although the `stacks_to_deploy` stacks need it. A skipped stack is needed in three cases:
 ///
 /// - It is chosen itself.
 /// - A chosen template has the hash of one of its skipped assets, as the template of a pipeline has for the assets that it publishes.
@@ -301,7 +305,7 @@ mod tests {
         ];
         for (names, exclusively, expected) in table {
             let request = Request { exclusively: *exclusively, ..request(names) };
-            let found = chosen(&assembly(&app), &request, &|path| app.document(path).unwrap());
+            let found = stacks_to_deploy(&assembly(&app), &request, &|path| app.document(path).unwrap());
             assert_eq!(Vec::from_iter(found), *expected, "{names:?}");
         }
     }

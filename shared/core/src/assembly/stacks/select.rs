@@ -89,7 +89,7 @@ pub(crate) struct StackToDeploy {
     pub dependencies: Vec<RecordKey>,
     /// The stacks of the account that the manifests name as dependencies. Unlike `dependencies`, this also has stacks
     /// that are not selected, and has none that only a template shows.
-    pub depends_on: BTreeSet<RecordKey>,
+    pub declared_dependencies: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
     pub producers_in_other_accounts: Vec<usize>,
     pub exports: BTreeSet<ExportName>,
@@ -311,7 +311,7 @@ impl StackSelector {
                 key: record_key(stack, &self.request)?,
                 included_as_dependency: !self.requested.contains(&index),
                 dependencies: dependencies.filter_map(|dependency| self.key(*dependency)).collect(),
-                depends_on: stack
+                declared_dependencies: stack
                     .dependencies
                     .iter()
                     .filter_map(|other| self.key_in_own_account(*other))
@@ -338,7 +338,7 @@ impl StackSelector {
     /// Whether the stack `reader` reads an output of `producer`, a stack of another account.
     fn reads_outputs_of(&self, reader: usize, producer: usize, producer_account: &str) -> bool {
         let Some(links) = self.links.get(&reader) else { return false };
-        links.outputs_of_other_accounts.iter().any(|(account, key)| {
+        links.output_producers_in_other_accounts.iter().any(|(account, key)| {
             account.as_str() == producer_account && self.key(producer).as_ref() == Some(key)
         })
     }
@@ -361,8 +361,8 @@ impl StackSelector {
             for name in &links.imports {
                 producers.extend(exporters.get(&(&key.region, name.as_str())).into_iter().flatten());
             }
-            // `links.outputs` has the stacks whose outputs this one reads with `Fn::GetStackOutput`.
-            for read_stack in &links.outputs {
+            // `links.output_producers` has the stacks whose outputs this one reads with `Fn::GetStackOutput`.
+            for read_stack in &links.output_producers {
                 producers.extend(index_by_key.get(read_stack));
             }
             // A stack that imports from itself is refused elsewhere.
@@ -382,7 +382,7 @@ impl StackSelector {
 
     /// Returns pairs of selected stacks in which the first reads an SSM parameter that the second creates.
     fn parameter_reads(&self, keys: &BTreeMap<usize, RecordKey>) -> Vec<(usize, usize)> {
-        let creators_by_name = self.index_by_name(keys, |links| &links.parameters);
+        let creators_by_name = self.index_by_name(keys, |links| &links.created_parameters);
         let mut reads = Vec::new();
         for (index, key) in keys {
             let Some(links) = self.links.get(index) else { continue };

@@ -79,7 +79,7 @@ pub struct SelectedStack {
     /// The stacks of the account that the manifests name as dependencies, selected or not. They are kept for the record
     /// of the stack. The order of the run follows `dependencies` instead, which also covers imports and reads of
     /// outputs.
-    pub depends_on: BTreeSet<RecordKey>,
+    pub declared_dependencies: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends, as indices in the assembly.
     pub producers_in_other_accounts: Vec<usize>,
     /// The names that the stack and its nested stacks export, as far as the templates tell.
@@ -131,7 +131,10 @@ impl Selection {
     }
 
     /// Makes each stack depend on its `producers`, unless that would close a cycle, and sorts the stacks again.
-    pub fn order(&mut self, producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>) -> Result<()> {
+    pub fn order_after_producers(
+        &mut self,
+        producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
+    ) -> Result<()> {
         self.order_from(0, producers)
     }
 
@@ -254,7 +257,7 @@ impl SelectedStack {
 
     /// Takes the tags and the topics that an input gives to all stacks. As in the CDK command line tool, its tags replace those
     /// of the assembly, and its topics are added.
-    pub fn take_settings(&mut self, input: &DeployInput) {
+    pub fn apply_tags_and_topics(&mut self, input: &DeployInput) {
         if !input.stack_tags.is_empty() {
             self.tags = input.stack_tags.clone().into_iter().collect();
         }
@@ -303,7 +306,7 @@ impl SelectedStack {
     /// Returns the notice that the stack is skipped if it has no resources (requirement T16), and `None` if it has
     /// some. This does not look at the record, so the caller has to handle a stack that is deployed and has been
     /// emptied.
-    pub fn skipped(&self) -> Option<String> {
+    pub fn notice_if_without_resources(&self) -> Option<String> {
         (!self.facts.has_resources).then(|| format!("stack `{}` has no resources and is skipped", self.name))
     }
 
@@ -377,8 +380,15 @@ mod tests {
     fn t16_a_stack_without_resources_is_skipped_with_a_notice() {
         let source = app(&json!({"S": stack(&[])})).with("t.json", &json!({"Outputs": {}}));
         let selection = open(&source, request(&[])).unwrap();
-        assert_eq!(selection.stacks[0].skipped().unwrap(), "stack `S` has no resources and is skipped");
-        assert_eq!(open(&app(&json!({"S": stack(&[])})), request(&[])).unwrap().stacks[0].skipped(), None);
+        assert_eq!(
+            selection.stacks[0].notice_if_without_resources().unwrap(),
+            "stack `S` has no resources and is skipped"
+        );
+        assert_eq!(
+            open(&app(&json!({"S": stack(&[])})), request(&[])).unwrap().stacks[0]
+                .notice_if_without_resources(),
+            None
+        );
     }
 
     #[test]
@@ -392,7 +402,7 @@ mod tests {
         for (stacks, before, after) in table {
             let mut selection = open(&linked_app(stacks), request(&[])).unwrap();
             assert_eq!(levels(&selection), *before);
-            selection.leave_out(|stack| stack.skipped().is_some()).unwrap();
+            selection.leave_out(|stack| stack.notice_if_without_resources().is_some()).unwrap();
             assert_eq!(levels(&selection), *after, "{stacks:?}");
         }
     }

@@ -22,7 +22,7 @@ pub(crate) const FORGOTTEN: &str = "cdkd:forgotten";
 pub(crate) struct Forgotten<'f> {
     pub ids: &'f [LogicalId],
     /// The ids and attributes on record, which replace the references to forgotten resources.
-    pub known: &'f dyn Resources,
+    pub recorded: &'f dyn Resources,
     /// The path of the stack that has the template. It is empty for a root stack.
     pub path: &'f StackPath,
 }
@@ -199,8 +199,8 @@ impl Forgotten<'_> {
         }
         let address = self.path.join(logical_id);
         let node: Node = match attribute {
-            Some(attribute) => self.known.attribute(&address, attribute)?,
-            None => self.known.reference(&address),
+            Some(attribute) => self.recorded.attribute(&address, attribute)?,
+            None => self.recorded.reference(&address),
         };
         let hint = "remove the references to the resource from the app, deploy that, and try again";
 
@@ -263,7 +263,7 @@ mod tests {
     fn without_queue(template: &mut Value) -> Result<Vec<String>> {
         let record = record();
         let ids = ["Q".parse().unwrap()];
-        Forgotten { ids: &ids, known: &Recorded(&record), path: &"Child".into() }.remove_from(template)
+        Forgotten { ids: &ids, recorded: &Recorded(&record), path: &"Child".into() }.remove_from(template)
     }
 
     #[test]

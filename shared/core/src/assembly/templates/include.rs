@@ -20,7 +20,7 @@ use super::nested::file_published_at;
 use super::template_url::TemplateUrl;
 use crate::assembly::manifests::asset_manifest::AssetManifest;
 use crate::error::{Code, Error, Result};
-use crate::json::listed;
+use crate::json::items_or_single;
 
 const TRANSFORM_FUNCTION: &str = "Fn::Transform";
 const TRANSFORM_SECTION: &str = "Transform";
@@ -142,7 +142,7 @@ fn has_include_at_any_depth(value: &Value) -> bool {
 
 /// Returns the calls of macros under `key`, which may have one call or a list.
 fn calls<'a>(fields: &'a Object, key: &str) -> &'a [Value] {
-    fields.get(key).map(listed).unwrap_or_default()
+    fields.get(key).map(items_or_single).unwrap_or_default()
 }
 
 fn is_include(call: &Value) -> bool {

@@ -48,7 +48,7 @@ pub struct MissingTemplates {
     pub files_to_include: BTreeMap<String, TemplateUrl>,
     /// The templates into which all included files have been inserted. Each goes to `set_expanded` as it is. If it has
     /// macros, they run in a later round.
-    pub completed: Vec<(StackPath, Vec<u8>)>,
+    pub with_files_included: Vec<(StackPath, Vec<u8>)>,
     /// The exports and outputs of other stacks that a `TemplateURL` uses. The next round gets them in `KnownValues::imports`.
     pub reads: Reads,
 }
@@ -73,7 +73,7 @@ impl MissingTemplates {
         self.expansions.is_empty()
             && self.downloads.is_empty()
             && self.files_to_include.is_empty()
-            && self.completed.is_empty()
+            && self.with_files_included.is_empty()
             && self.reads.is_empty()
     }
 }
@@ -234,7 +234,7 @@ impl SelectedStack {
         let included = include_downloads(document.clone(), known.included_files, evaluate)
             .map_err(|error| error.location(&self.location_at(path)))?;
         match included {
-            Included::Template(template) => missing.completed.push((path.to_owned(), template)),
+            Included::Template(template) => missing.with_files_included.push((path.to_owned(), template)),
             Included::Missing(urls) => {
                 missing.files_to_include.extend(urls.into_iter().map(|url| (url.to_string(), url)));
             }
@@ -320,20 +320,21 @@ fn bind_nested_stack(
     stack: &str,
     lookups: &Lookups,
 ) -> Result<BoundParameters> {
-    let sources = ParameterSources { passed: parent.passed(logical_id)?, ..ParameterSources::default() };
+    let sources =
+        ParameterSources { passed: parent.passed_parameters(logical_id)?, ..ParameterSources::default() };
     macros::parameters(template, stack, &sources, lookups)
 }
 
 /// Returns the value of a parameter as a manifest has it, with commas between the items of a list.
 fn parameter_text(value: &Value) -> String {
-    crate::json::listed(value).iter().filter_map(scalar).collect::<Vec<_>>().join(",")
+    crate::json::items_or_single(value).iter().filter_map(scalar).collect::<Vec<_>>().join(",")
 }
 
 /// Fails with `UnsupportedIntrinsic` if a macro of the user matches none of the `allowed` patterns.
 pub fn check_allowed(expansion: &Expansion, allowed: &[String]) -> Result<()> {
     let is_allowed = |name: &&str| allowed.iter().any(|pattern| glob_matches(pattern.trim(), name));
     let refused: Vec<String> =
-        expansion.own_macros().filter(|name| !is_allowed(name)).map(str::to_owned).collect();
+        expansion.user_macros().filter(|name| !is_allowed(name)).map(str::to_owned).collect();
     let Some(name) = refused.first() else { return Ok(()) };
     let allowed_with_refused = [allowed, &refused].concat().join(",");
     Err(Error::new(

@@ -53,9 +53,9 @@ pub struct Rewritten {
     pub changed: usize,
     /// References to the old storage that were left unchanged, because they do not refer to an asset. Each
     /// pair has the logical id of the resource or the name of the output, and then the reference as `STORAGE/KEY`.
-    pub left: Vec<(String, String)>,
-    /// Those of the references in `left` that ought to refer to an asset, because the metadata of their resource says so.
-    pub missing: Vec<(String, String)>,
+    pub kept: Vec<(String, String)>,
+    /// Those of the references in `kept` that ought to refer to an asset, because the metadata of their resource says so.
+    pub missing_assets: Vec<(String, String)>,
 }
 
 impl AssetRedirections {
@@ -90,7 +90,7 @@ impl AssetRedirections {
 
         // Later steps check that no evaluated value still names the old storage (`audit`). That check has to accept the
         // references that were left on purpose.
-        for (_, text) in &rewritten.left {
+        for (_, text) in &rewritten.kept {
             self.keep(text.clone());
         }
         rewritten
@@ -196,7 +196,7 @@ impl Rewriter<'_> {
         // CDK's metadata says that this reference is to an asset. If it would be left unchanged, the assembly lacks that asset.
         if let Some(asset) = asset {
             let missing_assets = self.references_left_in(asset);
-            self.rewritten.missing.extend(missing_assets);
+            self.rewritten.missing_assets.extend(missing_assets);
         }
         self.redirect_value(value, &Neighbour::NOTHING, &Neighbour::NOTHING);
     }
@@ -215,7 +215,7 @@ impl Rewriter<'_> {
     fn references_left_in(&mut self, mut value: Value) -> Vec<(String, String)> {
         let result_so_far = std::mem::take(self.rewritten);
         self.redirect_value(&mut value, &Neighbour::NOTHING, &Neighbour::NOTHING);
-        std::mem::replace(self.rewritten, result_so_far).left
+        std::mem::replace(self.rewritten, result_so_far).kept
     }
 
     /// Redirects the references in a value between two neighbours. Returns whether anything changed.
@@ -276,7 +276,7 @@ impl Rewriter<'_> {
         after: &Neighbour<'_>,
     ) -> Vec<ReplacedName> {
         let owner = &self.owner;
-        let left = &mut self.rewritten.left;
+        let left = &mut self.rewritten.kept;
         let redirected = self.table.redirect(text, before, after, |reference| {
             let reference = (owner.clone(), reference);
             if !left.contains(&reference) {

@@ -29,7 +29,7 @@ fn rewritten(value: &Value) -> (Value, Vec<String>) {
     let after = template["Resources"]["R"]["Properties"]["P"].take();
     assert_eq!(template["Mappings"], before["Mappings"]);
     assert_eq!(done.changed > 0, after != *value, "{value}");
-    (after, done.left.into_iter().map(|(_, text)| text).collect())
+    (after, done.kept.into_iter().map(|(_, text)| text).collect())
 }
 
 fn sub(text: &str) -> Value {
@@ -345,7 +345,8 @@ fn a27_the_property_that_the_metadata_names_has_to_refer_to_an_asset() {
         let resource = json!({"Properties": properties, "Metadata": {"aws:asset:property": property}});
         let mut template = json!({"Resources": {"R": resource}});
         let done = crate::assets::testing::table().rewrite(&mut template, &constants());
-        let found: Vec<&str> = done.missing.iter().filter_map(|(_, text)| text.rsplit('/').next()).collect();
+        let found: Vec<&str> =
+            done.missing_assets.iter().filter_map(|(_, text)| text.rsplit('/').next()).collect();
         assert_eq!(found, Vec::from_iter(missing), "{template}");
     }
 }

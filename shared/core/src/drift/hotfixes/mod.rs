@@ -245,11 +245,11 @@ struct Sides {
     live: Value,
 }
 
-/// Whether a change counts as new code: an asset has another hash, or the property is listed in `not_sent_again`. That
+/// Whether a change counts as new code: an asset has another hash, or the property is listed in `sent_only_if_changed`. That
 /// list has the write-only properties that an update sends only if they have changed, such as a function's `Code`.
 fn changes_code(type_name: &str, change: &PlannedChange) -> bool {
     let property = top_level_property(&change.path);
-    is_new_code(change) || facts(type_name).request.not_sent_again.contains(&property)
+    is_new_code(change) || facts(type_name).request.sent_only_if_changed.contains(&property)
 }
 
 /// Whether a text changes at most in the parts that are unknown until other resources are deployed.
@@ -282,7 +282,7 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
     // The template no longer sets these properties, but an update cannot reset them, so AWS keeps their values.
     let kept = kept_by_aws(&schema, before, desired);
     let mut sent: Vec<String> =
-        patch(&schema, &compared, desired).iter().filter_map(schema::patched).collect();
+        patch(&schema, &compared, desired).iter().filter_map(schema::patched_property).collect();
     sent.retain(|name| !kept.contains(name));
 
     // A direct call sends some properties only together, so a change of one overwrites all of them.

@@ -29,7 +29,7 @@ use crate::resource_types::{CFN_JSON, facts};
 use crate::run::adoption::survey::{ProbedAttributes, ProbedResource, warning_of_missing};
 use crate::run::documents::done::Work;
 use crate::schema;
-use crate::secrets::attribute_store::{is_kept, pieces};
+use crate::secrets::attribute_store::{is_in_attribute_store, pieces};
 use crate::secrets::chance::KnownTexts;
 use crate::secrets::dynamic_reference::HEAD;
 use crate::stack_plan::identity::physical_resources;
@@ -257,9 +257,9 @@ impl Engine<'_> {
             return false;
         }
 
-        // `lifted` has the properties with their secrets parsed. `handler_properties` is `None` if a template of that
+        // `parsed_properties` has the properties with their secrets parsed. `handler_properties` is `None` if a template of that
         // stack could not pass one of these secrets to the handler.
-        let properties = state.lifted();
+        let properties = state.parsed_properties();
         let stack_address = adoption.address(address);
         let record = self.record();
         let can_remain = are_secrets_written_in_template(resource, &properties)
@@ -307,7 +307,7 @@ impl Engine<'_> {
             let parsed_value = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());
             let value = parsed_value.unwrap_or_else(|| json!(MASK));
             state.set_attributes(Map::from_iter([("Value".to_owned(), value)]));
-            self.reveal_keys(state).await?;
+            self.reveal_attribute_keys(state).await?;
         }
         Ok(())
     }
@@ -346,7 +346,7 @@ impl Engine<'_> {
 
     /// Replaces the JSON keys in the attributes that were hidden as possible secrets by their plain texts. AWS shows
     /// keys to everybody.
-    pub(in crate::lifecycle) async fn reveal_keys(&self, state: &mut ResourceState) -> Result<()> {
+    pub(in crate::lifecycle) async fn reveal_attribute_keys(&self, state: &mut ResourceState) -> Result<()> {
         for hidden_key in hidden_keys(state) {
             let text = pieces(&hidden_key);
             let plain_key = self.read_new_secret(|| self.host.reveal(&text)).await?;
@@ -368,8 +368,8 @@ fn are_secrets_written_in_template(resource: &Resource, properties: &Node) -> bo
 
     for (name, expression) in expressions {
         let Some(value) = properties.pointer(&format!("/{name}")) else { continue };
-        // The secret attributes of other custom resources (`is_kept`) need no reference.
-        let secret_count = value.secrets().iter().filter(|secret| !is_kept(secret)).count();
+        // The secret attributes of other custom resources (`is_in_attribute_store`) need no reference.
+        let secret_count = value.secrets().iter().filter(|secret| !is_in_attribute_store(secret)).count();
         // Each dynamic reference begins with `HEAD`.
         let reference_count = expression.to_string().matches(HEAD).count();
         if secret_count > reference_count {

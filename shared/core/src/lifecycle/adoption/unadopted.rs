@@ -171,7 +171,7 @@ fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
     if operation != Operation::Delete {
         // An update also needs CloudFormation if the properties have a secret, because only CloudFormation can give one
         // to a type for which cdkd calls the service.
-        return is_needed(type_name, state.properties()) || !state.lifted().secrets().is_empty();
+        return is_needed(type_name, state.properties()) || !state.parsed_properties().secrets().is_empty();
     }
 
     // cdkd can delete some of these types with a direct call to the service.

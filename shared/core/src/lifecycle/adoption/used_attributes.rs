@@ -106,8 +106,8 @@ impl Deploy<'_> {
         let is_wholly_in_name = used_in_names.contains(&unknown_value) && used.delimiters.is_empty();
 
         // AWS shows names to everybody, so an attribute in a name is no secret. That includes the name of a secret in a
-        // dynamic reference (`names_secret`).
-        if analysis.names_secret || is_wholly_in_name {
+        // dynamic reference (`is_in_dynamic_reference`).
+        if analysis.is_in_dynamic_reference || is_wholly_in_name {
             used.visibility = Visibility::Plain;
         }
         used
@@ -115,7 +115,7 @@ impl Deploy<'_> {
 }
 
 /// Returns the used attributes for a rollback, which has no template and so takes them from the recorded state.
-pub(crate) fn on_record(address: &ResourceAddress, state: &ResourceState) -> Vec<UsedAttribute> {
+pub(crate) fn for_rollback(address: &ResourceAddress, state: &ResourceState) -> Vec<UsedAttribute> {
     if !schema::is_custom(state.type_name()) {
         return Vec::new();
     }

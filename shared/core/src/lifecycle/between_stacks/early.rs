@@ -64,7 +64,7 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<End> {
         let ready_steps = || plan.applies.iter().filter(|step| ready.contains(&step.id));
-        self.log.plan(ready_steps().map(|step| (step.id.clone(), step)));
+        self.log.set_planned_steps(ready_steps().map(|step| (step.id.clone(), step)));
 
         let deploy = Deploy::new(self, tree, plan, options)?;
         return_if_unfinished!(self.wait_for_imports(&plan.imports).await?);

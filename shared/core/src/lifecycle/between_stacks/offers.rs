@@ -56,7 +56,7 @@ impl<'d> Offers<'d> {
             let needs = referenced_ids.map(|logical_id| ResourceAddress::from(*logical_id)).collect();
             let mut waiting = offers.waiting.borrow_mut();
             let output = waiting.entry(entry.output).or_insert(WantedOutput { export_name: None, needs });
-            if entry.export {
+            if entry.is_export {
                 output.export_name = Some(key.into());
             }
         }
@@ -128,7 +128,7 @@ impl<'d> Offers<'d> {
         let listing = exports::listing(&outputs);
         let origins = Tracer { tree, record: &engine.record(), imports: &plan.imports }
             .origins(&StackPath::ROOT, &listing);
-        let offer = Published { origins, ..exports::publish(&outputs)? };
+        let offer = Published { origins, ..exports::to_published(&outputs)? };
         match engine.host.offer(offer).await {
             Err(error) if !ends_invocation(&error) => {
                 // Without the offer, the later stacks only start later.

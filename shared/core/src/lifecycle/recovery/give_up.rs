@@ -5,7 +5,7 @@
 //! operation requests"). So most updates keep running: only their request tells, for every type, when the service has
 //! finished.
 //!
-//! `Engine::cancel` and `Engine::give_up_calls` only set the times that select the calls. At each poll of a selected
+//! `Engine::cancel` and `Engine::give_up_calls_made_until` only set the times that select the calls. At each poll of a selected
 //! call, `calls` passes its status through `Engine::give_up_call`, which may turn it into a failure.
 //!
 //! A call that is given up is recorded as failed, so the record says what it may have changed. A handler's late
@@ -40,7 +40,7 @@ pub(crate) struct GivingUp {
 }
 
 impl GivingUp {
-    /// Whether `Engine::give_up_calls` has run in this invocation. It does not count if only handlers are given up.
+    /// Whether `Engine::give_up_calls_made_until` has run in this invocation. It does not count if only handlers are given up.
     pub fn is_on(&self) -> bool {
         self.calls_until.get().is_some()
     }
@@ -104,7 +104,7 @@ impl Engine<'_> {
     }
 
     /// Marks the calls that were made until this time. Each is given up at its next poll.
-    pub fn give_up_calls(&self, until: Timestamp) {
+    pub fn give_up_calls_made_until(&self, until: Timestamp) {
         self.giving_up.calls_until.set(Some(until));
     }
 

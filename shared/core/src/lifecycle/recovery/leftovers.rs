@@ -57,7 +57,7 @@ impl Engine<'_> {
         let has_failed_in_earlier_run =
             leftover.state.failed_delete().is_some_and(|nonce| nonce != self.nonce_of_run());
         if !has_failed_in_earlier_run {
-            self.note_failed_delete(&leftover).await?;
+            self.record_failed_delete(&leftover).await?;
             return Err(error.hint(self.hint_of_leftover(&leftover)));
         }
 
@@ -182,7 +182,7 @@ impl Engine<'_> {
     }
 
     /// Records this run as the one in which the delete has first failed, unless an earlier run is recorded.
-    pub(crate) async fn note_failed_delete(&self, leftover: &RecordedResource) -> Result<()> {
+    pub(crate) async fn record_failed_delete(&self, leftover: &RecordedResource) -> Result<()> {
         if leftover.state.failed_delete().is_some() {
             return Ok(());
         }

@@ -27,7 +27,7 @@ struct Suspect {
 
 impl Engine<'_> {
     /// Replaces the hint of an error if the failed step's resource, or a resource that it refers to, no longer exists.
-    pub(crate) async fn with_missing_resource(&self, plan: &Plan, error: Error) -> Error {
+    pub(crate) async fn with_hint_of_missing_resource(&self, plan: &Plan, error: Error) -> Error {
         let Some(step) = self.step_refused_by_aws(plan, &error) else { return error };
 
         for Suspect { stack, id, state } in self.suspects(plan, step).await.into_iter().take(MAX_READS) {

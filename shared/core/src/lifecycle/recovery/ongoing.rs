@@ -30,7 +30,7 @@ impl Engine<'_> {
     /// Records in the resource state that its request was cancelled, by cdkd or by anyone else, so that the next call
     /// for the resource expects AWS to be busy. `calls` runs this before it stores the outcome. Nothing is recorded for
     /// a request that is not cancelled, or that changes only a part of a resource.
-    pub(crate) async fn note_given_up_request(
+    pub(crate) async fn record_given_up_request(
         &self,
         intent: &Intent,
         provider: ProviderKind,
@@ -39,7 +39,7 @@ impl Engine<'_> {
         let is_cancelled = matches!(&progress.status, Status::Failed { code, .. } if code == CANCELLED);
         let is_for_whole_resource = intent.part.is_empty();
         // Cloud Control and direct calls count here for every operation, not only for creates.
-        let may_still_run = is_cancelled && provider.goes_on_with_creates();
+        let may_still_run = is_cancelled && provider.may_continue_after_cancel();
         if !may_still_run || !is_for_whole_resource {
             return Ok(());
         }
@@ -59,7 +59,12 @@ impl Engine<'_> {
     }
 
     /// Shows in the progress that the step waits for AWS, if its call conflicts with a request that was given up.
-    pub(crate) fn note_conflict(&self, intent: &Intent, state: Option<&ResourceState>, outcome: &Outcome) {
+    pub(crate) fn show_wait_if_conflict(
+        &self,
+        intent: &Intent,
+        state: Option<&ResourceState>,
+        outcome: &Outcome,
+    ) {
         let is_conflict = matches!(outcome, Outcome::Failed { code, .. } if code.contains("Conflict"));
         if is_conflict && state.and_then(ResourceState::given_up_at).is_some() {
             self.log.begin_wait_for_service(&intent.address);
@@ -101,14 +106,14 @@ impl Engine<'_> {
         let changed_properties =
             schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
         // cdkd waits only for a change that it has begun itself: one that it has given up, or one that it now undoes.
-        // `goes_back` is set for every return to the properties of an earlier deploy, whether they come from the record
+        // `was_deployed_before` is set for every return to the properties of an earlier deploy, whether they come from the record
         // or from a template.
-        let follows_own_change = target.goes_back || state.given_up_at().is_some();
+        let follows_own_change = target.was_deployed_before || state.given_up_at().is_some();
 
         loop {
             let response = self.host.provider(ProviderKind::Service).describe(&describe_request).await?;
             let database = Database::in_response(&response);
-            let pending = database.pending_against(&changed_properties, &target.desired);
+            let pending = database.pending_despite_update(&changed_properties, &target.desired);
 
             let is_changing = follows_own_change && database.is_changing();
             let is_about_to_change = !pending.is_empty() && self.may_status_lag(state);
@@ -147,9 +152,9 @@ impl Engine<'_> {
         );
         let advice = "cancel the pending change in RDS before the next maintenance window";
 
-        // `restores` is narrower than `goes_back`: it is set only if the target is a recorded state, as in the rollback
+        // `state_to_restore` is narrower than `was_deployed_before`: it is set only if the target is a recorded state, as in the rollback
         // of a failed deploy. An update from a template only warns, even if the template is an earlier one.
-        if target.restores.is_some() {
+        if target.state_to_restore.is_some() {
             let error = Error::new(Code::ProvisioningFailed, message);
             return Err(error.hint(format!("{advice}, and deploy again")).detail("logicalId", address));
         }

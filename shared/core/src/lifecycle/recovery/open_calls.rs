@@ -66,7 +66,9 @@ impl Engine<'_> {
             operation: Work::Recover,
             physical_id: None,
         };
-        self.log.plan(open_intents.iter().map(|intent| (intent.address.clone(), planned_step(intent))));
+        self.log.set_planned_steps(
+            open_intents.iter().map(|intent| (intent.address.clone(), planned_step(intent))),
+        );
 
         Box::pin(self.repair_exposed_credentials()).await?;
         for intent in &open_intents {
@@ -312,7 +314,7 @@ impl Engine<'_> {
         }
 
         // The resource becomes a pending delete (`Later`), as the remains of a create that is proven to be this stack's.
-        Taint::Proven.note(&mut state);
+        Taint::Proven.record_in(&mut state);
         let remove = Change::Remove { address: address.to_owned() };
         self.change_record(vec![remove, Change::Later(pending(address, &state))]).await?;
 
@@ -320,7 +322,10 @@ impl Engine<'_> {
         if self.giving_up.is_on() {
             return Ok(End::Done);
         }
-        // `discard` returns `None` if AWS has refused the delete. It has warned then, and the resource stays pending.
-        Ok(self.discard(&RecordedResource::pending(address, &state)).await?.unwrap_or(End::Done))
+        // `delete_tainted_or_warn` returns `None` if AWS has refused the delete. It has warned then, and the resource stays pending.
+        Ok(self
+            .delete_tainted_or_warn(&RecordedResource::pending(address, &state))
+            .await?
+            .unwrap_or(End::Done))
     }
 }

@@ -92,7 +92,7 @@ impl Rollback<'_> {
         let mut deletes = stack_plan::deletes(&self.plan.key, &record_of_created, nothing_is_wanted)?;
         for step in &mut deletes {
             let is_deleted = match &step.before {
-                Some(state) if step.is_pending_delete() => stack_plan::is_deleted(state),
+                Some(state) if step.is_pending_delete() => stack_plan::is_deleted_by_policy(state),
                 _ => self.created_resource_to_delete(self.plan.step(&step.id)?).is_some(),
             };
             step.operation = if is_deleted { Operation::Delete } else { Operation::Retain };
@@ -164,7 +164,7 @@ impl Rollback<'_> {
         }
         let Some(leftover) = self.engine.undeleted_resource(step, &error) else { return Err(error) };
 
-        self.engine.note_failed_delete(&leftover).await?;
+        self.engine.record_failed_delete(&leftover).await?;
         Err(error.hint(self.engine.hint_of_leftover(&leftover)))
     }
 
@@ -197,7 +197,7 @@ impl Rollback<'_> {
 
         // A failed create has left the resource. It is deleted only if something proves that this stack has made it.
         if recorded.taint().is_some() {
-            return Ok(engine.delete_if_owned(&recorded).await?.into());
+            return Ok(engine.delete_tainted_if_owned(&recorded).await?.into());
         }
 
         // The remaining case is a replacement that the rollback has undone. It is marked as tainted, so that a later

@@ -47,7 +47,7 @@ impl Rollback<'_> {
 
         // A tainted resource that its policy would delete is still on record only if the rollback has not deleted it.
         for added in self.added_deletes(address) {
-            if added.taint().is_some() && stack_plan::is_deleted(&added.state) {
+            if added.taint().is_some() && stack_plan::is_deleted_by_policy(&added.state) {
                 return Some(format!("left `{}` in AWS", added.state.id()));
             }
         }

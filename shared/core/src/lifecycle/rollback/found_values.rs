@@ -19,16 +19,16 @@ use crate::value::MASK;
 
 impl Engine<'_> {
     /// Records what AWS has for the properties that an update sets for the first time. Returns the updated state.
-    pub(crate) async fn note_found_values(
+    pub(crate) async fn record_found_values(
         &self,
         target: &Target<'_>,
         state: &ResourceState,
     ) -> Result<ResourceState> {
         let mut state = state.clone();
         let names = properties_to_read(&target.schema, &state, &target.desired);
-        // `restores` is set if the update is part of the rollback of a failed deploy. Such an update is not rolled back
+        // `state_to_restore` is set if the update is part of the rollback of a failed deploy. Such an update is not rolled back
         // itself, so it needs no found values.
-        if target.restores.is_some() || names.is_empty() {
+        if target.state_to_restore.is_some() || names.is_empty() {
             return Ok(state);
         }
 
@@ -96,15 +96,16 @@ fn value_to_restore(schema: &TypeSchema, state: &ResourceState, name: &str, live
 }
 
 /// In a patch that returns to an earlier deploy, sets the found values instead of removing or resetting their
-/// properties. `goes_back` covers the rollback of a failed deploy, and also a deploy of an earlier template.
+/// properties. `was_deployed_before` covers the rollback of a failed deploy, and also a deploy of an earlier template.
 pub(crate) fn restore_found_values(target: &Target<'_>, state: &ResourceState, patch: &mut [Value]) {
-    if !target.goes_back {
+    if !target.was_deployed_before {
         return;
     }
 
     let found = state.found_values();
     for operation in patch {
-        let Some(name) = schema::patched(operation).filter(|name| !is_set(&target.desired, name)) else {
+        let Some(name) = schema::patched_property(operation).filter(|name| !is_set(&target.desired, name))
+        else {
             continue;
         };
         if let Some(value) = found.get(&name) {

@@ -269,7 +269,7 @@ impl<'r> Rollback<'r> {
         let before = self.plan.step(address)?.before.as_ref();
         let is_retained = |added: &&RecordedResource| {
             added.taint().is_none()
-                && !stack_plan::is_deleted(&added.state)
+                && !stack_plan::is_deleted_by_policy(&added.state)
                 && before.is_some_and(|old| !old.is_same_resource(&added.state))
         };
         for added in self.added_deletes(address).iter().filter(is_retained) {

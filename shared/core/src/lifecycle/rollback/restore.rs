@@ -12,9 +12,9 @@
 //! | step | the failed run has | the rollback calls |
 //! |---|---|---|
 //! | `Restore` | updated the resource in place | `restore`, which updates it back |
-//! | `Return` | replaced it | `roll_back_replacement` |
+//! | `UndoReplacement` | replaced it | `roll_back_replacement` |
 //! | `Recreate` | deleted it to make room for a replacement | `recreate` |
-//! | `Note` | changed only its recorded state | `restore_state`, which does not call AWS |
+//! | `RestoreRecordOnly` | changed only its recorded state | `restore_state`, which does not call AWS |
 //! | `Delete` | created it | `hand_stage_over` or `roll_back_create`, if it overrides an earlier resource |
 
 use super::clean_up::state_of_retained;
@@ -49,7 +49,7 @@ impl Rollback<'_> {
     /// Restores the resources that no open call may change. The rollback calls this while it waits for the calls that
     /// the failed run has begun, and `restore_all` afterwards.
     pub(super) async fn restore_idle(&self) -> Result<End> {
-        self.restore_where(|address| self.engine.is_idle(address)).await
+        self.restore_where(|address| self.engine.is_unaffected_by_open_calls(address)).await
     }
 
     /// Plans and runs the steps that restore the selected resources.
@@ -80,7 +80,7 @@ impl Rollback<'_> {
         });
 
         let needs = steps::needs(&steps, &record_before, &engine.record());
-        engine.log.plan(steps.iter().map(|step| (step.logical_id().to_owned(), step)));
+        engine.log.set_planned_steps(steps.iter().map(|step| (step.logical_id().to_owned(), step)));
         // All steps have the same weight, 1, in the schedule.
         let schedule = needs.into_iter().map(|(id, needs)| (id, needs, 1));
         let restored = engine.run_steps(OtherSteps::GoOnRegardless, schedule, async |id| {
@@ -139,9 +139,9 @@ impl Rollback<'_> {
     async fn carry_out(&self, step: &RollbackStep, record_before: &Record) -> Result<StepEnd> {
         let engine = self.engine;
         let id = step.logical_id();
-        // The step fails if an earlier invocation has begun its call, and that call has failed. A `Note` ignores such a failure,
+        // The step fails if an earlier invocation has begun its call, and that call has failed. A `RestoreRecordOnly` ignores such a failure,
         // because its resource is as it was before this run, and the call was only to undo a change of an earlier run.
-        if !matches!(step, RollbackStep::Note { .. }) {
+        if !matches!(step, RollbackStep::RestoreRecordOnly { .. }) {
             self.check_earlier_call(id)?;
         }
 
@@ -162,10 +162,10 @@ impl Rollback<'_> {
             RollbackStep::Restore { before, .. } => {
                 self.restore(id, &self.with_present_responses(before)).await?
             }
-            RollbackStep::Return { before, replacement, .. } => {
+            RollbackStep::UndoReplacement { before, replacement, .. } => {
                 self.roll_back_replacement(id, before, replacement).await?
             }
-            RollbackStep::Note { before, .. } => self.restore_state(id, before).await?.into(),
+            RollbackStep::RestoreRecordOnly { before, .. } => self.restore_state(id, before).await?.into(),
             // The clean-up makes the other deletes, and the code below handles a `Recreate`.
             RollbackStep::Delete { .. } | RollbackStep::Recreate { .. } => StepEnd::Unchanged,
         };
@@ -194,12 +194,12 @@ impl Rollback<'_> {
         for step in &self.plan.applies {
             let Some(source_before) = &step.before else { continue };
 
-            if let Some(earlier_response) = source_before.response()
+            if let Some(earlier_response) = source_before.response_id()
                 && let Some(source_now) = self.engine.resource(&step.id)
                 && source_now.properties() == source_before.properties()
-                && let Some(present_response) = source_now.response()
+                && let Some(present_response) = source_now.response_id()
             {
-                state.use_response(earlier_response, present_response);
+                state.redirect_response(earlier_response, present_response);
             }
 
             // If a custom resource has stayed in its CloudFormation stack, CloudFormation passes it the current
@@ -280,7 +280,11 @@ impl Rollback<'_> {
         return_if_unfinished!(end.end());
 
         // The old resource is the current one again, but a failed update may have changed it.
-        if self.engine.resource(address).is_some_and(|current| steps::has_changed(before, &current)) {
+        if self
+            .engine
+            .resource(address)
+            .is_some_and(|current| steps::may_have_changed_in_aws(before, &current))
+        {
             return_if_unfinished!(self.restore(address, before).await?.end());
         }
         Ok(end)
@@ -340,7 +344,7 @@ impl Rollback<'_> {
         // `Taint::Proven` marks the replacement as a remnant that cdkd has certainly created. A tainted entry does not
         // count as a user of a shared resource, and `recreate` deletes it before it creates the old resource again.
         if is_shared || is_in_the_way {
-            Taint::Proven.note(&mut state);
+            Taint::Proven.record_in(&mut state);
         }
 
         let needs_final_snapshot = state.update_replace_policy() == Some(DeletionPolicy::Snapshot);
@@ -412,7 +416,7 @@ impl Rollback<'_> {
         for added in self.added_deletes(address) {
             // `discard_replacement` has tainted the replacement. If its delete has failed already, it is not retried.
             if added.taint().is_some() && added.state.failed_delete().is_none() {
-                return_if_unfinished!(engine.discard(&added).await?.unwrap_or(End::Done));
+                return_if_unfinished!(engine.delete_tainted_or_warn(&added).await?.unwrap_or(End::Done));
             }
         }
 
@@ -495,7 +499,7 @@ fn keep_current_attributes(state: &mut ResourceState, current: &ResourceState) {
 
     if !current.attributes().is_empty() {
         // The id of the handler's response has to match the attributes, which are the current ones.
-        state.set_answered_as(current);
+        state.copy_response_id_from(current);
     }
 }
 

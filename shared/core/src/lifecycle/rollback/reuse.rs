@@ -157,7 +157,7 @@ impl Deploy<'_> {
         }
 
         let mut state = target.state_with_new_policies(&version);
-        self.note_sources(target, &mut state);
+        self.set_source_digests(target, &mut state);
         Ok(Some(ReusableResource { state, pending: None }))
     }
 }

@@ -52,7 +52,7 @@ enum PartChange<'p> {
 
 /// Returns the properties that a resource state gives an attachment.
 fn properties_of_attachment(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
-    let (body, placeholders) = with_placeholders(&state.lifted()).ok()?;
+    let (body, placeholders) = with_placeholders(&state.parsed_properties()).ok()?;
 
     // `described` lists the physical resources that some properties describe, and `embedded` the attachments in a list property.
     // The identity comes from the recorded properties, and the content from the body, which has placeholders for secrets.
@@ -64,7 +64,7 @@ fn properties_of_attachment(state: &ResourceState, identity: &ResourceIdentity) 
         .map(|(stored, sent)| Described { identity: stored.identity, ..sent });
 
     let attachment = attachments
-        .chain(identity::embedded(state, &body))
+        .chain(identity::embedded_attachments(state, &body))
         .find(|physical| physical.identity == *identity)?;
     Some(placeholders.node(&attachment.properties))
 }
@@ -158,7 +158,7 @@ impl Engine<'_> {
     }
 
     /// Gives a state a higher rank than all others that share these attachments, so that its properties win. A target
-    /// that `restores` a recorded state is skipped, because `state_after` has given it the rank of that state.
+    /// that `state_to_restore` a recorded state is skipped, because `state_after` has given it the rank of that state.
     fn raise_rank<'t>(
         &self,
         target: &Target<'_>,
@@ -168,7 +168,7 @@ impl Engine<'_> {
         let recorded = RecordedResource::live(target.address, state);
         let others = identities.into_iter().flat_map(|identity| self.other_entries_for(identity, &recorded));
         if let Some(highest) = others.map(|other| other.state.rank()).max()
-            && target.restores.is_none()
+            && target.state_to_restore.is_none()
         {
             state.set_rank(state.rank().max(highest + 1));
         }
@@ -242,7 +242,7 @@ impl Engine<'_> {
 
         // A rollback returns to the parts that existed, even if those were not all.
         let parts_in_template = wanted.len();
-        if let Some(before) = target.restores {
+        if let Some(before) = target.state_to_restore {
             let earlier_identities = identity::identities(id, before);
             wanted.retain(|part| earlier_identities.contains(&part.physical.identity));
         }
@@ -476,7 +476,7 @@ impl Engine<'_> {
 
         // An item that is new to the whole stack must not exist in AWS yet.
         let mut identities = identity::identities(sent.address, state);
-        let wanted_items = identity::embedded(state, &sent.desired);
+        let wanted_items = identity::embedded_attachments(state, &sent.desired);
         for item in &wanted_items {
             if identities.insert(item.identity.clone())
                 && self.other_entries_for(&item.identity, &recorded).is_empty()

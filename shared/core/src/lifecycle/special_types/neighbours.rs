@@ -2,7 +2,7 @@
 //! the same type that work on the same target. The `shared_setting` of a type in [`crate::resource_types`] names such a
 //! setting.
 //!
-//! Before the delete, `delete` calls `note_shared_setting`. It lists the setting in `changed_by_hand` of each
+//! Before the delete, `delete` calls `mark_neighbours_for_update`. It lists the setting in `changed_by_hand` of each
 //! neighbour, which makes the next update send it although the template has not changed. After all deletes, the
 //! clean-up or the rollback calls `write_shared_settings`, which makes those updates.
 
@@ -17,7 +17,7 @@ use crate::state::ResourceState;
 
 impl Engine<'_> {
     /// Marks the shared setting as changed in the neighbours of a custom resource that is about to be deleted.
-    pub(crate) async fn note_shared_setting(
+    pub(crate) async fn mark_neighbours_for_update(
         &self,
         address: &ResourceAddress,
         deleted: &ResourceState,
@@ -63,7 +63,7 @@ impl Engine<'_> {
         for id in ids {
             // An earlier invocation may have begun the update. Its success removes the mark, so the state is read
             // again.
-            return_if_unfinished!(self.resume_calls(&id).await?);
+            return_if_unfinished!(self.recover_calls_of_this_run(&id).await?);
             if let Some(state) = self.resource(&id).filter(has_lost_setting) {
                 return_if_unfinished!(self.update(&Target::from_state(&id, &state)?, &state).await?);
             }
@@ -72,7 +72,7 @@ impl Engine<'_> {
     }
 }
 
-/// Whether [`Engine::note_shared_setting`] has marked a custom resource.
+/// Whether [`Engine::mark_neighbours_for_update`] has marked a custom resource.
 fn has_lost_setting(state: &ResourceState) -> bool {
     state.changed_by_hand().any(|name| facts(state.type_name()).delete.shared_setting == Some(name))
 }

@@ -11,16 +11,17 @@ use crate::lifecycle::host::Pending;
 use crate::protocol::call::Request;
 use crate::schedule::backoff;
 use crate::schema;
-use crate::secrets::attribute_store::is_kept;
+use crate::secrets::attribute_store::is_in_attribute_store;
 use crate::value::Secret;
 
 /// How often such a secret is read again. The pauses add up to 7.5 s.
 const RETRIES: u32 = 4;
 
-/// Whether a secret is an attribute of a custom resource: it refers to an attribute store (`is_kept`), or a custom
+/// Whether a secret is an attribute of a custom resource: it refers to an attribute store (`is_in_attribute_store`), or a custom
 /// resource has generated it (`minted`). Each call of the handler writes these attributes to Secrets Manager.
 fn is_custom_resource_attribute(secret: &Secret) -> bool {
-    is_kept(secret) || secret.minted.as_ref().is_some_and(|minted| schema::is_custom(&minted.type_name))
+    is_in_attribute_store(secret)
+        || secret.minted.as_ref().is_some_and(|minted| schema::is_custom(&minted.type_name))
 }
 
 /// Whether a read has not found a secret, a key in it, or the response of a handler.

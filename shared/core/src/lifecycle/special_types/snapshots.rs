@@ -34,16 +34,17 @@ use crate::template::{StackTree, exported_resources};
 
 impl Deploy<'_> {
     /// If `state` is a snapshot, stores the digest of its current sources in it.
-    pub(crate) fn note_sources(&self, target: &Target<'_>, state: &mut ResourceState) {
+    pub(crate) fn set_source_digests(&self, target: &Target<'_>, state: &mut ResourceState) {
         if let Some(capture) = Capture::for_snapshot(state, &target.dependencies) {
-            capture.note(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id));
+            capture
+                .record_digests(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id));
         }
     }
 
     /// Stores the digests that the states of snapshots lack, as after an adoption. A digest is computed from the
     /// recorded sources, so this has to run before a step changes one of them. If the run dies after that step, the
     /// next plan can then still tell that the snapshots are outdated.
-    pub(crate) async fn complete_snapshots(&self) -> Result<()> {
+    pub(crate) async fn record_missing_digests(&self) -> Result<()> {
         let changes = self.missing_digests();
         if !changes.is_empty() {
             self.engine.change_record(changes).await?;
@@ -51,7 +52,7 @@ impl Deploy<'_> {
         Ok(())
     }
 
-    /// Returns the changes that [`Self::complete_snapshots`] makes.
+    /// Returns the changes that [`Self::record_missing_digests`] makes.
     fn missing_digests(&self) -> Vec<Change> {
         let record = self.engine.record();
         let mut changes = Vec::new();
@@ -66,7 +67,7 @@ impl Deploy<'_> {
 
             if let Some(dependencies) = self.needs.get(address)
                 && let Some(capture) = Capture::for_snapshot(state, dependencies)
-                && let Some(completed) = capture.completed(state, &record)
+                && let Some(completed) = capture.with_missing_digests(state, &record)
             {
                 changes.push(put(address, completed));
             }
@@ -83,7 +84,9 @@ impl Deploy<'_> {
     /// Whether a resource state is that of a snapshot which shows an earlier state of its sources.
     pub(crate) fn is_outdated(&self, target: &Target<'_>, state: &ResourceState) -> bool {
         Capture::for_snapshot(state, &target.dependencies).is_some_and(|capture| {
-            capture.differs(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id))
+            capture.would_record_other_digest(state, &self.engine.record(), &|id| {
+                stack_plan::is_wanted_in(self.tree, id)
+            })
         })
     }
 
@@ -122,7 +125,7 @@ impl Deploy<'_> {
             // The snapshot is up to date after all, so only its digest is renewed.
             Err(error) if is_recorded_version_current(&error, target, state) => {
                 let mut state = target.state_with_new_policies(state);
-                self.note_sources(target, &mut state);
+                self.set_source_digests(target, &mut state);
                 Ok(Some(self.engine.change_record(vec![put(target.address, state)]).await?.did(Work::Note)))
             }
             end => end.map(Some),

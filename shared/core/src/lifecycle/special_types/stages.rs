@@ -5,7 +5,7 @@
 //! is somebody else's. Among the stack's deployments for one stage, the latest has the highest
 //! [rank](ResourceState::rank), and the stage has to serve it.
 //!
-//! Before a create, `note_served_deployment` stores the deployment that the stage served before this stack took it. It goes under the
+//! Before a create, `remember_served_deployment` stores the deployment that the stage served before this stack took it. It goes under the
 //! key `StageName` into the *found values* of the new state, which hold what AWS had before cdkd changed it. Before a delete,
 //! `hand_stage_over` chooses a successor with `next_deployment`.
 //!
@@ -77,7 +77,7 @@ fn served_before_this_stack(deployment: &ResourceState) -> Option<Value> {
 
 impl Engine<'_> {
     /// Stores in the state of a new deployment which deployment its stage served before this stack took it.
-    pub(crate) async fn note_served_deployment(&self, new_deployment: &mut ResourceState) -> Result<()> {
+    pub(crate) async fn remember_served_deployment(&self, new_deployment: &mut ResourceState) -> Result<()> {
         let Some(served_deployment_id) = self.served_deployment(new_deployment).await? else { return Ok(()) };
 
         let mut states = all_recorded(&self.record()).into_iter().map(|recorded| recorded.state);
@@ -124,8 +124,8 @@ impl Engine<'_> {
         self.expect_to_leave_record(deletes.iter());
         for step in deletes.iter().filter(|step| step.operation == stack_plan::Operation::Retain) {
             let Some(state) = &step.before else { continue };
-            if served_stage(state).is_some() && !stack_plan::is_deleted(state) {
-                return_if_unfinished!(self.resume_calls(&step.address).await?);
+            if served_stage(state).is_some() && !stack_plan::is_deleted_by_policy(state) {
+                return_if_unfinished!(self.recover_calls_of_this_run(&step.address).await?);
                 return_if_unfinished!(self.hand_stage_over(&step.address, state, None).await?);
             }
         }

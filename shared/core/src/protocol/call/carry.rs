@@ -16,7 +16,9 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::outcome::{completed, failed_update, put_states, tainted_resource, unanswered_create_note};
+use super::outcome::{
+    change_of_unanswered_create, changes_of_failed_update, changes_of_success, put_states, tainted_resource,
+};
 use super::verdict::{
     attributes, attributes_of_identifier, failed_call, model_of_identifier, tolerated_refusal_warning,
     unknown_outcome_error,
@@ -365,7 +367,7 @@ impl Carry {
 
         // The response of a create through the service's own API may describe the resource already, which saves the
         // early read. Cloud Control may only echo the request.
-        if self.intent.provider.is_some_and(ProviderKind::returns_only_own_models)
+        if self.intent.provider.is_some_and(ProviderKind::first_model_is_real)
             && self.may_be_used_early()
             && let Some(model) = &progress.model
             && let Some(changes) = self.changes_for_early_use(&request, model)
@@ -537,7 +539,7 @@ impl Carry {
             return None;
         }
 
-        let mut changes = completed(&self.intent, identifier, Some(&attributes(&schema, model)));
+        let mut changes = changes_of_success(&self.intent, identifier, Some(&attributes(&schema, model)));
         for state in put_states(&mut changes) {
             if self.wait == Wait::Usable {
                 // The call ends now, and a scheduled job goes on polling the request.
@@ -583,7 +585,7 @@ impl Carry {
         };
 
         // After an update of some types, the model in the response may still have the old attributes.
-        if self.intent.operation == Operation::Update && stack_plan::has_to_be_read(type_name) {
+        if self.intent.operation == Operation::Update && stack_plan::needs_read_after_update(type_name) {
             return self.read_model(identifier, 0);
         }
 
@@ -689,7 +691,7 @@ impl Carry {
 
     /// Ends a call that has succeeded. Without `attributes`, the resource state keeps the ones that it has.
     fn succeed(self, identifier: &PhysicalId, attributes: Option<&Map<String, Value>>) -> Next<Self> {
-        let changes = completed(&self.intent, identifier, attributes);
+        let changes = changes_of_success(&self.intent, identifier, attributes);
         let outcome = Outcome::Done { identifier: identifier.to_owned() };
         self.end(Carried::Done, outcome, changes)
     }
@@ -762,12 +764,12 @@ impl Carry {
         if let Some(leftover) = leftover {
             changes.push(Change::Later(leftover.clone()));
         }
-        changes.extend(unanswered_create_note(&self.intent, failure.code));
+        changes.extend(change_of_unanswered_create(&self.intent, failure.code));
 
         let code_rules_out_change =
             matches!(Fault::from_code(failure.code), Fault::NotFound | Fault::NotUpdatable);
         if failure.may_have_changed && !code_rules_out_change {
-            changes.extend(failed_update(&self.intent, failure.code));
+            changes.extend(changes_of_failed_update(&self.intent, failure.code));
             changes.extend(self.intent.otherwise.iter().cloned());
         }
         changes

@@ -22,7 +22,7 @@ use crate::state::{self, Change, PendingDelete, ProvisionedBy, ResourceState};
 ///
 /// For a replacement, `intent.then` also schedules the delete of the old resource. That change is dropped if the new
 /// resource has got the same physical id (requirement P8).
-pub fn completed(
+pub fn changes_of_success(
     intent: &Intent,
     identifier: &PhysicalId,
     attributes: Option<&Map<String, Value>>,
@@ -152,10 +152,10 @@ pub(crate) fn tainted_resource(
 
     let is_proven = is_proven_by_reported_id || has_new_name(intent, identifier, &state);
     let taint = if is_proven { Taint::Proven } else { Taint::Unproven };
-    taint.note(&mut state);
+    taint.record_in(&mut state);
 
     // AWS may still be creating the resource, so its delete has to expect conflicts.
-    if code == CANCELLED && intent.provider.is_some_and(ProviderKind::goes_on_with_creates) {
+    if code == CANCELLED && intent.provider.is_some_and(ProviderKind::may_continue_after_cancel) {
         state.note_given_up_request(intent.at, None);
     }
 
@@ -192,7 +192,7 @@ fn is_unanswered(intent: &Intent, code: &str) -> bool {
 
 /// Returns the change that records that the handler of a custom resource has not answered a create, and so may still
 /// create something. Returns `None` for any other failure.
-pub(super) fn unanswered_create_note(intent: &Intent, code: &str) -> Option<Change> {
+pub(super) fn change_of_unanswered_create(intent: &Intent, code: &str) -> Option<Change> {
     let is_unanswered_create = intent.operation == Operation::Create && is_unanswered(intent, code);
     is_unanswered_create.then(|| Change::UnansweredCreate { address: intent.address.clone() })
 }
@@ -200,7 +200,7 @@ pub(super) fn unanswered_create_note(intent: &Intent, code: &str) -> Option<Chan
 /// Returns the changes that record that an update has failed, and may have changed some properties. Without them, a
 /// rollback or a later deploy would not reset these properties. There are none for other operations, for a part, or if
 /// the resource has a CloudFormation stack of its own, which has rolled the update back.
-pub(crate) fn failed_update(intent: &Intent, code: &str) -> Vec<Change> {
+pub(crate) fn changes_of_failed_update(intent: &Intent, code: &str) -> Vec<Change> {
     let is_rolled_back = intent.provider.is_some_and(ProviderKind::has_own_stack) && code != NOT_ROLLED_BACK;
     let updates_whole_resource = intent.operation == Operation::Update && intent.part.is_empty();
     if !updates_whole_resource || is_rolled_back {
@@ -254,7 +254,7 @@ mod tests {
             };
             let mut record = Record::new(&RecordKey::parse("S", "us-east-1").unwrap());
             record.put_resource(&"Seed".into(), with_release("good"));
-            for change in failed_update(&update, code) {
+            for change in changes_of_failed_update(&update, code) {
                 change.apply(&mut record);
             }
             record.resource("Seed").unwrap()
@@ -285,7 +285,7 @@ mod tests {
         for properties in
             [json!({"A": 2, "B": 1}), json!({"A": 3, "B": 1, "C": 1}), json!({"A": 1, "B": 1, "C": 1})]
         {
-            for change in failed_update(&update(properties), "InvalidRequest") {
+            for change in changes_of_failed_update(&update(properties), "InvalidRequest") {
                 change.apply(&mut record);
             }
         }
@@ -299,9 +299,9 @@ mod tests {
         let create = Intent { operation: Operation::Create, ..update.clone() };
         let in_stack = Intent { provider: Some(ProviderKind::SingleResourceStack), ..update };
         for intent in [&part, &create, &in_stack] {
-            assert_eq!(failed_update(intent, "InvalidRequest"), []);
+            assert_eq!(changes_of_failed_update(intent, "InvalidRequest"), []);
         }
-        assert_eq!(failed_update(&in_stack, NOT_ROLLED_BACK).len(), 1);
+        assert_eq!(changes_of_failed_update(&in_stack, NOT_ROLLED_BACK).len(), 1);
     }
 
     #[test]
@@ -339,11 +339,11 @@ mod tests {
         let mut intent = intent("1", Operation::Create);
         intent.then.push(later("old"));
         let Value::Object(attributes) = json!({"Arn": "a"}) else { return };
-        let changes = completed(&intent, &"new".into(), Some(&attributes));
+        let changes = changes_of_success(&intent, &"new".into(), Some(&attributes));
         assert_eq!(changes[1], later("old"));
         let Change::Put { state: put, .. } = &changes[0] else { panic!("{changes:?}") };
         assert_eq!((put.physical_id(), &put.attributes()["Arn"]), ("new", &json!("a")));
-        assert_eq!(completed(&intent, &"old".into(), None).len(), 1);
+        assert_eq!(changes_of_success(&intent, &"old".into(), None).len(), 1);
     }
 
     #[test]
@@ -354,7 +354,7 @@ mod tests {
         update.type_name = "Custom::Thing".into();
         update.then = vec![Change::Put { address: "Thing".into(), state: custom("one") }, old.clone()];
         let of = |identifier: &str| {
-            let changes = completed(&update, &identifier.into(), None);
+            let changes = changes_of_success(&update, &identifier.into(), None);
             let Change::Put { state, .. } = &changes[0] else { panic!("{changes:?}") };
             (state.physical_id().to_owned(), changes[1..].to_vec())
         };

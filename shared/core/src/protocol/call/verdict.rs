@@ -18,7 +18,7 @@ use crate::provider::temporary_stack::CANNOT_IMPORT;
 use crate::provider::{CANCELLED, Intent};
 use crate::resource_types::facts;
 use crate::schedule::{is_inactive_function, is_throttled};
-use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
+use crate::schema::{self, ATTRIBUTE_ADDED_AFTER_CREATE, TypeSchema, names_of_attributes};
 
 /// Returns the attributes to record for a resource: its read-only properties and the properties that identify it.
 /// Secrets that AWS generated are masked.
@@ -26,9 +26,10 @@ pub fn attributes(schema: &TypeSchema, model: &Value) -> Map<String, Value> {
     let mut recorded = Map::new();
     for name in names_of_attributes(schema) {
         let is_write_only = schema.is_write_only(&schema::PropertyPath::new([name]));
-        // A VPC gets `Ipv6CidrBlocks` (`ADDED_LATER`) only after its create, from another resource. So an empty value
+        // A VPC gets `Ipv6CidrBlocks` (`ATTRIBUTE_ADDED_AFTER_CREATE`) only after its create, from another resource. So an empty value
         // is not recorded, and is read later.
-        let is_not_set_yet = name == ADDED_LATER && model[name].as_array().is_some_and(Vec::is_empty);
+        let is_not_set_yet =
+            name == ATTRIBUTE_ADDED_AFTER_CREATE && model[name].as_array().is_some_and(Vec::is_empty);
         if let Some(value) = model.get(name)
             && !is_write_only
             && !is_not_set_yet
@@ -63,7 +64,7 @@ pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &PhysicalId) 
 
 /// Returns a warning if AWS refuses a delete for an expected reason that needs no action. The resource is then treated as deleted.
 pub(super) fn tolerated_refusal_warning(intent: &Intent, message: &str) -> Option<Error> {
-    let tolerated = facts(&intent.type_name).delete.stays_by_design?;
+    let tolerated = facts(&intent.type_name).delete.tolerated_refusal?;
     if !message.contains(tolerated.refusal) {
         return None;
     }

@@ -124,7 +124,7 @@ fn e48_what_another_tool_has_kept_of_the_provenance_does_not_count() {
         record_of(9, "C", importing("X", "Net", json!({"holds": {"X": [traced(NEW, NEW, &["Net"])]}})));
     let mut document = user.content();
     document["version"] = json!(16);
-    let user = Record::parse_other(document.to_string().as_bytes(), &key("C")).unwrap();
+    let user = Record::parse_read_only(document.to_string().as_bytes(), &key("C")).unwrap();
     let found = dependents(&[("Net", net), ("C", user)]);
     assert_eq!(found.dependents.len(), 1);
     assert_eq!(found.untraced, [UntracedValue { export: "X".into(), value: None }].into());

@@ -1,6 +1,6 @@
 //! Keeps export names unique in a region, as CloudFormation does.
 //!
-//! A deploy first *claims* its new export names in its own state record, and then calls [`conflicts`] with the records
+//! A deploy first *claims* its new export names in its own state record, and then calls [`check_name_conflicts`] with the records
 //! of all other stacks. So two concurrent deploys cannot both get the same name.
 
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ impl TakenName<'_> {
 ///
 /// # Errors
 /// Returns [`Code::ExportNameTakenError`], which lists every such name with its owner (requirement E4).
-pub fn conflicts<'r>(
+pub fn check_name_conflicts<'r>(
     own: &RecordKey,
     names: &[ExportName],
     dropped: &DroppedExports,
@@ -122,8 +122,12 @@ mod tests {
             (key("P1"), producer("P1", &["X"]), &gives_up, None),
         ];
         for (owner, record, dropped, expected) in table {
-            let result =
-                conflicts(&key("P2"), &names, dropped, [(&owner, &RecordReferences::from_record(&record))]);
+            let result = check_name_conflicts(
+                &key("P2"),
+                &names,
+                dropped,
+                [(&owner, &RecordReferences::from_record(&record))],
+            );
             match expected {
                 None => assert_eq!(result, Ok(())),
                 Some(part) => {
@@ -144,7 +148,7 @@ mod tests {
 
         let records = owners.iter().map(|(key, record)| (key, record));
         let dropped: DroppedExports = [(key("P3"), "Y".into())].into();
-        let error = conflicts(&key("P2"), &names, &dropped, records).unwrap_err();
+        let error = check_name_conflicts(&key("P2"), &names, &dropped, records).unwrap_err();
         assert!(error.hint_text().unwrap().contains("`cdkdctl rollback P1 P2 P3 --region "), "{error}");
     }
 }

@@ -140,7 +140,7 @@ impl ReaderSearch {
     ///
     /// # Errors
     /// Returns `CannotAdopt`, which names the readers.
-    pub fn check_unread(&self, key: &RecordKey, leaving: &[String]) -> Result<()> {
+    pub fn check_has_no_readers(&self, key: &RecordKey, leaving: &[String]) -> Result<()> {
         let certain_reads = self.reads.iter().filter(|read| read.is_certain());
         let reads_of_leaving =
             certain_reads.filter(|read| leaving.iter().any(|name| read.may_read_output(key, name)));

@@ -112,7 +112,8 @@ fn e43_a_reader_of_a_nested_stack_prevents_the_adoption() {
 #[test]
 fn e43_an_interrupted_adoption_does_not_take_an_output_from_a_reader_that_it_has_not_noted() {
     let leaving = ["A".to_owned()];
-    let check = |arguments: Value| search("us-east-1", &arguments).check_unread(&key("Net"), &leaving);
+    let check =
+        |arguments: Value| search("us-east-1", &arguments).check_has_no_readers(&key("Net"), &leaving);
     assert_eq!(check(json!({"StackName": "Net", "OutputName": "A"})).unwrap_err().code(), Code::CannotAdopt);
     check(json!({"StackName": "Net", "OutputName": "B"})).unwrap();
 }

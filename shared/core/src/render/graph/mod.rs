@@ -3,7 +3,7 @@
 //! [`from_records`] makes a [`Picture`] from the state records of all stacks. It can be rendered as JSON, as DOT for Graphviz, as
 //! Mermaid, or as a self-contained HTML page. The last three share a `Drawing` of boxes and lines.
 //!
-//! `functions/strong-ref-scan/src/graph.rs` completes the picture before it renders it: `compare_reads` needs the
+//! `functions/strong-ref-scan/src/graph.rs` completes the picture before it renders it: `mark_stale_output_reads` needs the
 //! current outputs, and `retired_in_proxies` the importers that only CloudFormation knows.
 
 mod layout;
@@ -25,8 +25,8 @@ use crate::references::extract::{RecordReferences, digest};
 use crate::references::imports::Reads;
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Outputs};
-use crate::references::scan::cannot_say;
 use crate::references::scan::repair_hint;
+use crate::references::scan::unknown_imports_warning;
 use crate::state::{CfnImport, Import, OutputRead};
 
 /// The form in which a picture is returned.
@@ -182,7 +182,8 @@ pub fn from_records<'r>(
         });
     }
 
-    let warnings = cannot_say("what these stacks import", &with_unknown_imports).into_iter().collect();
+    let warnings =
+        unknown_imports_warning("what these stacks import", &with_unknown_imports).into_iter().collect();
     Ok(Picture { stacks, warnings })
 }
 
@@ -267,7 +268,7 @@ fn unreadable(key: &RecordKey, error: &Error) -> Error {
 impl Picture {
     /// Marks each `Fn::GetStackOutput` whose output is gone, or has another value by now. `from_records` does that only
     /// for imports, because it gets the values of exports but not those of other outputs.
-    pub fn compare_reads(&mut self, records: &[Extract<'_>], outputs: &Outputs) {
+    pub fn mark_stale_output_reads(&mut self, records: &[Extract<'_>], outputs: &Outputs) {
         for reader in readers::all(records).filter(|reader| outputs.contains_key(&reader.source)) {
             let Ok(position) = self.stacks.binary_search_by(|stack| stack.key.cmp(reader.key)) else {
                 continue;
@@ -277,7 +278,7 @@ impl Picture {
             for read in &mut self.stacks[position].reads {
                 if read.kind == Kind::OutputRead && read.name == reader.output && read.source == source {
                     read.missing = value.is_none();
-                    read.stale = value.is_some() && reader.compare(value) == Match::Other;
+                    read.stale = value.is_some() && reader.compare(value) == Match::Different;
                 }
             }
         }

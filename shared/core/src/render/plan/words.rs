@@ -13,7 +13,7 @@ use crate::stack_plan::view::differences::Difference;
 use crate::stack_plan::view::stack_view::{ExportView, MoveEnd, OutputView, ResourceView, StackView};
 use crate::stack_plan::view::values::text_of;
 use crate::template::DeletionPolicy;
-use crate::template::analysis::account_readers::READ_BY_OTHERS;
+use crate::template::analysis::account_readers::PUBLISHED_OUTPUT_PREFIX;
 use crate::text::listed;
 
 /// If more resources than this move to one other stack, they are counted instead of named.
@@ -276,9 +276,9 @@ fn is_pending(value: &serde_json::Value) -> bool {
 
 /// Whether an output only repeats an export that CDK has made, which the plan already lists. That is so for every
 /// automatic output, which is one with `holds`, except those for `Fn::GetStackOutput`, whose names have
-/// `READ_BY_OTHERS`.
+/// `PUBLISHED_OUTPUT_PREFIX`.
 pub(super) fn repeats_export(output: &OutputView) -> bool {
-    output.holds.is_some() && !output.name.contains(READ_BY_OTHERS)
+    output.holds.is_some() && !output.name.contains(PUBLISHED_OUTPUT_PREFIX)
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                 action: "TerminateJobFlows",
                 identifier: &["JobFlowIds"],
                 snapshot: None,
-                no_snapshot: None,
+                skip_snapshot_parameter: None,
                 describe: Some(["DescribeCluster", "ClusterId", "/Cluster/Status/State"]),
             })),
             ..DeleteFacts::ORDINARY
@@ -117,7 +117,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::KinesisFirehose::DeliveryStream",
         request: RequestFacts {
             // This configuration has a required part that only a create may send.
-            not_sent_again: &["IcebergDestinationConfiguration"],
+            sent_only_if_changed: &["IcebergDestinationConfiguration"],
             ..RequestFacts::ORDINARY
         },
         drift: DriftFacts { filled_by_aws: &["ExtendedS3DestinationConfiguration"], ..DriftFacts::ORDINARY },
@@ -149,7 +149,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                 action: "DeleteCluster",
                 identifier: &["ClusterIdentifier"],
                 snapshot: Some("FinalClusterSnapshotIdentifier"),
-                no_snapshot: None,
+                skip_snapshot_parameter: None,
                 describe: Some(["DescribeClusters", "ClusterIdentifier", "/Clusters/Cluster/ClusterStatus"]),
             })),
             ..DeleteFacts::ORDINARY

@@ -17,7 +17,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CDK::Metadata",
         // cdkd neither deploys nor records the metadata of CDK.
-        plan: PlanFacts { is_passed_over: Some(|_| true), ..PlanFacts::ORDINARY },
+        plan: PlanFacts { is_skipped: Some(|_| true), ..PlanFacts::ORDINARY },
         ..ORDINARY
     },
     TypeFacts {

@@ -25,7 +25,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                 action: "DeleteRepository",
                 identifier: &["repositoryName"],
                 snapshot: None,
-                no_snapshot: None,
+                skip_snapshot_parameter: None,
                 describe: None,
             })),
             // Cloud Control does not get the write-only `EmptyOnDelete`, and so cannot delete a repository with images

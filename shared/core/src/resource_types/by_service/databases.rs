@@ -138,7 +138,7 @@ const DELETE_CACHE_CLUSTER: DeleteAction = DeleteAction {
     action: "DeleteCacheCluster",
     identifier: &["CacheClusterId"],
     snapshot: Some("FinalSnapshotIdentifier"),
-    no_snapshot: None,
+    skip_snapshot_parameter: None,
     describe: Some([
         "DescribeCacheClusters",
         "CacheClusterId",

@@ -23,7 +23,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                 action: "DeleteAccessKey",
                 identifier: &["UserName", "AccessKeyId"],
                 snapshot: None,
-                no_snapshot: None,
+                skip_snapshot_parameter: None,
                 describe: None,
             })),
             // The physical id is only the id of the key, but `DeleteAccessKey` also needs the user.
@@ -182,7 +182,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                 action: "RemoveUserFromGroup",
                 identifier: &["GroupName", "UserName"],
                 snapshot: None,
-                no_snapshot: None,
+                skip_snapshot_parameter: None,
                 describe: None,
             })),
             deleted_identifiers: Some(memberships),

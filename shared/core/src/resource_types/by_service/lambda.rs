@@ -35,7 +35,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         names: NameFacts { naming: Naming::AnyCase("FunctionName", 64), ..NameFacts::ORDINARY },
         request: RequestFacts {
             // A function's code is uploaded again only when it changes (requirement P15).
-            not_sent_again: &["Code"],
+            sent_only_if_changed: &["Code"],
             ..RequestFacts::ORDINARY
         },
         timing: TimingFacts {
@@ -81,7 +81,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         delete: DeleteFacts {
             // Lambda refuses to delete a version that Lambda@Edge still replicates. The delete then only warns.
             // CloudFormation leaves such a version, too (aws-cdk-cli pull request 1564).
-            stays_by_design: Some(ToleratedRefusal {
+            tolerated_refusal: Some(ToleratedRefusal {
                 refusal: "replicated function",
                 warning: warning_about_replicated_version,
             }),

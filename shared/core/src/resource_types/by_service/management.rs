@@ -37,8 +37,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::ServiceCatalogAppRegistry::ResourceAssociation",
         plan: PlanFacts {
-            is_passed_over: Some(adds_own_stack),
-            passed_over_because: Some(
+            is_skipped: Some(adds_own_stack),
+            skip_reason: Some(
                 "AppRegistry applications can contain only CloudFormation stacks; this stack is \
                  deployed by cdkd, so it does not appear in the application. The rest of the stack is \
                  deployed as usual, and no action is needed",

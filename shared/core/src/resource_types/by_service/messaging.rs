@@ -97,7 +97,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         delete: DeleteFacts {
             // SNS refuses to delete a subscription that nobody has confirmed, so the delete only warns (requirement
             // P20; Amazon SNS Developer Guide, "Deleting an Amazon SNS topic and subscription").
-            stays_by_design: Some(ToleratedRefusal {
+            tolerated_refusal: Some(ToleratedRefusal {
                 refusal: "pending confirmation",
                 warning: warning_about_unconfirmed_subscription,
             }),

@@ -175,7 +175,7 @@ const DEREGISTER_PROXY_TARGETS: DeleteAction = DeleteAction {
     action: "DeregisterDBProxyTargets",
     identifier: &["DBProxyName", "DBClusterIdentifiers", "DBInstanceIdentifiers"],
     snapshot: None,
-    no_snapshot: None,
+    skip_snapshot_parameter: None,
     describe: None,
 };
 
@@ -193,14 +193,14 @@ const DELETE_CLUSTER: DeleteAction = DeleteAction {
     action: "DeleteDBCluster",
     identifier: &["DBClusterIdentifier"],
     snapshot: Some("FinalDBSnapshotIdentifier"),
-    no_snapshot: Some("SkipFinalSnapshot"),
+    skip_snapshot_parameter: Some("SkipFinalSnapshot"),
     describe: Some(["DescribeDBClusters", "DBClusterIdentifier", "/DBClusters/DBCluster/Status"]),
 };
 
 const DELETE_INSTANCE: DeleteAction = DeleteAction {
     action: "DeleteDBInstance",
     identifier: &["DBInstanceIdentifier"],
-    no_snapshot: None,
+    skip_snapshot_parameter: None,
     describe: Some([
         "DescribeDBInstances",
         "DBInstanceIdentifier",

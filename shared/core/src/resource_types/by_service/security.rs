@@ -100,7 +100,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         request: RequestFacts {
             // If an update sent these again, AWS would generate another password, or return to one that was rotated
             // since (AWS CloudFormation Template Reference, `AWS::SecretsManager::Secret`).
-            carried_out_again: &["GenerateSecretString", "SecretString"],
+            harmful_if_resent: &["GenerateSecretString", "SecretString"],
             ..RequestFacts::ORDINARY
         },
         update: UpdateFacts { generator: Some("GenerateSecretString"), ..UpdateFacts::ORDINARY },

@@ -35,7 +35,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                 action: "DeleteFileSystem",
                 identifier: &["FileSystemId"],
                 snapshot: None,
-                no_snapshot: None,
+                skip_snapshot_parameter: None,
                 describe: Some(["DescribeFileSystems", "FileSystemIds", "/FileSystems/0/Lifecycle"]),
             })),
             ..DeleteFacts::ORDINARY

@@ -2,7 +2,7 @@
 //! that only CloudFormation knows, such as those of custom resources.
 //!
 //! The `resolve` function calls [`StackSurvey::next_reads`], reads these resources from AWS, and passes the results
-//! to [`StackSurvey::note`], until nothing is left. Several rounds are needed, because the identifier of one resource
+//! to [`StackSurvey::store_read_result`], until nothing is left. Several rounds are needed, because the identifier of one resource
 //! may contain an attribute of another. [`StackSurvey::conclude`] then lists the attributes to ask CloudFormation
 //! for.
 //!
@@ -41,7 +41,7 @@ pub struct ResourceRead {
     pub state: ResourceState,
     /// The type and the identifier by which AWS finds the resource, or each of its parts. An `AWS::IAM::Policy`, for example, has one
     /// part per role. These are not the addresses of a state record.
-    pub addresses: Vec<(ResourceType, PhysicalId)>,
+    pub typed_identifiers: Vec<(ResourceType, PhysicalId)>,
 }
 
 /// The survey of one stack with its nested stacks.
@@ -191,7 +191,7 @@ impl<'d> StackSurvey<'d> {
         }
 
         state.set_properties(properties.into_preview());
-        Some(ResourceRead { id: step.id.clone(), state, addresses: identifiers })
+        Some(ResourceRead { id: step.id.clone(), state, typed_identifiers: identifiers })
     }
 
     /// Returns the type and the identifier of a resource, or of each of its parts.
@@ -216,7 +216,7 @@ impl<'d> StackSurvey<'d> {
     /// `None` for one that does not exist.
     ///
     /// The resource counts as missing if any part is. Otherwise the last model provides its attributes.
-    pub fn note(&mut self, address: &ResourceAddress, models: Vec<Option<Value>>) {
+    pub fn store_read_result(&mut self, address: &ResourceAddress, models: Vec<Option<Value>>) {
         let Some(mut models) = models.into_iter().collect::<Option<Vec<_>>>() else {
             self.readings.missing.insert(address.to_owned());
             return;
@@ -310,7 +310,7 @@ impl<'d> StackSurvey<'d> {
         }
 
         // If the property of the same name has a secret, the attribute repeats that secret, and is derived from the property.
-        let same_named_property = properties.pointer(&json::member("", attribute_name));
+        let same_named_property = properties.pointer(&json::member_pointer("", attribute_name));
         same_named_property.is_none_or(|property| property.secrets().is_empty())
     }
 
@@ -388,7 +388,7 @@ impl<'d> StackSurvey<'d> {
             .any(|(id, properties)| self.needs_plain_text(id, properties, placeholder_text, is_split));
 
         // A dynamic reference cannot contain another, so the name of the secret or parameter in it must be plain text.
-        let is_in_dynamic_reference = uses.names_secret;
+        let is_in_dynamic_reference = uses.is_in_dynamic_reference;
         // The values of the attributes are not known yet, so `is_credential` has to judge without them.
         let attribute_values = Value::Null;
 

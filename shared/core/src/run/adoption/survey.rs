@@ -73,7 +73,7 @@ pub struct Probing {
     /// The probes that failed both as a string and as a list, and were given up.
     #[serde(rename = "untold")]
     given_up: Vec<Probe>,
-    /// The probes of the last update, until `advance` has looked at its outcome. An empty list stands for an update
+    /// The probes of the last update, until `next_probes` has looked at its outcome. An empty list stands for an update
     /// that only creates the secret.
     sent: Option<Vec<Probe>>,
 }
@@ -88,7 +88,7 @@ impl Probing {
     ///
     /// # Errors
     /// Returns `CannotAdopt` if CloudFormation cannot create even a secret without probes.
-    pub fn advance(&mut self, wanted: &[UsedAttribute], template: &Value) -> Result<Option<Vec<Probe>>> {
+    pub fn next_probes(&mut self, wanted: &[UsedAttribute], template: &Value) -> Result<Option<Vec<Probe>>> {
         self.wanted = wanted.to_vec();
         probes::secret_name(template).unwrap_or_default().clone_into(&mut self.secret);
         let succeeded = probes::listed(template);
@@ -151,7 +151,7 @@ impl Probing {
         remaining
     }
 
-    /// Remembers the probes of the update that has just been started, so that `advance` can tell which ones failed.
+    /// Remembers the probes of the update that has just been started, so that `next_probes` can tell which ones failed.
     pub fn note_sent(&mut self, probes: Vec<Probe>) {
         self.sent = Some(probes);
     }
@@ -215,7 +215,7 @@ impl ProbedResource<'_> {
 ///
 /// # Errors
 /// The error has the code of the first obstacle.
-pub fn list_obstacles(obstacles: Vec<Error>) -> Result<()> {
+pub fn fail_on_obstacles(obstacles: Vec<Error>) -> Result<()> {
     let Err(error) = Error::all(obstacles) else { return Ok(()) };
     let single_errors = error.each();
     if single_errors.len() < 2 {
@@ -283,13 +283,16 @@ mod tests {
         let wanted: Vec<_> =
             attributes.as_object().unwrap().keys().map(|name| used(name, visibility)).collect();
         let content = |template: &Value| {
-            evaluate(&template["Resources"][probes::SECRET]["Properties"]["SecretString"], attributes)
+            evaluate(
+                &template["Resources"][probes::SECRET_LOGICAL_ID]["Properties"]["SecretString"],
+                attributes,
+            )
         };
 
         let mut probing = Probing::default();
         let mut template = json!({});
         let mut updates = 0;
-        while let Some(batch) = probing.advance(&wanted, &template).unwrap() {
+        while let Some(batch) = probing.next_probes(&wanted, &template).unwrap() {
             let next = probes::with(&template, &batch, "name");
             if content(&next).is_some() {
                 template = next;
@@ -339,9 +342,9 @@ mod tests {
         let wanted = [used("A", Visibility::IfVisible)];
         let mut probing = Probing::default();
         for _ in 0..2 {
-            let batch = probing.advance(&wanted, &json!({})).unwrap().unwrap();
+            let batch = probing.next_probes(&wanted, &json!({})).unwrap().unwrap();
             probing.note_sent(batch);
         }
-        assert_eq!(probing.advance(&wanted, &json!({})).unwrap_err().code(), Code::CannotAdopt);
+        assert_eq!(probing.next_probes(&wanted, &json!({})).unwrap_err().code(), Code::CannotAdopt);
     }
 }

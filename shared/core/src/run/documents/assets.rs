@@ -175,7 +175,7 @@ impl Upload {
 }
 
 /// Returns a warning for each asset path that is neither one of the uploaded `files` nor a folder with one of them.
-pub fn missing_assets<'f>(
+pub fn warnings_of_missing_assets<'f>(
     asset_paths: &BTreeSet<String>,
     files: impl Iterator<Item = &'f str>,
 ) -> Vec<String> {

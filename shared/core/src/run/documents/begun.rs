@@ -115,7 +115,7 @@ impl Begun {
     }
 
     /// Returns a text such as `8→9` if this run raises the record to the current version.
-    pub fn migrated(&self) -> Option<String> {
+    pub fn version_change_text(&self) -> Option<String> {
         let old_version = self.version.filter(|version| *version < CURRENT_VERSION)?;
         Some(format!("{old_version}→{CURRENT_VERSION}"))
     }
@@ -167,8 +167,8 @@ mod tests {
             (begun.withdrawn(&"M".into()).len(), begun.nested().collect::<Vec<_>>()),
             (0, vec![&"N".into()])
         );
-        assert_eq!(begun.migrated().as_deref(), Some("8→9"));
+        assert_eq!(begun.version_change_text().as_deref(), Some("8→9"));
         let new = Begun::new("e", &StackRecords::new(&key("P"), BTreeMap::new()), "new");
-        assert_eq!((new.version, new.migrated(), new.nested().count()), (None, None, 0));
+        assert_eq!((new.version, new.version_change_text(), new.nested().count()), (None, None, 0));
     }
 }

@@ -122,8 +122,8 @@ impl From<&RollbackStep> for PlannedStep {
             RollbackStep::Delete { state, .. } => (state, Work::Delete),
             RollbackStep::Restore { before: state, .. }
             | RollbackStep::Recreate { before: state, .. }
-            | RollbackStep::Return { replacement: state, .. } => (state, Work::Restore),
-            RollbackStep::Note { before, .. } => (before, Work::Note),
+            | RollbackStep::UndoReplacement { replacement: state, .. } => (state, Work::Restore),
+            RollbackStep::RestoreRecordOnly { before, .. } => (before, Work::Note),
         };
         Self { type_name: state.type_name().to_owned(), operation, physical_id: Some(state.id().to_owned()) }
     }

@@ -127,7 +127,7 @@ fn inherited_upstream(stack: &StackOfLevel, upstreams: &BTreeMap<String, Upstrea
 fn is_new_stack(Deployment { stack, planned }: &Deployment) -> bool {
     // A create with `restores` is part of a rollback, and reuses a resource that still exists.
     let is_create = |step: &Step| step.operation == Operation::Create && step.restores.is_none();
-    stack.before(&StackPath::ROOT).is_none() && planned.plan.steps().all(is_create)
+    stack.record_before_plan(&StackPath::ROOT).is_none() && planned.plan.steps().all(is_create)
 }
 
 /// Returns the stacks on which a stack depends without using a value. It is unknown what it needs from them, so they
@@ -184,7 +184,7 @@ fn early_start(
     let tree = stack.tree()?;
     let expansions = Expansion::kept_in(&tree);
     if let Some(root_expansion) = expansions.get(StackPath::root())
-        && root_expansion.own_macros().next().is_some()
+        && root_expansion.user_macros().next().is_some()
     {
         return Ok(None);
     }

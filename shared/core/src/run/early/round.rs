@@ -142,11 +142,11 @@ impl EarlyStart {
         planned.parts.retain(|path, _| path.is_empty());
         for part in planned.parts.values_mut() {
             part.difference = Difference::default();
-            // A record normally lists only the dependencies that no import shows, which `unread` selects. But some
+            // A record normally lists only the dependencies that no import shows, which `order_only_dependencies` selects. But some
             // imports are not recorded yet, and if the run dies, a destroy still has to know the order of the stacks.
-            // Given no imports, `unread` returns all dependencies.
+            // Given no imports, `order_only_dependencies` returns all dependencies.
             let no_imports = Imported::default();
-            part.reads.depends_on = no_imports.unread(&stack.stack.inputs.config.depends_on);
+            part.reads.depends_on = no_imports.order_only_dependencies(&stack.stack.inputs.config.depends_on);
         }
     }
 }

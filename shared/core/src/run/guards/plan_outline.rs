@@ -140,7 +140,7 @@ impl StepOutline {
             .as_ref()
             .map(|state| json!({ "identity": identity_of(state), "properties": state.properties() }));
         let removal = match &step.before {
-            Some(state) if step.removes() => Some(Removal {
+            Some(state) if step.may_remove_resource() => Some(Removal {
                 identity: identity_of(state),
                 is_retained: step.retains(),
                 loses_data: loses_data(step),

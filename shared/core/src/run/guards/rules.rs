@@ -75,7 +75,7 @@ impl Rules {
     }
 
     /// Whether any rule concerns one of these stacks.
-    pub fn apply_to(&self, keys: &[RecordKey]) -> bool {
+    pub fn concern_any_of(&self, keys: &[RecordKey]) -> bool {
         self.reviewer(keys).is_some()
             || keys.iter().any(|key| self.needs_saved_plan(key) || self.guards_data(key))
     }
@@ -186,7 +186,11 @@ mod tests {
         let keys = ["Dev-Api", "Prod-Api"].map(|name| RecordKey::parse(name, "eu-west-1").unwrap());
         let patterns = vec!["Other".to_owned(), " Prod-*".to_owned()];
         let rules = Rules { saved_plans: patterns.clone(), reviewed: patterns, ..Rules::default() };
-        assert!(!rules.apply_to(&keys[..1]) && rules.apply_to(&keys) && rules.reviewer(&keys).is_none());
+        assert!(
+            !rules.concern_any_of(&keys[..1])
+                && rules.concern_any_of(&keys)
+                && rules.reviewer(&keys).is_none()
+        );
         assert!(rules.refuse_unsaved(&keys[..1], "").is_none());
         assert!(
             rules

@@ -6,7 +6,7 @@
 //!    deleted.
 //! 2. Once all departures are saved, [`arrivals`] are written straight into the records, where other stacks can see
 //!    them. From this write on, the resource belongs to its new stack.
-//! 3. The deploy of the stacks finishes the moves. Moves that are undone after an alarm end with [`returns`] instead.
+//! 3. The deploy of the stacks finishes the moves. Moves that are undone after an alarm end with [`finish_reversed_moves`] instead.
 //!
 //! `save-state` saves these changes, and the planner first tries them on copies of the records. For example, `Queue`
 //! moves from `A` to `B`. After step 1, `A` has it only as a pending delete, its *departure*. After step 2, `B` has it
@@ -129,9 +129,9 @@ fn address_after_renames(address: ResourceAddress, record: &Record, outgoing: &[
 /// Returns the change that puts a resource at its new id, or marks it as departed to another stack.
 fn change_for_move(address: &ResourceAddress, state: ResourceState, moved: &Move) -> Change {
     if moved.crosses_stacks() {
-        Change::Later(pending(address, &state.departed(&moved.to)))
+        Change::Later(pending(address, &state.into_departure(&moved.to)))
     } else {
-        Change::Put { address: moved.to.address().clone(), state: state.arrived(&moved.from, &moved.to) }
+        Change::Put { address: moved.to.address().clone(), state: state.into_arrival(&moved.from, &moved.to) }
     }
 }
 
@@ -231,7 +231,7 @@ pub fn arrivals(
         changes.extend(earlier_departures.into_iter().map(Change::Forget));
 
         // Of its dependencies in the old stack, only those remain that move to this stack too.
-        let mut state = state.clone().arrived(&moved.from, &moved.to);
+        let mut state = state.clone().into_arrival(&moved.from, &moved.to);
         for dependency in state.dependency_list() {
             let old_location = ResourceLocation::new(&moved.from.stack, &dependency);
             if let Some(moved_along) =
@@ -263,7 +263,7 @@ pub fn arrivals(
 
 /// Returns the changes that finish [reversed](Move::reversed) moves, once all resources have arrived. No deploy is
 /// needed, because the deployed templates still have the resources at their original logical ids.
-pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Change> {
+pub fn finish_reversed_moves(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Change> {
     let mut changes = Vec::new();
     for moved in reversed.iter().filter(|moved| moved.enters(key)) {
         let address = moved.to.address().clone();
@@ -285,8 +285,8 @@ pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Chang
 }
 
 /// Returns the changes that remove the nested stacks that were recorded only for the moves, and are empty after
-/// [`returns`]. `begun` says which nested stacks existed when the run began.
-pub fn abandoned_stacks(record: &Record, begun: &Begun) -> Vec<Change> {
+/// [`finish_reversed_moves`]. `begun` says which nested stacks existed when the run began.
+pub fn empty_nested_stack_removals(record: &Record, begun: &Begun) -> Vec<Change> {
     let is_new_nested_stack = |stack: &ResourceAddress| {
         record.view(stack).is_some() && begun.nested().all(|earlier| earlier.address() != stack)
     };

@@ -27,13 +27,13 @@ pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
         // it.
         let was_stored = false;
         note_deploy(&mut stack.record, was_stored, &stack.stack.pseudo.stack_id);
-        note_inherited(&mut stack.record, &stack.stack.inputs.config, expires_at);
+        set_inherited_expiry(&mut stack.record, &stack.stack.inputs.config, expires_at);
     }
 }
 
 /// Writes an inherited expiry into the section `deploy` of a record, and does nothing without that section. The app is
 /// written too, because an expiry applies only to the app that set it.
-pub fn note_inherited(record: &mut Record, config: &StackConfig, expires_at: Timestamp) {
+pub fn set_inherited_expiry(record: &mut Record, config: &StackConfig, expires_at: Timestamp) {
     if let Some(deploy) = record.deploy() {
         record.set_deploy(&Deploy {
             app: config.app.clone(),
@@ -72,7 +72,9 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
     // removed.
     let is_new = false;
     match config.expiry {
-        Some(request) => request.lifetime.applied(latest_source_expiry, is_new, request.requested_at),
+        Some(request) => {
+            request.lifetime.expiry_after_deploy(latest_source_expiry, is_new, request.requested_at)
+        }
         None => latest_source_expiry,
     }
 }

@@ -120,14 +120,18 @@ impl Mapping {
 
     /// Whether a stack that the app no longer has still has work to do: an entry has yet to move something out of it,
     /// or an earlier run has begun to empty it. `record` includes the resources of its nested stacks.
-    pub fn concerns(&self, stack: &StackName, record: &Record) -> bool {
+    pub fn has_work_in_former_stack(&self, stack: &StackName, record: &Record) -> bool {
         // A dissolving stack was deployed with an empty template, and its record is deleted once it is empty.
         record.deploy().is_some_and(|deploy| deploy.is_dissolving)
             || self.own.iter().any(|entry| entry.from.stack == *stack && is_unfinished(entry, record))
     }
 
     /// Whether the mapping moves only single resources out of `stack`, and all of them to the stacks in `target_stacks`.
-    pub(crate) fn only_takes_parts(&self, stack: &StackName, target_stacks: &BTreeSet<&StackName>) -> bool {
+    pub(crate) fn moves_only_single_resources(
+        &self,
+        stack: &StackName,
+        target_stacks: &BTreeSet<&StackName>,
+    ) -> bool {
         let mut entries = self.own.iter().filter(|entry| entry.from.stack == *stack);
         entries.all(|entry| !entry.renames_stack() && target_stacks.contains(&entry.to.stack))
     }

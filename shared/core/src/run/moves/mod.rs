@@ -11,7 +11,7 @@
 //!
 //! `resolve` calls these in order: [`Mover::new`], [`Mover::take_input`], [`Mover::add_partner`] for each *partner* (a
 //! stack outside of the run that takes part in a move), [`Mover::move_listed`], the rounds of `equal`, and at last
-//! [`Mover::account_for_entries`] and [`Mover::refusals`].
+//! [`Mover::check_unmade_entries`] and [`Mover::refusals`].
 //!
 //! A move between stacks changes two records, and a run can die in between. For example, when `Api.Table` moves to
 //! `Data.Table`, the record of `Api` first turns the table into a *departure*: a pending delete that names the

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
 use crate::address::ResourceAddress;
-use crate::assembly::manifests::constructs::shortened;
+use crate::assembly::manifests::constructs::without_default_child;
 use crate::assembly::{SelectedStack, Selection};
 use crate::input::moves::MoveResources;
 use crate::name::RecordKey;
@@ -147,7 +147,7 @@ impl Resolver<'_> {
         }
         for stack in &self.app.stacks {
             for (address, construct) in &stack.constructs {
-                if construct.path == shortened(path) {
+                if construct.path == without_default_child(path) {
                     return Some(format!("{}.{address}", stack.name));
                 }
             }
@@ -162,7 +162,7 @@ impl Resolver<'_> {
         }
         for key in candidate_stacks(path, self.app) {
             for (address, deployed_path) in self.deployed.get(&key).into_iter().flatten() {
-                if deployed_path == shortened(path) {
+                if deployed_path == without_default_child(path) {
                     return Some(format!("{}.{address}", key.stack));
                 }
             }

@@ -32,7 +32,7 @@ impl Mover {
         Ok(())
     }
 
-    /// Moves the listed resources whose old ids the templates no longer have. [`Self::account_for_entries`] checks
+    /// Moves the listed resources whose old ids the templates no longer have. [`Self::check_unmade_entries`] checks
     /// the other entries.
     ///
     /// # Errors

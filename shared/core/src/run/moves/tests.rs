@@ -85,7 +85,7 @@ fn auto(stacks: &mut [UnplannedStack]) -> Mover {
 /// Returns the moves that an input makes and what it says about its other entries, or else why it is refused.
 fn outcome(stacks: &mut [UnplannedStack], wanted: Value) -> String {
     let decided = decide(stacks, wanted).and_then(|mover| {
-        let notes = mover.account_for_entries(&account())?.notes.into_values().flatten();
+        let notes = mover.check_unmade_entries(&account())?.notes.into_values().flatten();
         Error::all(mover.refusals(&[]))?;
         Ok(told(&mover).into_iter().chain(notes).collect::<Vec<_>>().join("; "))
     });
@@ -252,7 +252,7 @@ fn p33_an_entry_that_counts_as_done_lets_nothing_be_replaced() {
     for (wanted, refusals) in [(deployed.clone(), 0), (json!({"A": named("b"), "B": named("a")}), 1)] {
         let mut stacks = [stack("Api", &deployed, &wanted)];
         let mover = decide(&mut stacks, json!({"resources": {"Api.A": "Api.B"}})).unwrap();
-        assert_eq!(mover.account_for_entries(&account()).unwrap().check(&plan(&stacks[0])).len(), refusals);
+        assert_eq!(mover.check_unmade_entries(&account()).unwrap().check(&plan(&stacks[0])).len(), refusals);
     }
 }
 
@@ -309,7 +309,7 @@ fn p33_a_snapshot_moves_only_while_it_shows_its_source() {
         if let Some(code) = captured {
             let mut state = stack.record.resource("V1").unwrap();
             let earlier = self::stack("Api", &json!({"Fn": function(code, "a")}), &json!({})).record;
-            Capture::for_snapshot(&state, &[]).unwrap().note(&mut state, &earlier, &|_| true);
+            Capture::for_snapshot(&state, &[]).unwrap().record_digests(&mut state, &earlier, &|_| true);
             stack.record.put_resource(&"V1".into(), state);
         }
         outcome(&mut [stack], moves)

@@ -91,8 +91,11 @@ mod tests {
         let mut record = Record::new(&old);
         for (logical_id, type_name) in [("Files", "AWS::S3::Bucket"), ("Policy", "AWS::S3::BucketPolicy")] {
             let to = ResourceLocation { stack: new.stack.clone(), logical_id: logical_id.to_owned() };
-            Change::Later(pending(&logical_id.into(), &ResourceState::new(type_name, "files").departed(&to)))
-                .apply(&mut record);
+            Change::Later(pending(
+                &logical_id.into(),
+                &ResourceState::new(type_name, "files").into_departure(&to),
+            ))
+            .apply(&mut record);
         }
         let moves = reversed_moves(
             &[(&old, &record), (&new, &Record::new(&new))],

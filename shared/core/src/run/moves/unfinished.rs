@@ -25,7 +25,7 @@ pub fn destinations(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
 
 /// Refuses to destroy the destination stack of a move while the `former` stack has the departure, and so may still
 /// use the resource.
-pub(crate) fn unfinished_move(
+pub(crate) fn refusal_to_destroy_destination(
     key: &RecordKey,
     record: &Record,
     former: &RecordKey,
@@ -43,7 +43,7 @@ pub(crate) fn unfinished_move(
 
 /// Refuses to destroy the source stack of a move until the destination (`new`) has been deployed with the resource,
 /// which sets `published` in the arrival. Until then, the moved resource may depend on resources of the source.
-pub(crate) fn unfinished_departure(
+pub(crate) fn refusal_to_destroy_source(
     key: &RecordKey,
     record: &Record,
     new: &RecordKey,

@@ -117,7 +117,7 @@ impl Mover {
     /// # Errors
     /// Returns `CannotMove` for each entry that looks like a mistake, and for an entry that is listed for another
     /// account or region but would move a resource here.
-    pub fn account_for_entries(&self, account: &Account) -> Result<UnmadeEntries> {
+    pub fn check_unmade_entries(&self, account: &Account) -> Result<UnmadeEntries> {
         let Some(first_stack) = self.stacks.first() else { return Ok(UnmadeEntries::default()) };
 
         let mut classified = ClassifiedEntries::default();

@@ -5,7 +5,7 @@
 //! table, an empty plan of `Api` is not certain.
 //!
 //! The step `prepare` skips a stack as unchanged only if its empty plan is certain (`add`). `RunPlanner` asks the
-//! narrower question whether a stack needs a deploy to get new values (`is_current`).
+//! narrower question whether a stack needs a deploy to get new values (`has_current_imports`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,7 @@ impl Certainty {
 
     /// Whether a stack is certain to use no outdated value of another stack: its record already has the values that its
     /// plan imports and reads, and no earlier stack of the run can change them.
-    pub fn is_current(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
+    pub fn has_current_imports(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
         Safeguard::SpareCurrentConsumers.is_on()
             && !awaits_unknown_imports(planned)
             && self.are_imports_certain(planned)
@@ -69,7 +69,7 @@ impl Certainty {
         // An earlier stack may create an SSM parameter that is still missing, or change the result of any lookup but
         // that of the Availability Zones.
         let may_read_changed_values =
-            lookups.lacks_parameters() || (self.earlier_stack_may_change && lookups.reads_resources());
+            lookups.lacks_parameters() || (self.earlier_stack_may_change && lookups.has_changeable_results());
         !may_read_changed_values && self.are_imports_certain(planned)
     }
 

@@ -46,7 +46,7 @@ impl<'c> RunPlan<'c> {
         let records: Vec<_> = stacks.iter().map(|stack| (stack.key(), stack.record())).collect();
         let moves = Moves { decided: reversed_moves(&records, &retained), ..Moves::default() };
         // If the rules of the installation do not apply to these stacks, an empty set of rules takes their place.
-        let rules = if rules.apply_to(&config.stacks()) { rules } else { &Rules::default() };
+        let rules = if rules.concern_any_of(&config.stacks()) { rules } else { &Rules::default() };
         let guards = Guards::for_destroy(&task.conditions, rules);
         Ok(Self::new(config, guards, stacks, moves, &FormerProducers::new()))
     }
@@ -75,7 +75,7 @@ impl FoundStack {
 }
 
 /// Returns an error if the stack may not be destroyed, because it has termination protection (requirement P13).
-pub fn protection(key: &RecordKey, record: &Record) -> Option<Error> {
+pub fn termination_protection_error(key: &RecordKey, record: &Record) -> Option<Error> {
     if !record.deploy()?.termination_protection {
         return None;
     }

@@ -12,7 +12,7 @@ use crate::references::holds;
 use crate::run::stack::UnplannedStack;
 use crate::stack_plan::fingerprints;
 use crate::stack_plan::removal::leftovers::needs_consent;
-use crate::state::tree::with_sources;
+use crate::state::tree::with_dependencies_and_ancestors;
 
 /// Tells the stacks which of their resources are held by leftovers that the run does not delete.
 /// `mark_allowed_leftovers` must have run first, because it decides which leftovers may be deleted.
@@ -40,7 +40,7 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
     if leftovers.is_empty() {
         return Vec::new();
     }
-    let leftovers_and_dependencies = with_sources(&stack.record, leftovers);
+    let leftovers_and_dependencies = with_dependencies_and_ancestors(&stack.record, leftovers);
 
     let mut held = Vec::new();
     for (path, record) in stack.records() {

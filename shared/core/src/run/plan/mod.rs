@@ -27,14 +27,14 @@ pub mod view;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::certainty::Certainty;
-pub use self::destroy::{FoundStack, protection};
+pub use self::destroy::{FoundStack, termination_protection_error};
 pub use self::feedback::PlanFeedback;
 pub use self::held_by_leftovers::mark_held_by_leftovers;
 pub use self::names::{Paths, mark_allowed_leftovers, mark_recreated, qualified_names};
 pub use self::planner::RunPlanner;
 pub use self::prepared_stack::PreparedStack;
 pub use self::refusals::bound::{Bound, ReviewedPermissions};
-pub use self::refusals::consumers::{check_destroy, held};
+pub use self::refusals::consumers::{check_destroy, exports_to_hold};
 pub use self::refusals::dependents::Users;
 pub use self::refusals::external_state::RequiredReads;
 pub use self::refusals::external_state::{ExternalState, Prediction, Timing, UpdateReads};

@@ -51,7 +51,7 @@ impl WrittenParameters {
                 // The value is not known yet. Lookups that were made for planning ahead of other stacks treat a missing
                 // parameter as an unknown value.
                 None => {
-                    lookups.note_missing(lookup);
+                    lookups.try_mark_missing(lookup);
                 }
             }
         }
@@ -61,7 +61,7 @@ impl WrittenParameters {
 impl RunPlan<'_> {
     /// Refuses to delete a parameter that a later stack looks up, because that stack would fail once the parameter is
     /// gone. A parameter is not lost if a step of the run creates or updates one with its name in the same region.
-    pub(super) fn lost_parameters(&self) -> Vec<Error> {
+    pub(super) fn refusals_of_lost_parameters(&self) -> Vec<Error> {
         let mut desired_parameters = BTreeSet::new();
         for stack in &self.stacks {
             let names = stack.plan().applies.iter().filter_map(desired_name);

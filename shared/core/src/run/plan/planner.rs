@@ -71,7 +71,7 @@ impl<'c> RunPlanner<'c> {
 
     /// Adds the exports that the run retires in the region of a stack to `imported.retired`, before that stack is
     /// planned. Only the existing importers of such an export may use it.
-    pub fn note_retired(&self, key: &RecordKey, imported: &mut Imported) {
+    pub fn add_retired_exports(&self, key: &RecordKey, imported: &mut Imported) {
         let in_region = self.retired.iter().filter(|(owner, _)| owner.region == key.region);
         imported.retired.extend(in_region.map(|(_, name)| name.clone()));
     }
@@ -83,7 +83,7 @@ impl<'c> RunPlanner<'c> {
         let may_stay_out = is_follower && !self.has_work_besides_new_values(&stack);
 
         match &planned {
-            Ok(planned) if may_stay_out && self.certainty.is_current(&stack, planned) => {
+            Ok(planned) if may_stay_out && self.certainty.has_current_imports(&stack, planned) => {
                 self.skip_follower(key, None);
                 return;
             }
@@ -99,7 +99,7 @@ impl<'c> RunPlanner<'c> {
                 return;
             }
             Ok(planned) => self.pass_on_to_later_stacks(&stack, planned),
-            Err(_) => self.planned_stacks.fail(&key),
+            Err(_) => self.planned_stacks.set_failed(&key),
         }
         // An error is kept for `finish`, so that one run reports the errors of all stacks.
         self.deployments.push(planned.map(|planned| Deployment { stack, planned }));
@@ -119,7 +119,7 @@ impl<'c> RunPlanner<'c> {
         self.certainty.add(stack, planned, is_idle);
 
         for (path, part) in &planned.parts {
-            self.planned_stacks.plan(&path.record_key(stack.key()), &part.listing);
+            self.planned_stacks.set_planned(&path.record_key(stack.key()), &part.listing);
         }
     }
 

@@ -74,10 +74,10 @@ impl PreparedStack {
     /// checks.
     ///
     /// # Errors
-    /// Returns `PlanOutdated`, or the error of [`UnplannedStack::check_repeat`](crate::run::stack::UnplannedStack::check_repeat).
+    /// Returns `PlanOutdated`, or the error of [`UnplannedStack::check_removals_of_redeploy`](crate::run::stack::UnplannedStack::check_repeat).
     pub fn enforce(&self, deployment: &mut Deployment) -> Result<()> {
         let Deployment { stack, planned } = deployment;
-        stack.check_repeat(planned)?;
+        stack.check_removals_of_redeploy(planned)?;
         if let Some(bound) = &self.bound {
             bound.enforce(&mut planned.plan)?;
         }

@@ -9,7 +9,7 @@ use crate::input::triggers::RollbackTriggers;
 use crate::references::edges::tests::key;
 use crate::references::extract::{RecordReferences, digest};
 use crate::references::imported::Imported;
-use crate::references::planned_stacks::{Ahead, PlannedStacks};
+use crate::references::planned_stacks::{PlannedStacks, PredictedValue};
 use crate::references::readers::tests::{extract, reading};
 use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, StackOfLevel, Task};
 use crate::run::guards::DataGuard;
@@ -131,8 +131,8 @@ fn read_outputs(stack: &UnplannedStack, planned: &PlannedStacks) -> Result<Impor
     let mut imported = Imported { may_change: planned.may_change(), ..Imported::default() };
     for read in stack.reads().outputs.into_keys() {
         match planned.output(stack.key(), &read.source, &read.output)?.unwrap() {
-            Ahead::Value(found) => drop(imported.outputs.insert(read, found)),
-            Ahead::After(producer) => drop(imported.later_outputs.insert(read, producer)),
+            PredictedValue::Value(found) => drop(imported.outputs.insert(read, found)),
+            PredictedValue::After(producer) => drop(imported.later_outputs.insert(read, producer)),
         }
     }
     Ok(imported)
@@ -140,7 +140,7 @@ fn read_outputs(stack: &UnplannedStack, planned: &PlannedStacks) -> Result<Impor
 
 fn plan(config: &RunConfig, stacks: Vec<UnplannedStack>) -> RunPlan<'_> {
     let mut planned_stacks = PlannedStacks::default();
-    for of in stacks.iter().flat_map(|stack| stack.names().unwrap()) {
+    for of in stacks.iter().flat_map(|stack| stack.export_names().unwrap()) {
         planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter());
     }
     let mut planner = RunPlanner::new(config, Moves::default(), planned_stacks, DroppedExports::new());
@@ -273,7 +273,7 @@ fn one_verdict_has_all_refusals() {
     };
     assert_eq!(codes(&verdict), expected);
     assert_eq!(verdict.check().unwrap_err().code(), Code::TerminationProtected);
-    assert_eq!(plan.required_reads(Timing::Ahead).regions.len(), 1);
+    assert_eq!(plan.required_reads(Timing::PredictedValue).regions.len(), 1);
     let required = plan.required_reads(Timing::BeforeHandshake);
     assert_eq!(required.doomed.len(), 1);
     assert_eq!(RequiredReads { doomed: [].into(), ..required }, RequiredReads::default());
@@ -359,7 +359,7 @@ fn p34_an_update_is_tried_if_only_aws_knows_whether_it_replaces() {
 fn a_later_stack_is_planned_with_the_parameter_that_an_earlier_one_writes() {
     let token = Lookup::Token("{{resolve:ssm:/setting}}".into());
     let seen_by_reader = |value: Value| {
-        let lookups = Lookups::before_others();
+        let lookups = Lookups::allowing_missing_parameters();
         lookups.extend([(token.clone(), LookupResult::Text("off".into()))]);
         let template = json!({"Resources": {"Jobs": queue("{{resolve:ssm:/setting}}")}});
         let reader = stack_with("Api", record("Api", &json!({}), json!({})), &template, lookups);
@@ -596,7 +596,7 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
 
     let both = config(Task::Destroy(DestroyTask::default()), &["Old", "New"]);
     let plan = destroy_plan(&both, &[("New", &new), ("Old", &old)]);
-    assert!(plan.required_reads(Timing::Ahead).partners.is_empty());
+    assert!(plan.required_reads(Timing::PredictedValue).partners.is_empty());
     assert_eq!(codes(&judge(&plan, &ExternalState::default())), []);
     let listed = ["Jobs".parse().unwrap()];
     let retained = crate::stack_plan::Retained { listed: &listed, all: false };

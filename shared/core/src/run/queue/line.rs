@@ -159,7 +159,7 @@ impl WaitingRun {
     /// new deadline, so all fields but the stacks are taken from the earlier one. If that one is from the time of
     /// publishing, the timeout starts only now, and only `superseded_by` is taken from it.
     #[must_use]
-    pub fn continuing(self, earlier: &Self) -> Self {
+    pub fn merged_with_stored(self, earlier: &Self) -> Self {
         if earlier.is_publishing {
             Self { superseded_by: earlier.superseded_by.clone(), ..self }
         } else {
@@ -179,7 +179,7 @@ impl WaitingRun {
 
     /// Whether this run supersedes an earlier deploy that waits. It has to include all stacks of that deploy. A destroy
     /// is never superseded, because a deploy does not do its work.
-    pub fn replaces(&self, other: &Self) -> bool {
+    pub fn supersedes(&self, other: &Self) -> bool {
         if !self.supersede || !other.is_ahead_of(self) {
             return false;
         }
@@ -191,7 +191,7 @@ impl WaitingRun {
 
     /// Whether this run has to wait for another one, if that one still runs.
     pub fn is_behind(&self, other: &Self, now: Timestamp) -> bool {
-        if !other.is_ahead_of(self) || self.replaces(other) {
+        if !other.is_ahead_of(self) || self.supersedes(other) {
             return false;
         }
 
@@ -444,9 +444,9 @@ mod tests {
             (WaitingRun { operation: RunOperation::Destroy, ..web.clone() }, false),
         ];
         for (other, expected) in table {
-            assert_eq!(own.replaces(&other), expected, "{other:?}");
+            assert_eq!(own.supersedes(&other), expected, "{other:?}");
         }
-        assert!(!newcomer("Web Db", 60, false).replaces(&web));
+        assert!(!newcomer("Web Db", 60, false).supersedes(&web));
     }
 
     /// Each look costs nine events in the history of the execution: two for the pause, five for the function,

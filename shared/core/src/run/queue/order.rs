@@ -84,7 +84,7 @@ impl Uses {
 
     /// Adds edges that are not on record, unless they would close a cycle.
     #[must_use]
-    pub fn and(mut self, edges: impl IntoIterator<Item = Edge>) -> Self {
+    pub fn with_edges(mut self, edges: impl IntoIterator<Item = Edge>) -> Self {
         for edge in edges {
             if let Ok(user) = self.stacks.binary_search(&edge.consumer)
                 && let Ok(producer) = self.stacks.binary_search(&edge.producer)

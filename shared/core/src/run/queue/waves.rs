@@ -7,7 +7,7 @@
 //! [`WaveQueue::next_wave`] picks the next stacks. For a small run, `statemachine/expressions.yaml` makes the same
 //! decisions.
 //!
-//! A run goes over its stacks in *passes* (`Pass`), each of one or more waves. After each wave, `note_ends` updates the
+//! A run goes over its stacks in *passes* (`Pass`), each of one or more waves. After each wave, `record_wave_results` updates the
 //! `Progress` of its stacks, which decides in which later passes they take part. For example, a stack whose deletes
 //! have to wait for its consumers is `Held` after the pass `Deploy`, and `Done` after `CleanUp`.
 //!
@@ -282,7 +282,7 @@ impl WaveQueue {
 
     /// Records how the stacks of the latest wave have ended. It has to be called before the next wave is picked,
     /// because it reads the results as those of the current pass.
-    pub fn note_ends(&mut self, ends: Vec<StackEnd>) -> Result<()> {
+    pub fn record_wave_results(&mut self, ends: Vec<StackEnd>) -> Result<()> {
         let pass = self.pass;
         for end in ends {
             let Some(r#ref) = end.r#ref else { continue };
@@ -513,7 +513,7 @@ mod tests {
             waves.push(wave.iter().map(shown).collect::<Vec<_>>().join(" "));
             let ends =
                 wave.iter().map(|item| StackEnd { r#ref: Some(item.r#ref.clone()), ..end(pass, item) });
-            queue.note_ends(ends.collect()).unwrap();
+            queue.record_wave_results(ends.collect()).unwrap();
         }
     }
 
@@ -557,7 +557,7 @@ mod tests {
             let mut queue = queue(&[vec![], vec![0], vec![1], vec![]], 1);
             let wave = queue.next_wave_of(Pass::Deploy, 4);
             queue
-                .note_ends(
+                .record_wave_results(
                     wave.iter()
                         .map(|item| StackEnd { r#ref: Some(item.r#ref.clone()), ..holds(item) })
                         .collect(),

@@ -271,7 +271,7 @@ impl<'l> Attempts<'l> {
                 if !is_live {
                     continue;
                 }
-                if named.have(stack) {
+                if named.includes(stack) {
                     return Ok(None);
                 }
                 still_changed.insert(stack.stack.to_string());
@@ -280,7 +280,7 @@ impl<'l> Attempts<'l> {
 
         let failed = self.last_run();
         let stacks: BTreeSet<RecordKey> =
-            self.all().flat_map(|(_, summary)| summary.keys()).filter(|key| named.have(key)).collect();
+            self.all().flat_map(|(_, summary)| summary.keys()).filter(|key| named.includes(key)).collect();
         if !still_changed.is_empty() {
             let stack_names: Vec<String> = stacks.iter().map(|key| key.stack.to_string()).collect();
             return Ok(Some(format!(
@@ -435,7 +435,7 @@ fn connected_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<Re
 
     let order = summary.order();
     let mut producers: BTreeSet<RecordKey> =
-        summary.keys().into_iter().filter(|key| named.have(key)).collect();
+        summary.keys().into_iter().filter(|key| named.includes(key)).collect();
     let mut consumers = producers.clone();
 
     // Grow both sets until neither changes.

@@ -83,7 +83,7 @@ impl CommitSearch<'_> {
 
         runs.retain(|(_, summary)| {
             summary.claims.commit.to_ascii_lowercase().starts_with(commit)
-                && summary.chosen().any(|stack| self.stacks.have(&stack.key()))
+                && summary.chosen().any(|stack| self.stacks.includes(&stack.key()))
         });
         Ok(runs)
     }
@@ -131,7 +131,7 @@ impl CommitSearch<'_> {
     /// Whether the chosen run has the same full commit as `other`, and all named stacks that `other` has changed.
     fn is_covered_by(&self, other: &ReadRun<'_>, chosen: &DeploySummary) -> bool {
         let (run, summary) = other;
-        let mut changed_named_stacks = run.changed.iter().filter(|key| self.stacks.have(key));
+        let mut changed_named_stacks = run.changed.iter().filter(|key| self.stacks.includes(key));
         summary.claims.commit == chosen.claims.commit
             && changed_named_stacks.all(|key| chosen.stack(key).is_some())
     }

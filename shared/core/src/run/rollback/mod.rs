@@ -61,12 +61,12 @@ pub struct StackToRestore {
     pub revision: Option<Revision>,
     /// The history entries of the runs that this rollback is to undo, the oldest first. In contrast, the field
     /// `is_rolled_back` of an entry says that its run has already undone its own changes, after a failure or an alarm.
-    pub rolled_back: Vec<(EntryKey, StoredEntry)>,
+    pub entries_to_undo: Vec<(EntryKey, StoredEntry)>,
 }
 
 /// Returns a notice if one of the runs to roll back has deleted a resource with data.
 pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r StackToRestore>) -> Option<String> {
-    let entries = stacks.into_iter().flat_map(|stack| &stack.rolled_back);
+    let entries = stacks.into_iter().flat_map(|stack| &stack.entries_to_undo);
     let mut live_entries = entries.filter(|(_, stored)| !stored.is_rolled_back);
     let has_lost_data = live_entries.any(|(_, stored)| has_deleted_data(stored));
     has_lost_data.then(|| {
@@ -120,7 +120,7 @@ impl RollbackPoint {
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the history may lack one of them.
-    pub fn rolled_back<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
+    pub fn entries_to_undo<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
         // A point lies just before or just after one run, the target run, and `is_of` recognizes the entry of that run.
         // This entry stays unless the point is before the run.
         let is_kept =
@@ -146,7 +146,7 @@ impl RollbackPoint {
 
     /// Whether a run has changed a stack since this point, or its history is too short to tell.
     pub fn has_changed(&self, key: &RecordKey, history: &History) -> bool {
-        match self.rolled_back(key, history) {
+        match self.entries_to_undo(key, history) {
             Ok(entries) => !entries.is_empty(),
             Err(_) => true,
         }
@@ -157,7 +157,7 @@ impl RollbackPoint {
 #[derive(Default)]
 pub struct RollbackStacks {
     /// The stacks that did not exist at the rollback point, and so are destroyed.
-    pub newer: Vec<(RecordKey, Record)>,
+    pub stacks_to_destroy: Vec<(RecordKey, Record)>,
     pub resources_by_stack: BTreeMap<RecordKey, RollbackResources>,
     /// The stacks on which each stack depended before the target run, without using their values. The map is empty
     /// unless the rollback returns to before that run. It takes priority over `order` if both together would form a

@@ -75,10 +75,10 @@ impl<'l> Target<'l> {
         let mut stacks = Vec::new();
         let mut added = BTreeSet::new();
         for (key, history) in &log.histories {
-            let is_in_scope = named.have(key) || summary.stack(key).is_some();
+            let is_in_scope = named.includes(key) || summary.stack(key).is_some();
             if is_in_scope && self.point.has_changed(key, history) {
                 stacks.push(key);
-                if !named.have(key) {
+                if !named.includes(key) {
                     added.insert(key.clone());
                 }
             }

@@ -29,7 +29,7 @@ use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceLocation, ResourceState};
 
 /// The physical ids that `--adopt` gives for resources, by stack and address.
-pub type Given = BTreeMap<RecordKey, IndexMap<ResourceAddress, PhysicalId>>;
+pub type GivenPhysicalIds = BTreeMap<RecordKey, IndexMap<ResourceAddress, PhysicalId>>;
 
 /// Returns the resources to which each stack goes back.
 ///
@@ -40,14 +40,14 @@ pub fn resources_by_stack(
     stacks: &BTreeMap<RecordKey, StackToRestore>,
     point: &RollbackPoint,
     log: &Log,
-    given: &Given,
+    given: &GivenPhysicalIds,
 ) -> Result<BTreeMap<RecordKey, RollbackResources>> {
     let mut resources_by_stack = BTreeMap::new();
     let mut errors = Vec::new();
 
     // Each stack gets the runs of all stacks. A new stack may have created resources while it waited for another
     // stack, and then only that other stack has a history entry of the run.
-    let rolled_back = stacks.values().flat_map(|stack| &stack.rolled_back);
+    let rolled_back = stacks.values().flat_map(|stack| &stack.entries_to_undo);
     let rolled_back_runs: BTreeSet<String> = rolled_back.map(|(key, _)| key.run.clone()).collect();
 
     // Resources move only within a region, so each region is traced by itself.
@@ -111,7 +111,7 @@ impl StackToRestore {
         }
         // The oldest run to undo has `found` the earlier resources. If no run has changed the stack since the point,
         // they are those of its last successful deploy.
-        match self.rolled_back.first() {
+        match self.entries_to_undo.first() {
             Some((_, first)) => first.found.clone(),
             None => published_resources(&self.record),
         }
@@ -171,7 +171,7 @@ impl<'p> Replay<'p> {
         let mut entries = Vec::new();
         let mut owned_identities = BTreeSet::new();
         for (name, stack) in &stacks {
-            entries.extend(stack.rolled_back.iter().map(|(key, entry)| (key.at, *name, entry)));
+            entries.extend(stack.entries_to_undo.iter().map(|(key, entry)| (key.at, *name, entry)));
             let states = stack.record.resource_states().chain(stack.record.pending_resources());
             for (_, state) in states {
                 // A resource with a destination is on its way to another stack.
@@ -480,7 +480,7 @@ impl<'p> Replay<'p> {
     ) -> Option<&'l str> {
         let key = self.record_key(stack_name);
         let history = log.histories.get(&key)?;
-        let rolled_back = point.rolled_back(&key, history).ok()?;
+        let rolled_back = point.entries_to_undo(&key, history).ok()?;
         let last_kept = history.entries.iter().rev().nth(rolled_back.len())?;
         Some(&last_kept.run)
     }

@@ -41,7 +41,7 @@ pub struct RollbackScope<'a> {
     pub attempts: Vec<RollbackPoint>,
     /// Whether the input says `previous`. Then only the stacks that the last deploy has changed take part. Unlike
     /// `Target::is_last_deploy`, this is false if the input names that same deploy.
-    pub is_last: bool,
+    pub is_previous: bool,
     pub named: NamedStacks,
     /// The name of the app in whose folder the command runs.
     pub app: Option<&'a str>,
@@ -54,7 +54,7 @@ pub struct RollbackScope<'a> {
 pub fn check_named(log: &Log, named: &NamedStacks) -> Result<()> {
     let all_in_region = NamedStacks { patterns: Vec::new(), region: named.region.clone() };
     let stack_names =
-        || log.histories.keys().filter(|key| all_in_region.have(key)).map(|key| key.stack.as_str());
+        || log.histories.keys().filter(|key| all_in_region.includes(key)).map(|key| key.stack.as_str());
     let Some(unknown) =
         named.patterns.iter().find(|pattern| !stack_names().any(|name| glob_matches(pattern, name)))
     else {
@@ -84,7 +84,7 @@ impl<'a> RollbackScope<'a> {
         if self.run.changed.contains(key) {
             return true;
         }
-        !self.is_last && self.summary.stack(key).is_some()
+        !self.is_previous && self.summary.stack(key).is_some()
     }
 
     fn is_entry_of_attempt(&self, entry: &EntryKey) -> bool {
@@ -96,7 +96,7 @@ impl<'a> RollbackScope<'a> {
         let is_between = |entry: &EntryKey| {
             entry.occasion.is_deploy() && (self.point.at..self.run.at).contains(&entry.time())
         };
-        self.is_last && !self.run.changed.contains(key) && history.entries.iter().any(is_between)
+        self.is_previous && !self.run.changed.contains(key) && history.entries.iter().any(is_between)
     }
 
     /// Whether a stack of the target deploy existed at the rollback point. The target deploy creates a stack that
@@ -113,7 +113,7 @@ impl<'a> RollbackScope<'a> {
     /// reads the summary of that run, and asks [`Self::has_joined`] whether the rollback includes the stack. The list
     /// is empty for `previous` and for named stacks, where no stack joins.
     pub fn creators(&self) -> Vec<(&'a RecordKey, &'a LoggedRun)> {
-        if self.is_last || self.has_named_stacks() {
+        if self.is_previous || self.has_named_stacks() {
             return Vec::new();
         }
 
@@ -130,7 +130,7 @@ impl<'a> RollbackScope<'a> {
 
     /// Returns the run that has created a stack, if the stack did not exist at the rollback point.
     fn creator_after_point(&self, key: &RecordKey, history: &History) -> Option<&'a LoggedRun> {
-        let first = self.point.rolled_back(key, history).ok()?.first()?;
+        let first = self.point.entries_to_undo(key, history).ok()?.first()?;
         if first.before == Before::New { self.log.run_of(first) } else { None }
     }
 
@@ -198,7 +198,7 @@ impl<'a> RollbackScope<'a> {
         for (key, history) in &self.log.histories {
             let is_in_scope =
                 self.has_named_stacks() || self.is_in_target_deploy(key) || joined.contains(key);
-            if is_in_scope && self.named.have(key) && !self.was_deployed_between_attempts(key, history) {
+            if is_in_scope && self.named.includes(key) && !self.was_deployed_between_attempts(key, history) {
                 candidates.push((key, history));
             }
         }
@@ -208,12 +208,12 @@ impl<'a> RollbackScope<'a> {
     /// Returns the entries that the rollback reverses in a stack.
     ///
     /// # Errors
-    /// Returns the errors of [`RollbackPoint::rolled_back`], and `CannotRollBack` if only the last deploy is to be rolled back, and
+    /// Returns the errors of [`RollbackPoint::entries_to_undo`], and `CannotRollBack` if only the last deploy is to be rolled back, and
     /// another run has deployed the stack since.
-    pub fn rolled_back<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
-        let rolled_back = self.point.rolled_back(key, history)?;
+    pub fn entries_to_undo<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
+        let rolled_back = self.point.entries_to_undo(key, history)?;
 
-        if self.is_last
+        if self.is_previous
             && let Some(later) = rolled_back
                 .iter()
                 .find(|entry| !self.is_entry_of_attempt(entry) && entry.occasion.is_deploy())
@@ -249,7 +249,7 @@ impl<'a> RollbackScope<'a> {
         } else {
             return None;
         };
-        Some(self.left_behind(key, &why))
+        Some(self.warning_of_excluded_stack(key, &why))
     }
 
     /// Whether the present stack only has the name of the one in the target deploy, which was destroyed or pruned
@@ -353,8 +353,9 @@ impl<'a> RollbackScope<'a> {
             return Ok(());
         }
 
-        let is_of_app =
-            |stack: &StackToRestore| owning_app(&stack.record, &stack.rolled_back).as_deref() == Some(app);
+        let is_of_app = |stack: &StackToRestore| {
+            owning_app(&stack.record, &stack.entries_to_undo).as_deref() == Some(app)
+        };
         if self.summary.app.as_deref() == Some(app) || stacks.values().any(is_of_app) {
             return Ok(());
         }
@@ -380,12 +381,12 @@ impl<'a> RollbackScope<'a> {
     }
 
     /// Returns a warning for each stack of the target deploy that a run has changed since, and that the input does not select.
-    pub fn unselected(&self) -> Vec<String> {
+    pub fn warnings_of_unnamed_stacks(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (key, history) in &self.log.histories {
-            let is_omitted = self.summary.stack(key).is_some() && !self.named.have(key);
+            let is_omitted = self.summary.stack(key).is_some() && !self.named.includes(key);
             if is_omitted && self.point.has_changed(key, history) {
-                warnings.push(self.left_behind(
+                warnings.push(self.warning_of_excluded_stack(
                     key,
                     "this command does not name it, so it keeps its newer version. If that is not what you \
                      want, add it to the command",
@@ -404,7 +405,7 @@ impl<'a> RollbackScope<'a> {
     }
 
     /// Returns the warning about a stack that is not rolled back.
-    pub fn left_behind(&self, key: &RecordKey, why: &str) -> String {
+    pub fn warning_of_excluded_stack(&self, key: &RecordKey, why: &str) -> String {
         format!("{key} is not rolled back with the other stacks of the deploy `{}`: {why}", self.run.name)
     }
 
@@ -430,7 +431,7 @@ impl<'a> RollbackScope<'a> {
     ) -> BTreeMap<RecordKey, Vec<ResourceAddress>> {
         let mut sources = BTreeMap::<RecordKey, Vec<ResourceAddress>>::new();
         for (key, stack) in stacks {
-            for moved in stack.rolled_back.iter().flat_map(|(_, stored)| &stored.entry.moves) {
+            for moved in stack.entries_to_undo.iter().flat_map(|(_, stored)| &stored.entry.moves) {
                 let source = RecordKey::new(moved.from.stack.clone(), key.region.clone());
                 sources.entry(source).or_default().push(moved.from.address().to_string().into());
             }
@@ -462,7 +463,7 @@ impl<'a> RollbackScope<'a> {
             self.run.name
         );
         let existing = stacks.iter().filter(|(_, stack)| !stack.record.is_new()).map(|(key, _)| key);
-        let entries = stacks.values().flat_map(|stack| &stack.rolled_back);
+        let entries = stacks.values().flat_map(|stack| &stack.entries_to_undo);
         let imported = entries.flat_map(|(_, stored)| imported_ids(stored)).collect();
         Err(refusal(message).hint(format!("to remove them, run {}", destroy_except(existing, &imported))))
     }

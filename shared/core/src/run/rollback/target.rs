@@ -101,7 +101,7 @@ impl NamedStacks {
     }
 
     /// Whether the stack `key` is one of the named stacks.
-    pub fn have(&self, key: &RecordKey) -> bool {
+    pub fn includes(&self, key: &RecordKey) -> bool {
         if self.region.as_ref().is_some_and(|region| *region != key.region) {
             return false;
         }
@@ -116,7 +116,7 @@ impl NamedStacks {
 
         for name in &self.patterns {
             let histories =
-                log.histories.iter().filter(|(key, _)| key.stack.as_str() == name && self.have(key));
+                log.histories.iter().filter(|(key, _)| key.stack.as_str() == name && self.includes(key));
             let newest_beginning =
                 histories.filter_map(|(_, history)| Some(history.entries.first()?.time())).max()?;
             since = since.max(Some(newest_beginning));
@@ -208,7 +208,7 @@ impl LastDeploy {
     /// Returns the deploys that may match, judging by their keys in the log. The newest comes first.
     fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
         // Old history entries get trimmed. The *horizon* of an app is the time since which its histories still have all
-        // of its runs. `are_past` says that a run is older than that, and in no history. Here each stack with a history
+        // of its runs. `is_too_old` says that a run is older than that, and in no history. Here each stack with a history
         // counts as deployed.
         let is_still_deployed = true;
         let horizons = log.horizons(|_| is_still_deployed);
@@ -217,7 +217,7 @@ impl LastDeploy {
         // so for a run that is newer than the beginning of the histories of all named stacks.
         let may_lack_entry = |run: &LoggedRun| {
             let may_have_failed = !log.is_marked_complete(run);
-            let may_be_destroyed = run.changed.is_empty() && !horizons.are_past(run);
+            let may_be_destroyed = run.changed.is_empty() && !horizons.is_too_old(run);
             (may_have_failed || may_be_destroyed) && recorded_since.is_none_or(|since| run.at <= since)
         };
 
@@ -268,7 +268,7 @@ impl LastDeploy {
 
     /// Whether a run has a history entry in one of the named stacks.
     fn has_changed_named_stack(&self, run: &LoggedRun) -> bool {
-        run.changed.iter().any(|key| self.stacks.have(key))
+        run.changed.iter().any(|key| self.stacks.includes(key))
     }
 
     /// Reads the summaries of `runs`, and keeps the runs in which the deployer has changed the named stacks.
@@ -288,7 +288,7 @@ impl LastDeploy {
         deploys.retain(|deploy| {
             let (_, summary) = deploy;
             self.is_summary_by_deployer(summary)
-                && log.touched_stacks(deploy).iter().any(|key| self.stacks.have(key))
+                && log.touched_stacks(deploy).iter().any(|key| self.stacks.includes(key))
         });
         Ok(deploys)
     }
@@ -369,7 +369,7 @@ impl LastDeploy {
     ) -> std::result::Result<(), R::Error> {
         let (deploy, _) = attempts.last;
         let mut unchecked_stacks = log.touched_stacks(&attempts.last);
-        unchecked_stacks.retain(|key| self.stacks.have(key));
+        unchecked_stacks.retain(|key| self.stacks.includes(key));
 
         // For each stack, only the newest rollback matters.
         for rollback in log.runs.iter().filter(|run| run.at > deploy.at && run.kind == RunKind::Rollback) {
@@ -399,7 +399,7 @@ impl LastDeploy {
 /// Whether a rollback to `point` undoes a deploy of the stack `key` that is older than `run`.
 fn undoes_earlier_deploy(point: &RollbackPoint, key: &RecordKey, run: &LoggedRun, log: &Log) -> bool {
     let Some(history) = log.histories.get(key) else { return false };
-    let Ok(rolled_back) = point.rolled_back(key, history) else { return false };
+    let Ok(rolled_back) = point.entries_to_undo(key, history) else { return false };
     rolled_back.iter().any(|entry| entry.time() < run.at && entry.occasion.is_deploy())
 }
 

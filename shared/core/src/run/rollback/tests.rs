@@ -5,7 +5,7 @@ use futures::FutureExt as _;
 use serde_json::{Value, json};
 
 use super::attempts::LogReader;
-use super::resources::{Given, resources_by_stack};
+use super::resources::{GivenPhysicalIds, resources_by_stack};
 use super::selection::RollbackScope;
 use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
@@ -126,7 +126,7 @@ impl Account {
             summary: &self.summaries[&run.at.as_millis()],
             attempts: vec![point.clone()],
             point,
-            is_last: false,
+            is_previous: false,
             named: NamedStacks::default(),
             app: None,
         }
@@ -165,7 +165,7 @@ fn a_stack_goes_back_to_a_moment_also_if_that_run_has_not_changed_it() {
     let rolled_back = |rollback_to: &str, stack: &str, history: &History| {
         let (_, point) = log.find(rollback_to).unwrap();
         point
-            .rolled_back(&key(stack), history)
+            .entries_to_undo(&key(stack), history)
             .map(|entries| entries.iter().map(|entry| entry.at).collect::<Vec<_>>())
     };
     let table: [(_, _, &[i64]); 4] = [
@@ -439,7 +439,7 @@ fn a_stack_stays_out_that_another_app_has_taken_or_created_anew() {
         let mut record = Record::new(&key("B"));
         let app = Some(AppMembership { name: owner.to_owned(), stage: String::new() });
         record.set_deploy(&Deploy { app, ..Deploy::default() });
-        let rolled_back = scope.rolled_back(&key("B"), &log.histories[&key("B")]).unwrap();
+        let rolled_back = scope.entries_to_undo(&key("B"), &log.histories[&key("B")]).unwrap();
         let rolled_back: Vec<_> =
             rolled_back.iter().map(|entry| (entry.clone(), StoredEntry::default())).collect();
         scope.exclusion(&key("B"), &record, &rolled_back).unwrap_or_default()
@@ -501,7 +501,11 @@ fn stack(
     let rolled_back = (0..).zip(rolled_back).map(entry).collect();
     (
         key(name),
-        StackToRestore { record, revision: Some(Revision { templates, ..Revision::default() }), rolled_back },
+        StackToRestore {
+            record,
+            revision: Some(Revision { templates, ..Revision::default() }),
+            entries_to_undo: rolled_back,
+        },
     )
 }
 
@@ -518,7 +522,10 @@ fn planned(operation: &str, id: &str) -> Value {
 }
 
 /// Returns the rollback resources of the stack `A`. The stack `B` has a history.
-fn rollback_resources(stacks: &[(RecordKey, StackToRestore)], given: &Given) -> Result<RollbackResources> {
+fn rollback_resources(
+    stacks: &[(RecordKey, StackToRestore)],
+    given: &GivenPhysicalIds,
+) -> Result<RollbackResources> {
     let log = Account::default().deploy(1, None, &["+B"]).log();
     let mut all =
         resources_by_stack(&stacks.iter().cloned().collect(), &RollbackPoint::default(), &log, given)?;
@@ -531,7 +538,7 @@ fn a_resource_of_the_deploy_is_found_wherever_it_has_gone() {
     let entry = |removal: Value| json!({ "found": { "X": identity }, "removed": { &identity: removal } });
     let of = |removals: &[Value]| {
         let rolled_back: Vec<Value> = removals.iter().cloned().map(entry).collect();
-        rollback_resources(&[stack("A", &["X"], &[("X", "second")], &rolled_back)], &Given::new())
+        rollback_resources(&[stack("A", &["X"], &[("X", "second")], &rolled_back)], &GivenPhysicalIds::new())
     };
     let retained = json!({ "retained": queue("first") });
     assert_eq!(
@@ -550,18 +557,22 @@ fn a_resource_that_was_created_again_has_not_come_from_another_stack() {
     let rolled_back = [arrival, planned("delete", "X"), planned("create", "X")];
 
     assert!(
-        rollback_resources(&[stack("A", &["X"], &[("X", "second")], &rolled_back)], &Given::new()).is_ok()
+        rollback_resources(&[stack("A", &["X"], &[("X", "second")], &rolled_back)], &GivenPhysicalIds::new())
+            .is_ok()
     );
     assert!(
-        rollback_resources(&[stack("A", &["X"], &[("X", "second")], &rolled_back[..1])], &Given::new())
-            .is_err()
+        rollback_resources(
+            &[stack("A", &["X"], &[("X", "second")], &rolled_back[..1])],
+            &GivenPhysicalIds::new()
+        )
+        .is_err()
     );
 }
 
 #[test]
 fn entries_of_20285cab_tell_the_resources_by_their_moves() {
     let resources = |stacks: &[(RecordKey, StackToRestore)]| {
-        rollback_resources(stacks, &Given::new())
+        rollback_resources(stacks, &GivenPhysicalIds::new())
             .map(|rollback_resources| json!(rollback_resources.resources))
     };
     let at_home = json!({ "X": identity_of(&queue("q")) });
@@ -581,7 +592,7 @@ fn entries_of_20285cab_tell_the_resources_by_their_moves() {
 fn entries_of_20285cab_allow_only_the_deletes_of_what_they_have_created() {
     let rolled_back = [planned("create", "New"), planned("adopt", "Imported")];
     let now = [("New", "new"), ("Imported", "imported"), ("Unknown", "unknown")];
-    let found = rollback_resources(&[stack("A", &[], &now, &rolled_back)], &Given::new()).unwrap();
+    let found = rollback_resources(&[stack("A", &[], &now, &rolled_back)], &GivenPhysicalIds::new()).unwrap();
     let deletable: BTreeSet<_> =
         now.iter().filter(|(_, name)| found.may_delete(&queue(name), false)).map(|case| case.0).collect();
     assert_eq!(deletable, ["New"].into());
@@ -590,7 +601,7 @@ fn entries_of_20285cab_allow_only_the_deletes_of_what_they_have_created() {
 #[test]
 fn entries_of_20285cab_do_not_name_what_a_replacement_has_retained() {
     let stacks = [stack("A", &["X"], &[("X", "second")], &[planned("replace", "X")])];
-    let refusal = rollback_resources(&stacks, &Given::new()).unwrap_err();
+    let refusal = rollback_resources(&stacks, &GivenPhysicalIds::new()).unwrap_err();
     assert!(refusal.hint_text().unwrap().contains("--adopt A:X=ID"), "{refusal}");
     let given = [(key("A"), [("X".into(), queue("first").physical_id().into())].into())].into();
     assert!(rollback_resources(&stacks, &given).unwrap().retained["X"].is_imported());

@@ -69,7 +69,7 @@ impl WayBack {
         let (merged_run, merged_summary) = attempts.merged();
 
         let is_first_deploy =
-            merged_summary.stacks.iter().all(|stack| stack.is_new && named.have(&stack.key()));
+            merged_summary.stacks.iter().all(|stack| stack.is_new && named.includes(&stack.key()));
         if is_first_deploy {
             return Self::destroy(merged_summary.keys(), attempts, log, reader).await;
         }
@@ -77,7 +77,7 @@ impl WayBack {
         // A stack without a history is left out, because a rollback that names it would be refused.
         let mut stacks = BTreeSet::new();
         for key in merged_run.changed {
-            if named.have(&key) && log.histories.contains_key(&key) {
+            if named.includes(&key) && log.histories.contains_key(&key) {
                 stacks.insert(key);
             }
         }

@@ -92,7 +92,7 @@ impl StackSettings<'_> {
             termination_protection: stack.termination_protection,
             notification_arns: self.topics(stack),
             role: stack.role(self.allowed_roles),
-            depends_on: stack.depends_on.clone(),
+            depends_on: stack.declared_dependencies.clone(),
             adopted: self.adopted.get(&key).cloned(),
             stage: stack.stage.clone(),
             unnamed_stage: if is_plan_shown { stack.unnamed_stage.clone() } else { None },
@@ -146,7 +146,7 @@ impl StackSettings<'_> {
     fn apply_input(&self, stack: &SelectedStack, member: Option<&Member>, config: &mut StackConfig) {
         let input = self.input;
 
-        config.existing = input.existing.resources_for(stack.names());
+        config.existing = input.resources_to_import.resources_for(stack.names());
         // `existing` are the resources to import. A rollback has already put those that the input names into
         // `retained`, from where it reuses them, so they are not imported a second time.
         if let Some(rollback_resources) = &config.rollback_resources {

@@ -18,7 +18,7 @@ use crate::references::edges::Extract;
 use crate::revision::Revision;
 use crate::run::stack::references::followers::deleted_resource;
 use crate::stack_plan::Recorded;
-use crate::stack_plan::removal::leftovers::is_called;
+use crate::stack_plan::removal::leftovers::has_logical_or_physical_id;
 use crate::state::{Record, ResourceLocation};
 
 /// What was read from the state bucket. A field that the selection has not asked for is empty.
@@ -42,9 +42,9 @@ pub struct DeployedRevision {
     pub forgotten: Vec<String>,
     /// A resource of the revision that a failed run has deleted. A redeploy would create it again, so the stack cannot
     /// follow.
-    pub(super) deleted: Option<ResourceAddress>,
+    pub(super) deleted_by_failed_run: Option<ResourceAddress>,
     /// The destinations of the unfinished moves out of the stack.
-    pub(super) departed: Vec<ResourceLocation>,
+    pub(super) move_destinations: Vec<ResourceLocation>,
 }
 
 impl DeployedRevision {
@@ -60,7 +60,7 @@ impl DeployedRevision {
 
         for (path, template) in &mut revision.templates {
             let removed_names =
-                Forgotten { ids: &ids, known: &Recorded(record), path }.remove_from(template)?;
+                Forgotten { ids: &ids, recorded: &Recorded(record), path }.remove_from(template)?;
             forgotten.extend(removed_names);
         }
 
@@ -68,8 +68,8 @@ impl DeployedRevision {
             stack: revision.description(),
             member,
             forgotten,
-            deleted: deleted_resource(record, &revision),
-            departed: record.departures().into_iter().map(|(_, to)| to).collect(),
+            deleted_by_failed_run: deleted_resource(record, &revision),
+            move_destinations: record.departures().into_iter().map(|(_, to)| to).collect(),
         })
     }
 }
@@ -86,12 +86,12 @@ fn is_leftover(name: &str, record: &Record, revision: &Revision) -> bool {
         let is_wanted =
             revision.templates.get(&path).is_some_and(|template| has_resource(template, &logical_id));
         let awaits_delete = !is_wanted || state.failed_delete().is_some();
-        if awaits_delete && is_called(address, state, name) {
+        if awaits_delete && has_logical_or_physical_id(address, state, name) {
             return true;
         }
     }
 
-    record.pending_resources().any(|(address, state)| is_called(address, state, name))
+    record.pending_resources().any(|(address, state)| has_logical_or_physical_id(address, state, name))
 }
 
 fn has_resource(template: &Value, logical_id: &str) -> bool {

@@ -12,7 +12,7 @@ use crate::assembly::{SelectedStack, Selection};
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::references::edges::Extract;
-use crate::revision::is_lacking;
+use crate::revision::means_no_usable_revision;
 use crate::run::StackReason;
 use crate::run::stack::references::followers::Producers;
 
@@ -56,12 +56,12 @@ impl DeployedRevision {
     /// Returns why the stack cannot be redeployed from its revision together with the selected stacks, if there is a
     /// reason.
     pub fn obstacle_to_following(&self, key: &RecordKey, selection: &Selection) -> Option<String> {
-        if let Some(address) = &self.deleted {
+        if let Some(address) = &self.deleted_by_failed_run {
             return Some(format!("that template still has `{address}`, which a failed deploy deleted"));
         }
 
         // The old template would claim the moved resource and its exports a second time.
-        for destination in &self.departed {
+        for destination in &self.move_destinations {
             let destination_key = RecordKey::new(destination.stack.clone(), key.region.clone());
             let mut destination_stacks =
                 selection.stacks.iter().filter(|stack| stack.key() == destination_key);
@@ -106,7 +106,9 @@ impl RunStacks {
             },
             // The stack has no usable revision, or this version of cdkd cannot read its state. That does not fail the
             // run, but any other error does.
-            Some(Err(error)) if is_lacking(error) || error.code() == Code::UnsupportedStateVersion => {
+            Some(Err(error))
+                if means_no_usable_revision(error) || error.code() == Code::UnsupportedStateVersion =>
+            {
                 error.message().to_owned()
             }
             Some(Err(error)) => return Err(error.clone()),

@@ -116,9 +116,9 @@ impl<'m> MovesOfRegion<'m> {
     }
 
     /// Whether the run needs a former stack: the mapping moves resources out of it, an earlier run has begun to empty
-    /// it (`concerns` covers both), or it has an unfinished move with a selected stack.
+    /// it (`has_work_in_former_stack` covers both), or it has an unfinished move with a selected stack.
     fn needs_stack(&self, former_name: &StackName, former_record: &Record, selection: &Selection) -> bool {
-        if self.mapping.concerns(former_name, former_record) {
+        if self.mapping.has_work_in_former_stack(former_name, former_record) {
             return true;
         }
 
@@ -142,14 +142,15 @@ impl<'m> MovesOfRegion<'m> {
             return false;
         }
         // A stack that joins the run only for an unfinished move is pruned like any other that has left the app.
-        if !self.mapping.concerns(former_name, former_record) {
+        if !self.mapping.has_work_in_former_stack(former_name, former_record) {
             return true;
         }
 
         // The rest is pruned only if the mapping moves single resources, and all of them to selected stacks. For a
         // stack that is renamed as a whole, `refusals_of_former_stacks` decides about the rest. A stack with
         // termination protection may only be emptied by moves.
-        self.mapping.only_takes_parts(former_name, &self.selected_names()) && !deploy.termination_protection
+        self.mapping.moves_only_single_resources(former_name, &self.selected_names())
+            && !deploy.termination_protection
     }
 
     /// Gives the parameter values of a former stack to those of its `targets` that were never deployed.

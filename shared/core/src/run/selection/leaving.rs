@@ -65,13 +65,13 @@ impl RunStacks {
         self.selection.warnings.extend(rollback.warnings);
         // `Selection::order` skips a dependency that would close a cycle. So the dependencies from before the run that is rolled
         // back come first, and take priority.
-        self.selection.order(&rollback.earlier_order)?;
-        self.selection.order(&rollback.order)?;
+        self.selection.order_after_producers(&rollback.earlier_order)?;
+        self.selection.order_after_producers(&rollback.order)?;
 
         // A newer stack is destroyed only when all others have gone back, and so have stopped using it.
         let going_back: BTreeSet<RecordKey> = self.selection.stacks.iter().map(SelectedStack::key).collect();
         let mut newer_stacks = Vec::new();
-        for (key, record) in rollback.newer {
+        for (key, record) in rollback.stacks_to_destroy {
             newer_stacks.push(LeavingStack { key, record, after: going_back.clone() });
         }
         self.add_leaving(account, StackReason::Leaving, newer_stacks)?;

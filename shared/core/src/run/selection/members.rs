@@ -12,7 +12,7 @@ use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::revision::Revision;
 use crate::run::StackReason;
-use crate::run::documents::deploy_summary::dependencies;
+use crate::run::documents::deploy_summary::order_only_dependencies;
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::{AppMembership, Record};
 use crate::timestamp::Timestamp;
@@ -54,7 +54,7 @@ impl Member {
         Self {
             reason,
             app: record.deploy().and_then(|deploy| deploy.app),
-            depends_on: dependencies(key, record),
+            depends_on: order_only_dependencies(key, record),
             assets: AssetRedirections::default(),
             given_up: Vec::new(),
             repeated_revision: None,

@@ -133,7 +133,7 @@ impl<'s> SourceStacks<'s> {
 
         let mut search = FollowerSearch::new(&self.selection, &deployed.references);
         // The stacks that may leave are not in the selection yet, but their consumers may follow too.
-        let newer = self.rollback.iter().flat_map(|rollback| &rollback.newer);
+        let newer = self.rollback.iter().flat_map(|rollback| &rollback.stacks_to_destroy);
         for key in deployed.records.keys().chain(newer.map(|(key, _)| key)) {
             search.include_consumers_of(key.clone());
         }

@@ -38,9 +38,9 @@ impl RunStacks {
         // added.
         let move_sources = self.members.keys().cloned().collect();
         let mut pruning = Pruning::new(app, input.prune, &self.selection, &move_sources);
-        pruning.note_new_stacks(&self.selection, &deployed.references);
+        pruning.find_new_stacks(&self.selection, &deployed.references);
         if input.moves.auto {
-            pruning.keep_for_moves(&self.selection, &deployed.references);
+            pruning.enable_auto_moves(&self.selection, &deployed.references);
         }
 
         let mut notices = pruning.notices_of_unowned(&deployed.references);

@@ -7,7 +7,7 @@
 //! For example, an app drops `Dev/Old` and `Prod/Old`. Then `deploy 'Dev/*' --prune` destroys the first, and only
 //! prints a notice for the second.
 //!
-//! `pruned.rs` calls `new`, `note_new_stacks`, `keep_for_moves` (only with `--moves auto`), `candidates`, and then
+//! `pruned.rs` calls `new`, `find_new_stacks`, `enable_auto_moves` (only with `--moves auto`), `candidates`, and then
 //! `decide` for each candidate. An [`Extract`] is the short form of a state record, with its app and its references.
 
 use std::collections::BTreeSet;
@@ -73,7 +73,7 @@ impl<'p> Pruning<'p> {
     }
 
     /// Notes which stacks of the run are new, and so may be the new names of others.
-    pub(crate) fn note_new_stacks(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
+    pub(crate) fn find_new_stacks(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
         let recorded_keys: BTreeSet<&RecordKey> = records.iter().map(|(key, _)| *key).collect();
         self.new_stacks =
             selection.stacks.iter().filter(|stack| !recorded_keys.contains(&stack.key())).collect();
@@ -81,7 +81,7 @@ impl<'p> Pruning<'p> {
 
     /// Records that the input has `--moves auto`, and which new stacks are not selected. A stack that has left is then
     /// not pruned if its resources might move to one of those in a later deploy.
-    pub(crate) fn keep_for_moves(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
+    pub(crate) fn enable_auto_moves(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
         let recorded_or_selected =
             records.iter().map(|(key, _)| *key).chain(self.stacks_to_deploy.iter().map(|(key, _)| key));
         let recorded_or_selected: BTreeSet<&RecordKey> = recorded_or_selected.collect();
@@ -334,7 +334,7 @@ mod tests {
             let none = BTreeSet::new();
             let mut pruning = Pruning::new("shop", true, &selection, &none);
             pruning.stacks_to_deploy.push((key("Dev-Api"), "Dev"));
-            pruning.keep_for_moves(&selection, &[]);
+            pruning.enable_auto_moves(&selection, &[]);
             let decision = pruning.decide(&key("Old"), &record("shop", "Dev")).unwrap();
             assert_eq!(decision.joins.is_none(), stays);
         }

@@ -76,7 +76,10 @@ impl Case {
         };
         let keys = || self.selected.iter().map(|name| key(name));
         let rollback = self.newer.as_ref().map(|newer| RollbackStacks {
-            newer: newer.iter().map(|name| (key(name), self.record(&key(name)).unwrap())).collect(),
+            stacks_to_destroy: newer
+                .iter()
+                .map(|name| (key(name), self.record(&key(name)).unwrap()))
+                .collect(),
             ..RollbackStacks::default()
         });
 

@@ -156,8 +156,8 @@ impl BoundStack {
             assets: &self.inputs.config.templates.assets,
             lookups: &self.lookups,
         };
-        // `unread` opens the tree without the values that it reads from other stacks.
-        StackTree::unread(root, stack_id)
+        // `whole_with_unknown_imports` opens the tree without the values that it reads from other stacks.
+        StackTree::whole_with_unknown_imports(root, stack_id)
     }
 
     /// Returns the *revision*: the templates and settings that the stack is deployed from. `proxy` has the settings

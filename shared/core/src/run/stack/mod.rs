@@ -24,7 +24,7 @@ pub use self::planned::{Planned, StackChanges};
 pub(crate) use self::unknown_values::outputs_without_values;
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::description::AdoptedStack;
-use crate::assembly::manifests::constructs::{path_in, shortened};
+use crate::assembly::manifests::constructs::{path_in, without_default_child};
 use crate::digest::Digest;
 use crate::error::Result;
 use crate::input::options::OnExportChange;
@@ -34,7 +34,7 @@ use crate::references::{export_state, imports};
 use crate::revision::Revision;
 use crate::run::StackReason;
 use crate::run::guards::saved_plan;
-use crate::run::stack::references::retired_exports::without;
+use crate::run::stack::references::retired_exports::without_retired;
 use crate::stack_plan;
 use crate::stack_plan::restored_response::RestoredResponses;
 use crate::state::tree::NESTED;
@@ -63,7 +63,7 @@ pub struct DeployedTemplates {
     pub notification_arns: Option<Vec<String>>,
     /// The paths of the templates that this run does not change, so that the stored revision already has them. The list
     /// is empty unless `is_stored` is true.
-    pub same: Vec<StackPath>,
+    pub unchanged_paths: Vec<StackPath>,
     /// Whether the revision is a document of its own, which a rollback could deploy again.
     pub is_stored: bool,
 }
@@ -87,7 +87,7 @@ impl DeployedTemplates {
         }
 
         let notification_arns = is_stored.then(|| revision.notification_arns.clone());
-        Self { templates, proxy: Some(revision.proxy), notification_arns, same, is_stored }
+        Self { templates, proxy: Some(revision.proxy), notification_arns, unchanged_paths: same, is_stored }
     }
 }
 
@@ -296,7 +296,10 @@ impl UnplannedStack {
         for (stack_path, template) in &self.deployed.templates {
             for (logical_id, resource) in &template.resources {
                 if let Some(construct_path) = path_in(&resource.metadata) {
-                    paths.insert(stack_path.join(logical_id), shortened(construct_path).to_owned());
+                    paths.insert(
+                        stack_path.join(logical_id),
+                        without_default_child(construct_path).to_owned(),
+                    );
                 }
             }
         }
@@ -311,8 +314,8 @@ impl UnplannedStack {
 
     /// Returns the record of the stack or nested stack at a path, as the starting point of the plan: with the exports
     /// that [`before`] restores, and without the retired ones.
-    pub(crate) fn before(&self, path: &StackPath) -> Option<Record> {
-        self.record_at(path).map(|record| without(before(record), self.retire.keys()))
+    pub(crate) fn record_before_plan(&self, path: &StackPath) -> Option<Record> {
+        self.record_at(path).map(|record| without_retired(before(record), self.retire.keys()))
     }
 
     /// Returns the names that each stack of the tree will export, and its record before the run. Nested
@@ -320,11 +323,11 @@ impl UnplannedStack {
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::outputs`].
-    pub fn names(&self) -> Result<Vec<ExportNames>> {
+    pub fn export_names(&self) -> Result<Vec<ExportNames>> {
         let tree = self.tree()?;
         let mut names_by_stack = Vec::new();
         for (path, _) in tree.stacks() {
-            let before = self.before(path);
+            let before = self.record_before_plan(path);
             let names = unknown_values::export_names(&tree, path, &self.record, before.as_ref())?;
             names_by_stack.push(ExportNames { key: path.record_key(self.key()), before, names });
         }
@@ -332,7 +335,7 @@ impl UnplannedStack {
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
             names_by_stack.push(ExportNames {
                 key: path.record_key(self.key()),
-                before: self.before(path),
+                before: self.record_before_plan(path),
                 names: Vec::new(),
             });
         }
@@ -342,7 +345,7 @@ impl UnplannedStack {
     /// Whether the stack can skip the *handshake*, in which it records its imports and exports and checks them against
     /// other stacks. That is so if its imports are already recorded, no export changes, no step can use an imported
     /// value, and nothing is deleted that another stack may use. Such a stack may still have steps.
-    pub fn is_idle(&self, planned: &Planned) -> bool {
+    pub fn can_skip_handshake(&self, planned: &Planned) -> bool {
         let keeps_references = planned
             .parts
             .iter()

@@ -133,7 +133,8 @@ impl Planned {
             for (key, entry) in &part.listing.entries {
                 let value = entry.value.preview();
                 let output = entry.output.clone();
-                outputs.push((path.join(key).into(), PlannedOutput { value, output, export: entry.export }));
+                outputs
+                    .push((path.join(key).into(), PlannedOutput { value, output, export: entry.is_export }));
             }
         }
         PlanDocument::new(execution, self.plan.clone(), Some(outputs.into_iter().collect()))

@@ -19,7 +19,7 @@ use crate::references::dependents::UntracedValue;
 use crate::references::exports::{self, OutputEntries, References, Why};
 use crate::references::imported::Imported;
 use crate::references::imports;
-use crate::run::stack::references::retired_exports::without;
+use crate::run::stack::references::retired_exports::without_retired;
 use crate::stack_plan::{self, Exposure, Plan};
 use crate::state::Record;
 use crate::template::macros::{Expansion, MacroCheck};
@@ -34,7 +34,7 @@ impl UnplannedStack {
     pub fn plan(&self, imported: &Imported) -> Result<Planned> {
         let tree = self.tree()?;
         let mut plan = self.plan_resources(&tree, imported)?;
-        let deleted = DeletedResources::from_deletes(plan.steps(), &self.record);
+        let deleted = DeletedResources::from_certain_deletes(plan.steps(), &self.record);
 
         let mut parts = self.plan_outputs(&tree, imported, &deleted, &mut plan)?;
         plan.publishes = self.has_to_publish(&tree, &plan, &parts);
@@ -79,7 +79,7 @@ impl UnplannedStack {
         self.warn_of_uncertainties(tree, &mut plan)?;
         plan.imports = imported.clone();
         plan.restored_responses.clone_from(&self.restored_responses);
-        plan.stored_templates.clone_from(&self.deployed.same);
+        plan.stored_templates.clone_from(&self.deployed.unchanged_paths);
 
         // The plan so far deletes all that the templates no longer have. `keep_retired` takes out the deletes of what
         // the retired exports need, and `spare_leftovers` those of the leftovers that have to stay.
@@ -108,7 +108,7 @@ impl UnplannedStack {
 
     /// Adds a warning for each fact that the plan had to guess.
     fn warn_of_uncertainties(&self, tree: &StackTree<'_>, plan: &mut Plan) -> Result<()> {
-        for name in tree.unwritten_in_conditions()? {
+        for name in tree.unwritten_ssm_parameters_in_conditions()? {
             plan.warnings.push(format!(
                 "a condition uses the SSM parameter `{name}`, whose value is known only during the \
                  deploy; this plan assumes that each `Fn::Equals` with it is false. If one turns out to \
@@ -155,7 +155,7 @@ impl UnplannedStack {
                 references = references.and(references_in(deployed));
             }
 
-            let before = self.before(path).unwrap_or_else(|| self.empty_record(path));
+            let before = self.record_before_plan(path).unwrap_or_else(|| self.empty_record(path));
             add_exports_at_risk(plan, &before, &listing, &references);
 
             let reads = self.reads_to_record(path, imported);
@@ -174,7 +174,7 @@ impl UnplannedStack {
         parts: &mut IndexMap<StackPath, StackChanges>,
     ) {
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
-            let Some(before) = self.before(path) else { continue };
+            let Some(before) = self.record_before_plan(path) else { continue };
             let listing = OutputEntries::default();
             let references = References::default();
             let changes =
@@ -191,7 +191,7 @@ impl UnplannedStack {
         };
         if path.is_root() {
             // Dependencies from which the stack reads no value are listed separately, because no import shows them.
-            reads.depends_on = imported.unread(&self.stack.inputs.config.depends_on);
+            reads.depends_on = imported.order_only_dependencies(&self.stack.inputs.config.depends_on);
         }
         reads
     }
@@ -207,7 +207,7 @@ impl UnplannedStack {
         let has_outdated_macros = self.stack.inputs.config.macro_check() == MacroCheck::AllValues
             && Expansion::any_is_outdated(tree);
         let has_other_outputs = |(path, part): (&StackPath, &StackChanges)| match self.record_at(path) {
-            Some(record) => part.listing.differs(&without(record.clone(), self.retire.keys())),
+            Some(record) => part.listing.differs(&without_retired(record.clone(), self.retire.keys())),
             None => part.listing.differs(&self.empty_record(path)),
         };
 

@@ -27,7 +27,11 @@ use crate::template::{StackTree, Template};
 ///
 /// # Errors
 /// Returns `PlanOutdated`.
-pub fn check_is_deployed(key: &RecordKey, config: &StackConfig, deployed: Option<&Revision>) -> Result<()> {
+pub fn check_repeated_revision(
+    key: &RecordKey,
+    config: &StackConfig,
+    deployed: Option<&Revision>,
+) -> Result<()> {
     let Some(repeated) = &config.repeated_revision else { return Ok(()) };
     if deployed.is_some_and(|deployed| deployed.clone().encode().digest == *repeated) {
         return Ok(());
@@ -43,12 +47,12 @@ pub fn named_revision(record: Option<&Record>) -> String {
 }
 
 /// Refuses a rollback or a prune of a stack that another run has deployed since it was decided. These runs do not
-/// deploy the present revision, so, unlike `check_is_deployed`, this compares only the digest in the record. Any other
+/// deploy the present revision, so, unlike `check_repeated_revision`, this compares only the digest in the record. Any other
 /// run passes.
 ///
 /// # Errors
 /// Returns `PlanOutdated`.
-pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&Record>) -> Result<()> {
+pub fn check_expected_revision(key: &RecordKey, config: &StackConfig, record: Option<&Record>) -> Result<()> {
     if config.expected_revision.as_ref().is_none_or(|expected| *expected == named_revision(record)) {
         return Ok(());
     }
@@ -149,7 +153,7 @@ impl UnplannedStack {
     ///
     /// # Errors
     /// Returns `StackHasActiveImportsError` for a follower, and otherwise `RevisionMismatch`.
-    pub fn check_repeat(&self, planned: &Planned) -> Result<()> {
+    pub fn check_removals_of_redeploy(&self, planned: &Planned) -> Result<()> {
         let config = &self.stack.inputs.config;
         if config.repeated_revision.is_none() {
             return Ok(());

@@ -36,7 +36,7 @@ pub fn for_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
 
 /// Writes the role of a run into the record, before the run's first AWS call. Returns whether the records have to be
 /// saved. `stack_id` is for a stack that has no id on record.
-pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) -> bool {
+pub fn record_role_of_run(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) -> bool {
     let before = records.record.deploy().unwrap_or_default();
     let role_of_last_run = match &before.attempt {
         Some(attempt) => attempt.role.as_ref(),
@@ -87,18 +87,21 @@ mod tests {
     #[test]
     fn u9_the_role_of_a_deploy_that_has_not_published_serves_only_its_own_calls() {
         let mut records = StackRecords::new(&RecordKey::parse("Web", "eu-west-1").unwrap(), BTreeMap::new());
-        assert!(!note(&mut records, None, "id"));
-        assert!(note(&mut records, role("team").as_ref(), "id"));
+        assert!(!record_role_of_run(&mut records, None, "id"));
+        assert!(record_role_of_run(&mut records, role("team").as_ref(), "id"));
         records.record.put_resource(&"Q".into(), ResourceState::new("AWS::SQS::Queue", "https://q"));
         let before = records.record.clone();
         for other in [None, role("wrong")] {
-            assert!(note(&mut records, other.as_ref(), "id") && !note(&mut records, other.as_ref(), "id"));
+            assert!(
+                record_role_of_run(&mut records, other.as_ref(), "id")
+                    && !record_role_of_run(&mut records, other.as_ref(), "id")
+            );
             assert_eq!(for_recovery(&records.record, true), other);
             assert_eq!(for_recovery(&records.record, false), role("team"));
             assert_eq!(for_destroy(&records.record, None), role("team"));
         }
         let mut destroyed = records.clone();
-        assert!(note(&mut destroyed, role("team").as_ref(), "id"));
+        assert!(record_role_of_run(&mut destroyed, role("team").as_ref(), "id"));
         close_unfinished(&mut records, Some(UnfinishedState::RolledBack), None, &[]);
         assert_eq!((&records.record, &destroyed.record), (&before, &before));
     }

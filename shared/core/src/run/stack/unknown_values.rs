@@ -36,7 +36,7 @@ pub(crate) fn export_names(
     let Some(before) = before else { return Ok(names) };
 
     let deployed = ValueSources { resources: &Recorded(record), imports: &Unknown };
-    for name in tree.known_export_names(path, deployed) {
+    for name in tree.known_computed_export_names(path, deployed) {
         if !names.contains(&name) && before.export(&name).is_some() {
             names.push(name);
         }

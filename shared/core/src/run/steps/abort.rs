@@ -73,7 +73,7 @@ pub enum Keep {
     JournalWithoutClaims,
     /// As `JournalWithoutClaims`, but a deploy of the stack has failed. The caller passes the state in which it left
     /// the stack to [`close_unfinished`].
-    Attempt(UnfinishedState),
+    FailedDeploy(UnfinishedState),
 }
 
 impl Keep {
@@ -84,13 +84,13 @@ impl Keep {
         // A stack that was not started may have created resources early. They are deleted by now, so its records are
         // treated as after a rollback.
         if state == UnfinishedState::NotStarted {
-            return Self::Attempt(UnfinishedState::RolledBack);
+            return Self::FailedDeploy(UnfinishedState::RolledBack);
         }
 
         // `from_error` also returns `Failed` for an error that names no outcome, such as a refusal.
         let is_refused =
             matches!(error.kind(), Kind::Input | Kind::Refused) && state == UnfinishedState::Failed;
-        if is_refused && !started { Self::JournalWithoutClaims } else { Self::Attempt(state) }
+        if is_refused && !started { Self::JournalWithoutClaims } else { Self::FailedDeploy(state) }
     }
 }
 
@@ -122,7 +122,7 @@ pub fn abort_all(stacks: &[StackProgress], error: &Error) -> Vec<(StackSummary, 
             let outcome = UnfinishedState::from_error(error).outcome();
             (StackSummary::new(&stack.key, outcome), Keep::after_error(error, stack.started))
         } else if stack.started {
-            (StackSummary::new(&stack.key, Outcome::Failed), Keep::Attempt(UnfinishedState::Failed))
+            (StackSummary::new(&stack.key, Outcome::Failed), Keep::FailedDeploy(UnfinishedState::Failed))
         } else {
             (StackSummary::new(&stack.key, Outcome::NotStarted), Keep::JournalWithoutClaims)
         });
@@ -145,7 +145,7 @@ pub fn remove_empty_nested(record: &Record, open: &[Open]) -> Vec<Change> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClosedStack {
     /// Whether withdrawn exports were restored, so that the index of exports has to be updated.
-    pub exports_again: bool,
+    pub has_restored_exports: bool,
     /// Whether nothing is left of the stack, so that its records have to be deleted (requirement E28).
     pub gone: bool,
 }
@@ -192,7 +192,7 @@ pub fn close_unfinished(
         root.set_staged(begun.is_staged);
     }
     update_deploy_status(root, unfinished_state);
-    ClosedStack { exports_again, gone: is_nothing_left(root, open) }
+    ClosedStack { has_restored_exports: exports_again, gone: is_nothing_left(root, open) }
 }
 
 /// Marks a stack as deployed if only its deletes are pending. After a rollback, it forgets the `attempt`: the IAM role
@@ -362,7 +362,7 @@ mod tests {
             let what = format!("{deployed} {filled} {left:?}");
             let (mut records, begun) = begun_and_worked_on(deployed, filled);
             let found = close_unfinished(&mut records, left, Some(&begun), &[]);
-            assert_eq!(found, ClosedStack { exports_again, gone }, "{what}");
+            assert_eq!(found, ClosedStack { has_restored_exports: exports_again, gone }, "{what}");
             let record = &records.record;
             assert_eq!((record.export_names().join(" ").as_str(), record.was_deployed()), (exports, counts));
             assert!(record.claims().is_empty() && record.withdrawing().contains_key("Earlier"), "{what}");
@@ -372,7 +372,10 @@ mod tests {
     #[test]
     fn e26_nothing_is_exported_again_if_what_the_run_has_found_is_not_known() {
         let (mut records, _) = begun_and_worked_on(true, true);
-        assert!(!close_unfinished(&mut records, Some(UnfinishedState::RolledBack), None, &[]).exports_again);
+        assert!(
+            !close_unfinished(&mut records, Some(UnfinishedState::RolledBack), None, &[])
+                .has_restored_exports
+        );
         assert_eq!(records.record.withdrawing().len(), 2);
     }
 

@@ -88,7 +88,7 @@ fn withdrawal(key: &RecordKey, names: &[ExportName], why: &Why, deleted: Deleted
         sources: Vec::new(),
         claims: Vec::new(),
         deleted: deleted.with_withdrawn_exports(&lost),
-        takes: ExportLoss::Some { lost, changed: Vec::new() },
+        export_loss: ExportLoss::Some { lost, changed: Vec::new() },
     }
 }
 
@@ -139,7 +139,7 @@ mod tests {
         assert_eq!(records.record.export_names(), ["Kept"]);
         republish_held(&mut records, &held);
         assert_eq!(records.record.importable().len(), before.importable().len());
-        let ExportLoss::Some { lost, .. } = withdrawal_of_held(&key("P"), &held).takes else {
+        let ExportLoss::Some { lost, .. } = withdrawal_of_held(&key("P"), &held).export_loss else {
             panic!("not all")
         };
         assert_eq!(lost, [Withdrawal { name: "Held".into(), why: Why::NotExported }]);

@@ -32,7 +32,7 @@ pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, 
     // The record may forget the earlier imports only if no resource is left that may use them (`is_complete`). A
     // skipped clean-up prevents that only if it had work: exports to remove, or export names to add to the proxy stack.
     // The difference matters when a run that watches alarms fails, because all its stacks skip the clean-up.
-    let awaits_clean_up = !cleaned && (has_exports_left || plan.awaits_exports());
+    let awaits_clean_up = !cleaned && (has_exports_left || plan.proxy_awaits_exports());
     let is_complete = !awaits_clean_up && !evaluation.left_over;
     record_reads(records, plan, evaluation, is_complete);
 
@@ -52,7 +52,7 @@ pub fn warnings(
     steps: &[DoneStep],
 ) -> Vec<String> {
     let mut warnings = without_revived_leftovers(plan.warnings.clone(), steps);
-    warnings.extend(plan.retained_unreported(record, steps));
+    warnings.extend(plan.warnings_about_retained(record, steps));
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
     warnings.extend(evaluation.warnings().cloned());
     warnings.extend(stack.parameters.unmatched.iter().map(|name| {
@@ -125,7 +125,7 @@ impl Committed<'_> {
     }
 
     fn outcome(&self) -> Outcome {
-        if !self.cleaned && (self.left_over || self.plan.awaits_exports()) {
+        if !self.cleaned && (self.left_over || self.plan.proxy_awaits_exports()) {
             return Outcome::DeletesPending;
         }
         // A planned `Check` is no change in itself: its resource changes only if something that it refers to does, and

@@ -24,7 +24,7 @@ impl Plan {
 
     /// Returns a warning for each resource that has left the record and stays in AWS, unless one of the `done_steps`
     /// reports it. Reports can be missing, because an invocation that dies writes none.
-    pub fn retained_unreported(&self, record: &Record, done_steps: &[DoneStep]) -> Vec<String> {
+    pub fn warnings_about_retained(&self, record: &Record, done_steps: &[DoneStep]) -> Vec<String> {
         let pending_deletes = record.pending_deletes();
 
         let mut warnings = Vec::new();

@@ -18,7 +18,7 @@ use crate::run::{Document, Run, RunOperation};
 pub const TIMELINE: &str = "timeline.html";
 
 /// The number of characters that the cause of a failed execution may have (Step Functions, `Fail` state).
-pub const CAUSE: usize = 32_768;
+pub const MAX_CAUSE_LENGTH: usize = 32_768;
 
 /// How a run ended: the summary of each stack, and its report if there is one.
 pub struct Ending<'a> {
@@ -404,8 +404,8 @@ mod tests {
             let error = Error::new(Code::InternalError, &text).hint(&text).detail("x", text.as_str());
             let long = StackSummary { migrated: Some(text), ..StackSummary::new(&key("A"), Outcome::Failed) };
             for summaries in [&[long.clone(), long][..], &[]] {
-                let told = cause(&error, summaries, CAUSE);
-                assert!(utf16_length(&told) <= CAUSE, "{sample}");
+                let told = cause(&error, summaries, MAX_CAUSE_LENGTH);
+                assert!(utf16_length(&told) <= MAX_CAUSE_LENGTH, "{sample}");
                 assert_eq!(serde_json::from_str::<Cause>(&told).unwrap().code, "InternalError");
             }
         }

@@ -113,7 +113,7 @@ mod tests {
     use crate::references::extract::RecordReferences;
     use crate::references::scan;
     use crate::references::testing::{consumer, key, record};
-    use crate::run::plan::{held, protection};
+    use crate::run::plan::{exports_to_hold, termination_protection_error};
 
     #[test]
     fn what_is_prepared_is_read_back() {
@@ -151,8 +151,8 @@ mod tests {
             ],
             ..Difference::default()
         };
-        assert_eq!(held(&difference, &found, |consumer| consumer.key == key("In")), ["Gone"]);
-        assert_eq!(held(&difference, &found, |_| false), [""; 0]);
+        assert_eq!(exports_to_hold(&difference, &found, |consumer| consumer.key == key("In")), ["Gone"]);
+        assert_eq!(exports_to_hold(&difference, &found, |_| false), [""; 0]);
     }
 
     #[test]
@@ -160,7 +160,10 @@ mod tests {
         let of = |protected: bool| {
             record("P", json!({"deploy": {"stackId": "id", "terminationProtection": protected}}))
         };
-        assert_eq!(protection(&key("P"), &of(false)), None);
-        assert_eq!(protection(&key("P"), &of(true)).unwrap().code(), Code::TerminationProtected);
+        assert_eq!(termination_protection_error(&key("P"), &of(false)), None);
+        assert_eq!(
+            termination_protection_error(&key("P"), &of(true)).unwrap().code(),
+            Code::TerminationProtected
+        );
     }
 }

@@ -32,7 +32,7 @@ use crate::stack_plan::rollback::resources::{ResourceIdentities, resource_identi
 use crate::stack_plan::values::provenance::{Tracer, fingerprint};
 use crate::stack_plan::{Exposure, Operation, Plan, Recorded, Step, fingerprints, is_wanted_in};
 use crate::state::stack_records::StackRecords;
-use crate::state::tree::with_sources;
+use crate::state::tree::with_dependencies_and_ancestors;
 use crate::state::{DeletionPolicy, Deploy, Provenances, Record};
 use crate::template::{StackTree, ValueSources};
 use crate::timestamp::Timestamp;
@@ -89,8 +89,9 @@ impl Evaluation {
             leftovers.extend(state.depends_on().cloned());
             leftovers.push(address.clone());
         }
-        let leftovers = with_sources(record, leftovers);
-        let outdated_snapshots = with_sources(record, snapshots::outdated(record).cloned());
+        let leftovers = with_dependencies_and_ancestors(record, leftovers);
+        let outdated_snapshots =
+            with_dependencies_and_ancestors(record, snapshots::outdated(record).cloned());
 
         let mut awaiting_delete: Vec<String> =
             record.addresses().filter(|address| !is_in_template(address)).map(String::from).collect();
@@ -148,13 +149,13 @@ impl Evaluation {
                 deploy.app.clone_from(&config.app);
                 deploy.rollback_triggers = config.rollback_triggers(record);
                 deploy.expires_at = config.expires_at(record).map(Timestamp::as_millis);
-                reads.depends_on = plan.imports.unread(&config.depends_on);
+                reads.depends_on = plan.imports.order_only_dependencies(&config.depends_on);
             }
 
             let outputs = tree.outputs(path, sources)?;
             let tracer = Tracer { tree, record, imports: &plan.imports };
             let origins = tracer.origins(path, &exports::listing(&outputs));
-            let published = Published { origins, ..exports::publish(&outputs)? };
+            let published = Published { origins, ..exports::to_published(&outputs)? };
 
             stacks.insert(path.to_owned(), StackEvaluation { published, reads, deploy });
         }
@@ -246,7 +247,7 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
         }
         // `pending` returns the physical resource of any delete step. The record has that resource either among its
         // pending deletes, or under the id of the step.
-        let Some(planned_delete) = step.pending() else { continue };
+        let Some(planned_delete) = step.as_pending_delete() else { continue };
 
         if step.is_pending_delete() {
             let mut pending_deletes = record.pending_deletes().into_iter();
@@ -267,7 +268,7 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
 /// Returns the exports of the stack and its nested stacks by path, as the records in S3 have them, and so without
 /// unsaved changes. Stacks without exports are left out. When a save changes the result, the index of exports has to be
 /// updated.
-pub fn importable(records: &StackRecords) -> BTreeMap<StackPath, Map<String, Value>> {
+pub fn stored_exports(records: &StackRecords) -> BTreeMap<StackPath, Map<String, Value>> {
     let by_path = records.all_stored().iter().map(|(path, record)| (path.clone(), record.importable()));
     by_path.filter(|(_, exports)| !exports.is_empty()).collect()
 }
@@ -282,7 +283,7 @@ pub(crate) fn record_outputs(
     held: &[ExportName],
 ) -> bool {
     // Mark the resources that have moved into this stack as published, and bring the records of nested stacks up to date.
-    records.record.publish_arrivals();
+    records.record.mark_arrivals_published();
     records.sync();
 
     // A nested stack that the template no longer has may still be there, but publishes nothing any more.
@@ -312,7 +313,7 @@ pub(crate) fn record_outputs(
     exposed.extend(evaluation.imported_fingerprints.iter().cloned());
 
     // Resources that have left the record need not be remembered.
-    if !exposed.is_empty() && plan.steps().any(Step::removes) {
+    if !exposed.is_empty() && plan.steps().any(Step::may_remove_resource) {
         exposed = &exposed & &fingerprints(&records.record).collect();
     }
 
@@ -550,7 +551,7 @@ mod tests {
         root.put_resource(&"N".into(), ResourceState::new(crate::state::tree::NESTED, "arn:n"));
         let stored = [(StackPath::ROOT, root), ("N".into(), producer("P~N", &["Y"]))].into();
         let mut records = StackRecords::new(&key("P"), stored);
-        assert_eq!(importable(&records).keys().collect::<Vec<_>>(), ["N"]);
+        assert_eq!(stored_exports(&records).keys().collect::<Vec<_>>(), ["N"]);
         publish(&mut records, &plan(&[], &[]), &evaluation(&["X"], &[], true));
         let exports: Vec<_> =
             records.all_records().map(|(path, record)| (path.as_str(), record.export_names())).collect();

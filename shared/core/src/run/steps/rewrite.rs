@@ -166,7 +166,10 @@ impl<'a> AssetStorages<'a> {
 
     /// Returns the regions whose assets `cdk gc` may delete: they have no marker, so their assets stay in the storage
     /// of `cdk bootstrap` (requirement A22). `publishing` are the stacks that publish assets.
-    pub fn unprotected<'k>(&self, publishing: impl IntoIterator<Item = &'k RecordKey>) -> Vec<&'k Region> {
+    pub fn regions_without_marker<'k>(
+        &self,
+        publishing: impl IntoIterator<Item = &'k RecordKey>,
+    ) -> Vec<&'k Region> {
         let regions: BTreeSet<&Region> = publishing.into_iter().map(|key| &key.region).collect();
         let without_marker = |region: &&Region| matches!(self.storages.get(*region), Some(None));
         regions.into_iter().filter(without_marker).collect()
@@ -203,8 +206,8 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
             Error::new(Code::InvalidTemplate, format!("the template of stack `{stack_name}` is not JSON"))
         })?;
         let outcome = rewritten.redirections.rewrite(&mut template, &constants(stack, &tree, path)?);
-        // `missing` are the references that ought to name an asset, by the metadata of their resource, but match none.
-        for (id, reference) in outcome.missing {
+        // `missing_assets` are the references that ought to name an asset, by the metadata of their resource, but match none.
+        for (id, reference) in outcome.missing_assets {
             let message = format!(
                 "the code or content of `{id}` is `{reference}`, which is not an asset of the assembly"
             );
@@ -214,9 +217,9 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
                 .push(Error::new(Code::InvalidAssembly, message).hint(hint).location(&location));
         }
 
-        // `left` are all references into the asset storage that match no asset, including the `missing` ones. They were
+        // `kept` are all references into the asset storage that match no asset, including the `missing_assets` ones. They were
         // left unchanged.
-        for (id, reference) in outcome.left {
+        for (id, reference) in outcome.kept {
             rewritten.warnings.push(format!(
                 "`{id}` of stack `{stack_name}` refers to `{reference}`, which is not an asset of the assembly, so cdkd does \
                  not publish it and leaves the reference unchanged; make sure that it exists"
@@ -331,14 +334,14 @@ mod tests {
             (false, vec![]),
         ];
         assert_eq!(found.collect::<Vec<_>>(), expected);
-        assert_eq!(storages.unprotected(&stacks), [&"us-east-1".parse::<Region>().unwrap()]);
+        assert_eq!(storages.regions_without_marker(&stacks), [&"us-east-1".parse::<Region>().unwrap()]);
 
         // An app that stays with the storage of `cdk bootstrap` needs no marker. It gets no notice, because
         // its users know the danger.
         assembly.use_cdk_bootstrap_assets = true;
         assert!(stacks_to_redirect(&assembly, &account).is_empty());
         let storages = AssetStorages::new(&assembly, &account, BTreeMap::new(), OwnStorage::default());
-        assert_eq!(storages.unprotected(&stacks).len(), 0);
+        assert_eq!(storages.regions_without_marker(&stacks).len(), 0);
     }
 
     #[test]

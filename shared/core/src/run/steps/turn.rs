@@ -113,7 +113,7 @@ impl Planned {
         let plan = &mut self.plan;
         plan.warnings.extend(handshake.warnings);
         // Through these exports, other stacks of the run use a removed resource until they are deployed themselves.
-        plan.coordination.exports_of_replaced = handshake.replaced;
+        plan.coordination.exports_of_replaced = handshake.exports_of_replaced;
 
         // Consumers use these values of exports without knowing the resources behind them, so the record has to
         // remember the values.

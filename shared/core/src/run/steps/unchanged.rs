@@ -117,8 +117,8 @@ fn certainly_needs_deploy(stack: &UnplannedStack, planned: &Planned) -> bool {
     let has_old_format = stack.records().any(|(_, record)| record.version() != CURRENT_VERSION);
     // A resource is *stabilizing* if its create has ended for cdkd while AWS was still working on it.
     let is_stabilizing = !stabilizing_resources(&stack.record).is_empty();
-    // `is_idle` says that the stack has nothing to record or to check about its imports and exports.
-    has_old_format || is_stabilizing || !stack.is_idle(planned)
+    // `can_skip_handshake` says that the stack has nothing to record or to check about its imports and exports.
+    has_old_format || is_stabilizing || !stack.can_skip_handshake(planned)
 }
 
 #[cfg(test)]

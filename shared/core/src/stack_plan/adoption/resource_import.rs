@@ -12,7 +12,7 @@ use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, PhysicalId, RecordKey, Region, ResourceType};
 use crate::preview::has_unknown;
-use crate::provider::single_resource_stack::is_only_a_note;
+use crate::provider::single_resource_stack::leaves_nothing_to_delete;
 use crate::schema::Handler;
 use crate::secrets::dynamic_reference::HEAD;
 use crate::stack_plan::checks::diagnostics::FixedName;
@@ -166,8 +166,8 @@ fn check_importable(step: &Step, account: &Account, region: &Region, physical_id
 
     // cdkd manages some types through a CloudFormation stack of their own, which an imported resource does not have. That does
     // no harm if the resource is only a note, which means that nothing exists for it in AWS, as for a wait condition handle.
-    let needs_own_stack =
-        step.provisioner.has_own_stack() && !is_only_a_note(&step.type_name, physical_id, &step.desired);
+    let needs_own_stack = step.provisioner.has_own_stack()
+        && !leaves_nothing_to_delete(&step.type_name, physical_id, &step.desired);
     if needs_own_stack || lacks_identifier(step, account, region, physical_id) {
         return Err(no_identifier(&step.address, &step.type_name, physical_id).hint(hint));
     }

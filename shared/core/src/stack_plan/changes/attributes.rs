@@ -58,7 +58,7 @@ pub(crate) struct Update {
 
 /// What is known of an attribute after an update.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Outlook {
+pub(crate) enum AttributePrediction {
     /// The attribute is part of the identity of the resource, or repeats a property that is certain to stay.
     Stays,
     /// The attribute is assumed to keep its recorded value, but is this likely to change.
@@ -90,7 +90,7 @@ impl Update {
     }
 
     /// Predicts what `Fn::GetAtt` returns for an attribute after the update.
-    pub fn attribute(&self, state: &ResourceState, name: &str) -> Outlook {
+    pub fn attribute(&self, state: &ResourceState, name: &str) -> AttributePrediction {
         let type_name = state.type_name();
         let recorded_properties = state.properties();
         let recorded_value =
@@ -101,7 +101,7 @@ impl Update {
         if is_table_stream(type_name, name) {
             let keeps_stream =
                 recorded_value.is_some() && !self.changed.iter().any(|property| decides_stream(property));
-            return Outlook::MayChange(if keeps_stream {
+            return AttributePrediction::MayChange(if keeps_stream {
                 self.input_likelihood()
             } else {
                 self.renewal_likelihood()
@@ -112,12 +112,12 @@ impl Update {
         let is_version = facts(type_name).attributes.versions.contains(&name);
         let is_changing_arn = self.changes_arn && recorded_text.starts_with("arn:");
         if schema::is_custom(type_name) || is_version || is_changing_arn {
-            return Outlook::MayChange(self.renewal_likelihood());
+            return AttributePrediction::MayChange(self.renewal_likelihood());
         }
 
         // `DoubtAttributes` is always on, except in tests that show what happens if all attributes are assumed to stay.
         if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
-            return Outlook::Stays;
+            return AttributePrediction::Stays;
         }
 
         // The attribute repeats a property of the same name.
@@ -129,23 +129,23 @@ impl Update {
 
         // An address or a name is expected to stay, unless it is built from a property that changes.
         if is_locator(name) && !self.changes_source_of(name, &recorded_text, recorded_properties) {
-            return Outlook::MayChange(ChangeLikelihood::Unexpected);
+            return AttributePrediction::MayChange(ChangeLikelihood::Unexpected);
         }
-        Outlook::MayChange(self.renewal_likelihood())
+        AttributePrediction::MayChange(self.renewal_likelihood())
     }
 
     /// Predicts an attribute that has the name and the value of a property.
-    fn repeated_property(&self, name: &str) -> Outlook {
+    fn repeated_property(&self, name: &str) -> AttributePrediction {
         let is_changed = self.changed.iter().any(|changed| changed == name);
         if !is_changed {
-            return self.likelihood.map_or(Outlook::Stays, Outlook::MayChange);
+            return self.likelihood.map_or(AttributePrediction::Stays, AttributePrediction::MayChange);
         }
 
         match self.desired.get(name) {
             Some(desired) if is_plain(desired) => {
-                Outlook::Becomes(Node::literal(desired), self.input_likelihood())
+                AttributePrediction::Becomes(Node::literal(desired), self.input_likelihood())
             }
-            _ => Outlook::MayChange(ChangeLikelihood::OnUpdate),
+            _ => AttributePrediction::MayChange(ChangeLikelihood::OnUpdate),
         }
     }
 
@@ -287,7 +287,7 @@ fn last_segment(attribute: &str) -> &str {
 mod tests {
     use serde_json::json;
 
-    use super::Outlook::{Becomes, MayChange, Stays};
+    use super::AttributePrediction::{Becomes, MayChange, Stays};
     use super::*;
     use crate::template::ChangeLikelihood::{OnReplacement, OnUpdate, Unexpected};
 

@@ -16,8 +16,10 @@ use serde_json::{Map, Value, json};
 
 use crate::error::{Code, Error, Result};
 use crate::name::ResourceType;
-use crate::resource_types::{facts, fixed_defaults, is_instruction};
-use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
+use crate::resource_types::{facts, fixed_defaults, is_not_stored_by_aws};
+use crate::schema::{
+    PropertyPath, Reset, TypeSchema, changed, is_harmful_to_resend, patched_property, reset,
+};
 use crate::state::{Record, ResourceState};
 use crate::value::{MASK, Node};
 use crate::{direct_calls, json, schema};
@@ -28,7 +30,7 @@ use crate::{direct_calls, json, schema};
 /// that were changed by hand, that a failed update may have changed, or whose stored text now stands for another secret.
 pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
     let mut before = with_converted_create_only_values(state);
-    take_spelling(state.type_name(), &mut before, || desired.preview());
+    copy_equivalent_spelling(state.type_name(), &mut before, || desired.preview());
 
     // The record and the template can have the same text for different secrets in two cases:
     // - A text only looks like a dynamic reference. The record then has notes (`texts`) on which parts are secrets.
@@ -42,7 +44,7 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
     }
 
     let with_other_secret = if may_have_other_secret {
-        properties_with_other_secret(&state.lifted(), desired)
+        properties_with_other_secret(&state.parsed_properties(), desired)
     } else {
         Vec::new()
     };
@@ -81,7 +83,7 @@ fn force_sending_of_attempted_values(state: &ResourceState, before: &mut Map<Str
 
 /// Copies the template's spelling of an identifying property into `before`, if both spellings mean the same. Otherwise the
 /// difference would cause a replacement, which would collide with the existing resource.
-pub(crate) fn take_spelling(
+pub(crate) fn copy_equivalent_spelling(
     type_name: &ResourceType,
     before: &mut Cow<'_, Value>,
     desired: impl FnOnce() -> Value,
@@ -196,7 +198,7 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
     let mut operations = Vec::new();
     for (name, value) in desired_properties {
         if changed_names.contains(name) || is_sent_with_every_patch(schema, name, desired) {
-            let value = updatable(schema, name, value);
+            let value = without_unsendable_parts(schema, name, value);
             operations.push(json!({ "op": "add", "path": pointer(name), "value": value }));
         }
     }
@@ -227,13 +229,13 @@ fn is_sent_with_every_patch(schema: &TypeSchema, name: &str, desired: &Value) ->
         return false;
     }
 
-    let is_sent_only_when_changed = facts(&schema.type_name).request.not_sent_again.contains(&name);
+    let is_sent_only_when_changed = facts(&schema.type_name).request.sent_only_if_changed.contains(&name);
     !is_sent_only_when_changed && is_harmless_to_repeat(schema, name)
 }
 
 /// Whether a property can be sent again with the same value, without a replacement or another side effect.
 fn is_harmless_to_repeat(schema: &TypeSchema, name: &str) -> bool {
-    !is_within_create_only(schema, &PropertyPath::new([name])) && !does_harm_again(schema, name)
+    !is_within_create_only(schema, &PropertyPath::new([name])) && !is_harmful_to_resend(schema, name)
 }
 
 fn is_within_create_only(schema: &TypeSchema, path: &PropertyPath) -> bool {
@@ -281,7 +283,7 @@ fn keeps_earlier_value(schema: &TypeSchema, path: &PropertyPath, desired: &Value
     // AWS stores nothing.
     let is_definition =
         facts(type_name).request.definition.is_some_and(|(prefix, _)| property.starts_with(prefix));
-    if is_definition || is_instruction(type_name, property) {
+    if is_definition || is_not_stored_by_aws(type_name, property) {
         return false;
     }
 
@@ -299,7 +301,7 @@ fn keeps_earlier_value(schema: &TypeSchema, path: &PropertyPath, desired: &Value
 
 /// Returns the value of a property without its parts that are both create-only and write-only. The live model lacks these parts,
 /// so AWS would see them as a change that needs a new resource.
-pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
+pub fn without_unsendable_parts(schema: &TypeSchema, name: &str, value: &Value) -> Value {
     let mut property = json!({ name: value });
     for path in &schema.create_only {
         let is_nested = path.segments().len() > 1;
@@ -320,7 +322,7 @@ fn send_whole_definition(
     let Some((prefix, text_property)) = facts(type_name).request.definition else { return };
 
     // The names of all forms begin with `prefix`, and `text_property` is the form that the live model has.
-    let patched_names: Vec<String> = operations.iter().filter_map(patched).collect();
+    let patched_names: Vec<String> = operations.iter().filter_map(patched_property).collect();
     let changes_definition = patched_names.iter().any(|name| name.starts_with(prefix));
     let changes_text = patched_names.iter().any(|name| name == text_property);
     if !changes_definition || changes_text {
@@ -335,7 +337,7 @@ fn send_whole_definition(
 
 /// Whether a patch can only be [completed](complete_patch) with the model that AWS has.
 pub fn depends_on_model(schema: &TypeSchema, patch: &[Value]) -> bool {
-    let patched_names: Vec<String> = patch.iter().filter_map(patched).collect();
+    let patched_names: Vec<String> = patch.iter().filter_map(patched_property).collect();
     let is_patched = |path: &PropertyPath| patched_names.iter().any(|name| name == path.top());
     let is_required = |path: &PropertyPath| schema.required.iter().any(|name| name == path.top());
 
@@ -360,13 +362,13 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
 /// Whether an operation removes a property that AWS does not have. Somebody may have removed the property by hand, or a failed
 /// update has never set it.
 fn removes_absent_property(operation: &Value, live: &Value) -> bool {
-    operation["op"] == "remove" && patched(operation).is_none_or(|name| live.get(&name).is_none())
+    operation["op"] == "remove" && patched_property(operation).is_none_or(|name| live.get(&name).is_none())
 }
 
 /// Sends along the create-only parts that AWS has added to a property, because leaving them out would be a change.
 fn add_live_create_only_parts(schema: &TypeSchema, live: &Value, patch: &mut [Value]) {
     for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
-        let name = patched(operation).unwrap_or_default();
+        let name = patched_property(operation).unwrap_or_default();
         let mut property = json!({ &name: operation["value"].take() });
         for create_only_path in schema.create_only.iter().filter(|path| path.top() == name) {
             copy_if_missing(create_only_path, live, &mut property);
@@ -384,13 +386,13 @@ fn add_missing_required_properties(
 ) {
     for name in &schema.required {
         let is_present =
-            live.get(name).is_some() || patch.iter().filter_map(patched).any(|sent| sent == *name);
+            live.get(name).is_some() || patch.iter().filter_map(patched_property).any(|sent| sent == *name);
         if is_present || !is_harmless_to_repeat(schema, name) {
             continue;
         }
 
         let Some(value) = desired.get(name) else { continue };
-        let value = updatable(schema, name, value);
+        let value = without_unsendable_parts(schema, name, value);
         patch.push(json!({ "op": "add", "path": pointer(name), "value": value }));
     }
 }
@@ -403,7 +405,7 @@ pub(crate) fn shared_lists(type_name: &ResourceType) -> &'static [&'static str] 
 /// Whether a patch changes a list to which other resources may have added items.
 pub(crate) fn changes_shared_list(type_name: &ResourceType, patch: &[Value]) -> bool {
     let is_shared = |name: String| shared_lists(type_name).contains(&name.as_str());
-    patch.iter().filter_map(patched).any(is_shared)
+    patch.iter().filter_map(patched_property).any(is_shared)
 }
 
 /// Extends a patch so that it keeps the list items of other resources, such as the policies that they have attached to a role.
@@ -417,7 +419,7 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
     let type_name = state.type_name();
 
     for operation in patch {
-        let Some(name) = patched(operation) else { continue };
+        let Some(name) = patched_property(operation) else { continue };
         if !shared_lists(type_name).contains(&name.as_str()) {
             continue;
         }
@@ -703,7 +705,7 @@ mod tests {
         let of = |form: &str, substituted: &str, role: &str| json!({form: "{}", "DefinitionSubstitutions": {"F": substituted}, "RoleArn": role});
         let paths = |before: &Value, desired: &Value| -> Vec<String> {
             let name = |operation: &Value| {
-                format!("{} {}", operation["op"].as_str().unwrap(), patched(operation).unwrap())
+                format!("{} {}", operation["op"].as_str().unwrap(), patched_property(operation).unwrap())
             };
             patch(&machine, before, desired).iter().map(name).collect()
         };
@@ -775,9 +777,9 @@ mod tests {
     #[test]
     fn the_property_of_an_operation() {
         for name in ["Name", "a/b", "~", "~1/"] {
-            assert_eq!(patched(&json!({ "path": pointer(name) })).as_deref(), Some(name));
+            assert_eq!(patched_property(&json!({ "path": pointer(name) })).as_deref(), Some(name));
         }
-        assert_eq!(patched(&json!({})), None);
+        assert_eq!(patched_property(&json!({})), None);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::diff::pointer;
 use crate::direct_calls;
 use crate::name::ResourceType;
 use crate::resource_types::facts;
-use crate::schema::{changed, patched};
+use crate::schema::{changed, patched_property};
 use crate::value::MASK;
 
 /// Whether the service of this type refuses some of its own values, so that a patch needs the live model.
@@ -40,7 +40,7 @@ pub fn drop_refused_echoes(type_name: &ResourceType, live: &Value, desired: &Val
         };
 
         // The new operation replaces any other one for the same property.
-        patch.retain(|earlier| patched(earlier).as_ref() != Some(&name));
+        patch.retain(|earlier| patched_property(earlier).as_ref() != Some(&name));
         patch.push(operation);
     }
 }

@@ -22,7 +22,7 @@ fn collect_undecided(before: &Value, desired: &Value, pointer: &str, pointers: &
         (Value::Object(before), Value::Object(desired)) => {
             for (key, new) in desired {
                 if let Some(old) = before.get(key).filter(|old| *old != new) {
-                    collect_undecided(old, new, &json::member(pointer, key), pointers);
+                    collect_undecided(old, new, &json::member_pointer(pointer, key), pointers);
                 }
             }
         }
@@ -51,8 +51,12 @@ fn may_be_same(old: &str, new: &str) -> bool {
 
     // If the user replaces one dynamic reference with another, that is a change, as it is for CloudFormation. A reference to the
     // attribute store is not the user's: cdkd keeps secret attributes of custom resources there.
-    let is_hidden_by_cdkd = |text: &str| text.contains(MASK) || attribute_store::named_in(text).is_some();
-    if old_pattern.gaps() == new_pattern.gaps() && !is_hidden_by_cdkd(old) && !is_hidden_by_cdkd(new) {
+    let is_hidden_by_cdkd =
+        |text: &str| text.contains(MASK) || attribute_store::store_named_in(text).is_some();
+    if old_pattern.gap_count() == new_pattern.gap_count()
+        && !is_hidden_by_cdkd(old)
+        && !is_hidden_by_cdkd(new)
+    {
         return false;
     }
     old_pattern.overlaps(&new_pattern)
@@ -70,7 +74,7 @@ pub(crate) fn assume_same(before: &Value, desired: &Value, pointers: &[String]) 
 }
 
 /// Formats JSON pointers for a message: `/Environment/Key` becomes `Environment.Key`.
-pub(crate) fn name_values(pointers: &[String]) -> String {
+pub(crate) fn format_pointers(pointers: &[String]) -> String {
     let names: Vec<String> =
         pointers.iter().map(|pointer| json::segments(pointer).collect::<Vec<_>>().join(".")).collect();
     names.join(", ")

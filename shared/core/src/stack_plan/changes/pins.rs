@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 
 use super::snapshots::{Capture, CodeChange, has_hashed_id};
 use crate::address::ResourceAddress;
-use crate::stack_plan::identity::names;
+use crate::stack_plan::identity::mentions_physical_id;
 use crate::stack_plan::{Step, is_wanted_in};
 use crate::state::{Record, ResourceState};
 use crate::template::StackTree;
@@ -91,7 +91,7 @@ impl Pins<'_> {
 
             let has_same_subject = match self.record.view(other_address) {
                 // A deployed snapshot names its subject by physical id.
-                Some(deployed) => names(deployed.properties(), subject.id()),
+                Some(deployed) => mentions_physical_id(deployed.properties(), subject.id()),
                 // A new snapshot in the stack of the subject depends on it.
                 None if other_address.stack() == subject_id.stack() => {
                     needs.iter().any(|need| need == subject_id)

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::error::{Code, Error, Result};
 use crate::name::ResourceType;
 use crate::provider::ProviderKind;
-use crate::provider::single_resource_stack::{is_only_a_note, known_name};
+use crate::provider::single_resource_stack::{known_name, leaves_nothing_to_delete};
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema, changed, loosely_equal};
 use crate::stack_plan::removal::deletes::{deletion_policy, is_deleting, policy_of};
@@ -109,8 +109,9 @@ impl PropertyChange<'_> {
         let properties = state.properties();
         // cdkd deploys some types through a CloudFormation stack of their own. A resource that another tool has created
         // has no such stack, and only a replacement can give it one. That is done only if the old resource leaves
-        // nothing to delete in AWS (`is_only_a_note`), such as a wait condition handle.
-        let lacks_stack = || state.stack().is_none() && is_only_a_note(type_name, state.id(), properties);
+        // nothing to delete in AWS (`leaves_nothing_to_delete`), such as a wait condition handle.
+        let lacks_stack =
+            || state.stack().is_none() && leaves_nothing_to_delete(type_name, state.id(), properties);
 
         match self.required() {
             RequiredChange::Same if state.is_incomplete() || state.is_doubtful() => {

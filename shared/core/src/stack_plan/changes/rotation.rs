@@ -11,7 +11,7 @@ use super::masked::{assume_same, undecided_pointers};
 use crate::name::ResourceType;
 use crate::preview::has_unknown;
 use crate::resource_types::facts;
-use crate::schema::{self, TypeSchema, does_harm_again};
+use crate::schema::{self, TypeSchema, is_harmful_to_resend};
 use crate::stack_plan::{Operation, Step};
 use crate::value::Node;
 
@@ -19,7 +19,7 @@ use crate::value::Node;
 /// whenever any property of the resource changes (AWS CloudFormation User Guide, "Get a secret or secret value from Secrets Manager").
 pub(crate) fn refresh_secrets(schema: &TypeSchema, desired: &Node, patch: &mut Vec<Value>) {
     let Node::Map(properties) = desired else { return };
-    let patched: Vec<String> = patch.iter().filter_map(schema::patched).collect();
+    let patched: Vec<String> = patch.iter().filter_map(schema::patched_property).collect();
 
     // Secrets are refreshed only if the patch changes the configuration anyway. An empty patch does not, and neither
     // does one that has only properties such as the code of a function.
@@ -44,11 +44,11 @@ fn can_be_refreshed(schema: &TypeSchema, name: &str) -> bool {
     if is_create_only {
         return false;
     }
-    !is_sent_only_when_changed(schema, name) && !does_harm_again(schema, name)
+    !is_sent_only_when_changed(schema, name) && !is_harmful_to_resend(schema, name)
 }
 
 fn is_sent_only_when_changed(schema: &TypeSchema, name: &str) -> bool {
-    facts(&schema.type_name).request.not_sent_again.contains(&name)
+    facts(&schema.type_name).request.sent_only_if_changed.contains(&name)
 }
 
 /// Returns the generator of a secret, such as `GenerateSecretString`, if it is set and has changed. AWS then generates

@@ -9,10 +9,10 @@
 //! so the version is outdated and is replaced. A Lambda version also records a *code digest* of the function's code
 //! alone, which tells whether a new version would publish other code.
 //!
-//! The deploy writes both digests with `Capture::note`. Three methods compare them:
+//! The deploy writes both digests with `Capture::record_digests`. Three methods compare them:
 //!
 //! - `Capture::freshness` is for the planner. It compares the source digest, and also considers the planned steps.
-//! - `Capture::differs` is for the deploy, where the record already has the results of the earlier steps.
+//! - `Capture::would_record_other_digest` is for the deploy, where the record already has the results of the earlier steps.
 //! - `Capture::code_change` compares the code digest, to decide whether a version is [pinned](super::pins).
 //!
 //! A fixed word such as `WITH_LEFTOVERS` in the place of the source digest equals no real digest, and so makes the next
@@ -28,7 +28,7 @@ use crate::graph::reachable;
 use crate::name::ResourceType;
 use crate::resource_types::{Snapshot, snapshot};
 use crate::schema::ValueType;
-use crate::stack_plan::identity::names;
+use crate::stack_plan::identity::mentions_physical_id;
 use crate::stack_plan::{Operation, Step};
 use crate::state::{Change, Record, ResourceState};
 
@@ -97,7 +97,11 @@ fn shows_earlier_state(state: &ResourceState, record: &Record) -> bool {
 }
 
 /// Returns the snapshots that are not outdated, and that capture one of these `properties` of `source`.
-pub fn showing(record: &Record, source: &ResourceAddress, properties: &[String]) -> Vec<ResourceAddress> {
+pub fn current_snapshots_capturing(
+    record: &Record,
+    source: &ResourceAddress,
+    properties: &[String],
+) -> Vec<ResourceAddress> {
     let mut snapshots = Vec::new();
     if properties.is_empty() {
         return snapshots;
@@ -146,7 +150,7 @@ pub fn marked_for_renewal(state: &ResourceState, record: &Record) -> ResourceSta
     // overwritten.
     let needs = state.dependency_list();
     let with_all_digests =
-        Capture::for_snapshot(state, &needs).and_then(|capture| capture.completed(state, record));
+        Capture::for_snapshot(state, &needs).and_then(|capture| capture.with_missing_digests(state, record));
 
     let mut state = with_all_digests.unwrap_or_else(|| state.clone());
     state.change_cdkd_metadata(|metadata| metadata.source_digest.set(Some(MARKED_FOR_RENEWAL.to_owned())));
@@ -206,7 +210,7 @@ impl<'c> Capture<'c> {
                 continue;
             }
 
-            let is_subject = names(&self.properties, state.id());
+            let is_subject = mentions_physical_id(&self.properties, state.id());
             let is_needed_part = needs.contains(&address) && self.is_part(state);
             if is_subject || is_needed_part {
                 sources.push((address, state));
@@ -217,7 +221,7 @@ impl<'c> Capture<'c> {
 
     /// Returns the source that the snapshot names: its function, API or state machine.
     pub fn subject<'r>(&self, record: &'r Record) -> Option<(&'r ResourceAddress, &'r ResourceState)> {
-        self.sources(record).into_iter().find(|(_, state)| names(&self.properties, state.id()))
+        self.sources(record).into_iter().find(|(_, state)| mentions_physical_id(&self.properties, state.id()))
     }
 
     /// Reduces the properties of a source to what the snapshot captures, with sorted keys.
@@ -282,7 +286,7 @@ impl<'c> Capture<'c> {
     /// result is also `Same` if the type captures no code, or if the record lacks the subject.
     pub(crate) fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
         let Some(planned_digest) = self.code_digest(record, steps) else { return CodeChange::Same };
-        let with_all_digests = self.completed(state, record);
+        let with_all_digests = self.with_missing_digests(state, record);
         let state = with_all_digests.as_ref().unwrap_or(state);
 
         match state.cdkd_metadata().code_digest.as_str() {
@@ -294,7 +298,7 @@ impl<'c> Capture<'c> {
 
     /// Adds the missing digests to the state of a snapshot, as far as the record still allows to compute them. Returns `None` if
     /// there is nothing to add.
-    pub fn completed(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
+    pub fn with_missing_digests(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
         let current_digest = self.current_digest(record)?;
 
         // Without a source digest, cdkd cannot know which code the snapshot has. With a source digest that still
@@ -356,7 +360,7 @@ impl<'c> Capture<'c> {
 
     /// Writes the digests of the present sources into the state of a snapshot that has just captured them. `is_wanted` says
     /// whether the templates have a resource.
-    pub fn note(
+    pub fn record_digests(
         &self,
         state: &mut ResourceState,
         record: &Record,
@@ -371,7 +375,7 @@ impl<'c> Capture<'c> {
     /// Whether a snapshot that is created now would get another source digest than `state` has recorded. Returns
     /// `false` if `state` has none. Unlike in `is_current`, a fixed word can match: a snapshot with `WITH_LEFTOVERS`
     /// does not differ while there are still parts to delete.
-    pub fn differs(
+    pub fn would_record_other_digest(
         &self,
         state: &ResourceState,
         record: &Record,
@@ -464,7 +468,7 @@ pub(crate) fn keep_snapshots_current(
         let Some(mut snapshot) = after.resource(id) else { continue };
         let needs = snapshot.dependency_list();
         if let Some(capture) = Capture::for_snapshot(&snapshot, &needs) {
-            capture.note(&mut snapshot, after, is_wanted);
+            capture.record_digests(&mut snapshot, after, is_wanted);
             changes.push(Change::Put { address: id.clone(), state: snapshot });
         }
     }

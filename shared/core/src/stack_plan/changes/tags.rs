@@ -10,7 +10,7 @@ use super::diff::is_reverted;
 use crate::address::ResourceAddress;
 use crate::direct_calls::MARK;
 use crate::error::{Code, Error, Result};
-use crate::schema::{PropertyPath, TagShape, TypeSchema, patched};
+use crate::schema::{PropertyPath, TagShape, TypeSchema, patched_property};
 use crate::stack_plan::ownership::can_be_marked;
 use crate::state::{Record, ResourceState};
 use crate::value::MASK;
@@ -115,7 +115,7 @@ fn tag_entries(tags: &Value) -> Vec<(&str, &Value)> {
 /// Whether a patch sets or removes the tags.
 pub(crate) fn changes_tags(schema: &TypeSchema, patch: &[Value]) -> bool {
     let Some(tagging) = &schema.tagging else { return false };
-    patch.iter().filter_map(patched).any(|name| name == tagging.property.top())
+    patch.iter().filter_map(patched_property).any(|name| name == tagging.property.top())
 }
 
 /// Extends a patch so that it keeps the tags of the `live` model that no template has set: the marks, and the tags of other
@@ -134,8 +134,9 @@ pub fn keep_tags_of_others(
 
     // A patch sets whole top-level properties. `top_property` is the name of the one that has the tags.
     let top_property = tags_path.top();
-    let Some(position) =
-        patch.iter().position(|operation| patched(operation).is_some_and(|name| name == top_property))
+    let Some(position) = patch
+        .iter()
+        .position(|operation| patched_property(operation).is_some_and(|name| name == top_property))
     else {
         return Ok(());
     };
@@ -235,7 +236,7 @@ fn add_missing_tags(schema: &TypeSchema, properties: &mut Value, tags: &Map<Stri
     let Some(properties) = properties.as_object_mut() else { return };
 
     let is_map = tagging.shape == TagShape::Map;
-    let has_room = |existing: usize| limit == TagLimit::Ignore || existing + tags.len() <= tagging.most;
+    let has_room = |existing: usize| limit == TagLimit::Ignore || existing + tags.len() <= tagging.max_count;
 
     let no_tags = if is_map { json!({}) } else { json!([]) };
     match properties.entry(property.clone()).or_insert(no_tags) {

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::diff::{kept_by_aws, removed_write_only};
 use crate::direct_calls;
-use crate::json::listed;
+use crate::json::items_or_single;
 use crate::name::ResourceType;
 use crate::provider::{Fault, Intent};
 use crate::resource_types::{PatchFailure, facts, has_working_updates, known_failure};
@@ -128,7 +128,7 @@ pub(crate) fn falls_back(intent: &Intent, code: &str, message: &str) -> bool {
 
     // Where patches are known to work, a refusal usually means a mistake in the template.
     if has_reliable_patches(&intent.type_name) {
-        return blames_model(message, listed(&intent.body));
+        return blames_model(message, items_or_single(&intent.body));
     }
     true
 }
@@ -136,7 +136,7 @@ pub(crate) fn falls_back(intent: &Intent, code: &str, message: &str) -> bool {
 /// Whether Cloud Control has refused a property that the patch does not touch. The value then comes from the live model, and is
 /// no mistake in the template.
 pub fn blames_model(message: &str, patch: &[Value]) -> bool {
-    let patched_properties: Vec<String> = patch.iter().filter_map(schema::patched).collect();
+    let patched_properties: Vec<String> = patch.iter().filter_map(schema::patched_property).collect();
     refused_properties(message).iter().any(|name| !patched_properties.contains(name))
 }
 

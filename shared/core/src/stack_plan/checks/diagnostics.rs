@@ -183,7 +183,7 @@ impl FixedName<'_> {
     }
 
     /// Creates the error for a name that is not free. `model` is what Cloud Control has read under that name.
-    pub fn taken(&self, key: &RecordKey, model: &Value) -> Error {
+    pub fn name_taken_error(&self, key: &RecordKey, model: &Value) -> Error {
         let Step { type_name, address: logical_id, .. } = self.step;
         let physical_id = schema::reference(type_name, &self.identifier, model);
         let import_flag_hint = if self.is_importable() { "`--import-existing-resources` or " } else { "" };

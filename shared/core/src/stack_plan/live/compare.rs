@@ -71,7 +71,7 @@ const EVENT_PATTERN_PROPERTIES: [&str; 3] = ["EventPattern", "FilterCriteria", "
 
 /// Returns the properties of a resource state, with [`MASK`] in the place of each text that has a secret.
 pub fn deployed(state: &ResourceState) -> Value {
-    masked(&state.lifted())
+    masked(&state.parsed_properties())
 }
 
 fn masked(node: &Node) -> Value {

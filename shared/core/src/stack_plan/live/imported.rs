@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::compare::{changed_properties, compare};
 use crate::resource_types::facts;
-use crate::schema::{TypeSchema, does_harm_again};
+use crate::schema::{TypeSchema, is_harmful_to_resend};
 use crate::stack_plan::changes::update_route::replacing_paths;
 use crate::value::MASK;
 
@@ -27,9 +27,10 @@ pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found:
             continue;
         }
 
-        // `not_sent_again` lists write-only properties, such as the code of a function, that an update sends only if
+        // `sent_only_if_changed` lists write-only properties, such as the code of a function, that an update sends only if
         // they have changed. AWS does not return them, so they are never confirmed.
-        let is_never_compared = facts(&schema.type_name).request.not_sent_again.contains(&name.as_str());
+        let is_never_compared =
+            facts(&schema.type_name).request.sent_only_if_changed.contains(&name.as_str());
         let is_unseen =
             !has_write_only_part(schema, name, wanted) && escapes_comparison(value, found.get(name));
         if is_never_compared || is_unseen {
@@ -42,7 +43,7 @@ pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found:
 /// Whether an update can set a property without the risk of a replacement or another side effect.
 fn is_safe_to_set(schema: &TypeSchema, name: &str) -> bool {
     let may_replace = replacing_paths(schema).any(|path| path.top() == name);
-    !may_replace && !does_harm_again(schema, name)
+    !may_replace && !is_harmful_to_resend(schema, name)
 }
 
 /// Whether the template sets a write-only value within the property `name`.

@@ -7,7 +7,7 @@
 //! Drift detection writes these items with `accept_items`. Until the update, another stack may declare such an item as
 //! a resource, and the update must then keep it. So `run/steps/turn.rs` calls `leave_to_others`, which takes those
 //! items out of `step.before`. The update itself starts from the recorded state, which still has them, and so
-//! `lifecycle/apply.rs` passes that state through `as_planned`.
+//! `lifecycle/apply.rs` passes that state through `with_planned_lists`.
 //!
 //! A `ListedResources` describes one such list of a type: its name, the type of its items, and the property in which an item
 //! names its owner.
@@ -20,18 +20,18 @@ use super::same::is_same_scalar;
 use crate::address::ResourceAddress;
 use crate::direct_calls::is_same_rule;
 use crate::name::ResourceType;
-use crate::resource_types::{ListedItem, ListedResources, facts, is_listed};
+use crate::resource_types::{ListedItem, ListedResources, facts, is_item_of_other_type};
 use crate::stack_plan::Step;
 use crate::state::{Record, ResourceState};
 use crate::value::MASK;
 
 /// Returns the recorded resources that AWS may return as list items of other resources.
-pub fn listed_in(record: &Record) -> Vec<Resource> {
+pub fn list_item_resources(record: &Record) -> Vec<Resource> {
     let mut resources = Vec::new();
     for (address, state) in record.resource_states() {
         // A resource that cannot be read on its own may still appear in a list.
         let parts = readable_resources(address, state).unwrap_or_else(|_| vec![as_recorded(address, state)]);
-        resources.extend(parts.into_iter().filter(|part| is_listed(&part.type_name)));
+        resources.extend(parts.into_iter().filter(|part| is_item_of_other_type(&part.type_name)));
     }
     resources
 }
@@ -49,7 +49,7 @@ fn as_recorded(address: &ResourceAddress, state: &ResourceState) -> Resource {
 }
 
 /// Removes the items of other resources from the `live` properties of a resource. Those resources are compared separately.
-/// `candidate_resources` has the results of [`listed_in`].
+/// `candidate_resources` has the results of [`list_item_resources`].
 pub fn without_other_resources(resource: &Resource, live: &mut Value, candidate_resources: &[Resource]) {
     for resource_list in facts(&resource.type_name).drift.listed_resources {
         let Some(items) = live.get_mut(resource_list.list).and_then(Value::as_array_mut) else { continue };
@@ -103,7 +103,7 @@ fn names_owner(property: &Value, owner: &Resource) -> bool {
 }
 
 /// Whether differences are in a list to which the resources of other stacks may have added.
-pub fn concern_lists(type_name: &ResourceType, differences: &[Difference]) -> bool {
+pub fn has_difference_in_resource_list(type_name: &ResourceType, differences: &[Difference]) -> bool {
     changed_properties(differences).any(|name| is_list_of_resources(type_name, name))
 }
 
@@ -164,7 +164,7 @@ pub(crate) fn leave_to_others(step: &mut Step, candidate_resources: &[Resource])
 }
 
 /// Copies the accepted lists from `step.before` into `state`, because [`leave_to_others`] may have removed items from them.
-pub(crate) fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState {
+pub(crate) fn with_planned_lists(mut state: ResourceState, step: &Step) -> ResourceState {
     let lists: Vec<&ListedResources> = accepted_lists(&state).collect();
     let Some(planned) = &step.before else { return state };
     if lists.is_empty() || !planned.is_same_resource(&state) {

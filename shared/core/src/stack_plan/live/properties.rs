@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::compare::{Difference, changed_properties, compare, deployed, is_nothing};
 use super::shown::{HIDDEN, is_harmless, shown};
-use crate::json::{listed, strings};
+use crate::json::{items_or_single, strings};
 use crate::provider::single_resource_stack::without_attributes;
 use crate::resource_types::{facts, removed_by_import};
 use crate::schema::{PropertyPath, TypeSchema};
@@ -45,7 +45,7 @@ pub(crate) struct LiveProperties {
 impl LiveProperties {
     /// Writes the changed live values into `target`, the properties in another template. Properties named in `skipped` stay as
     /// they are, and so do the intrinsic functions for unchanged values.
-    pub fn carry_over(&self, target: &mut Value, skipped: &[String]) {
+    pub fn copy_live_changes_into(&self, target: &mut Value, skipped: &[String]) {
         let mut with_live_values = self.recorded.as_object().cloned().unwrap_or_default();
         for name in changed_properties(&self.differences) {
             if skipped.iter().any(|other| other == name) {
@@ -240,7 +240,7 @@ impl<'a> LiveModel<'a> {
     /// Keeps only the live `items` that match a recorded item, by their key or by their content.
     fn remove_items_of_others(&self, name: &str, recorded: &Value, items: &mut Vec<Value>) {
         items.retain(|item| {
-            listed(recorded).iter().any(|recorded_item| self.is_same_item(name, recorded_item, item))
+            items_or_single(recorded).iter().any(|recorded_item| self.is_same_item(name, recorded_item, item))
         });
     }
 
@@ -349,7 +349,7 @@ impl<'a> LiveModel<'a> {
             }),
             Value::Array(items) => items
                 .iter()
-                .zip(listed(visible))
+                .zip(items_or_single(visible))
                 .all(|(item, visible)| self.has_no_secret(&path_below("*"), item, visible)),
             Value::String(text) => self.is_safe_text(path, text, visible),
             _ => true,
@@ -534,7 +534,7 @@ mod tests {
             json!({ "RedrivePolicy": policy, "DelaySeconds": 1 })
         };
         let mut target = written(3);
-        live.carry_over(&mut target, &["DelaySeconds".to_owned()]);
+        live.copy_live_changes_into(&mut target, &["DelaySeconds".to_owned()]);
         assert_eq!(target, written(9));
     }
 }

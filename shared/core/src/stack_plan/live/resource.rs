@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::compare::deployed;
 use crate::address::ResourceAddress;
 use crate::direct_calls;
-use crate::direct_calls::deletes::is_rule;
+use crate::direct_calls::deletes::is_rule_identifier;
 use crate::name::{PhysicalId, ResourceType};
 use crate::provider::{self, single_resource_stack};
 use crate::resource_types::{facts, fixed_defaults};
@@ -142,8 +142,8 @@ fn identifier_for_read(state: &ResourceState) -> Option<String> {
     let is_in_own_stack = state.stack().is_some();
     let identifier = if is_in_own_stack {
         // In a CloudFormation stack, the physical id is the `Ref`. For all such types that Cloud Control supports, that is also the
-        // identifier. `identifier_of_only_way` derives it for the types that only their service API supports.
-        direct_calls::identifier_of_only_way(type_name, state.id(), state.properties())
+        // identifier. `identifier_without_cloud_control` derives it for the types that only their service API supports.
+        direct_calls::identifier_without_cloud_control(type_name, state.id(), state.properties())
             .unwrap_or_else(|| state.id().to_string())
     } else {
         let (_, identifier) = provider::identifiers(state).into_iter().next()?;
@@ -151,7 +151,7 @@ fn identifier_for_read(state: &ResourceState) -> Option<String> {
     };
 
     // A security group rule without a recorded id has a made-up identifier, which serves only its delete.
-    if is_rule(type_name, &identifier) { None } else { Some(identifier) }
+    if is_rule_identifier(type_name, &identifier) { None } else { Some(identifier) }
 }
 
 #[cfg(test)]

@@ -87,7 +87,7 @@ pub(crate) fn spare_kept_targets(plan: &mut Plan, record: &Record) {
 fn would_delete_kept_target(delete: &Step, plan: &Plan, record: &Record) -> bool {
     let Some(target) = delete.before.as_ref().and_then(deleted_target) else { return false };
 
-    let is_removed = plan.steps().any(|step| is_step_of(step, &target) && step.removes());
+    let is_removed = plan.steps().any(|step| is_step_of(step, &target) && step.may_remove_resource());
     if is_removed {
         return false;
     }

@@ -69,7 +69,7 @@ impl DeleteWithTemplate {
     /// Whether cdkd may try the delete through Cloud Control, without the options, if the resource cannot be imported
     /// into a temporary stack. Nothing is lost by that: without an option that forces the delete, AWS at worst refuses
     /// it, and without the deletion policy, the handler takes a final snapshot.
-    pub fn has_fallback(&self) -> bool {
+    pub fn may_fall_back_to_cloud_control(&self) -> bool {
         self.options.iter().all(|name| name == DELETION_POLICY || delete_use(name) == DeleteUse::Forcing)
     }
 }
@@ -121,7 +121,7 @@ mod tests {
             ("MemoryDB::Cluster", json!({ "MultiRegionClusterName": "world" }), Some(false)),
         ] {
             assert_eq!(
-                find(type_name, properties).map(|delete| delete.has_fallback()),
+                find(type_name, properties).map(|delete| delete.may_fall_back_to_cloud_control()),
                 has_fallback,
                 "{type_name}"
             );

@@ -13,7 +13,7 @@ use super::leftovers::needs_consent;
 use super::losses::has_data_volume;
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::templates::forget::forgotten;
-use crate::direct_calls::deletes::takes_snapshot;
+use crate::direct_calls::deletes::supports_final_snapshot;
 use crate::error::Result;
 use crate::graph::reachable;
 use crate::name::{LogicalId, RecordKey, ResourceType};
@@ -98,7 +98,7 @@ pub(crate) fn deletes_except(
         let operation = if leaving.in_use_again.contains(id) || belongs_to_other_stack {
             // The resource only leaves the list of pending deletes.
             Operation::Note
-        } else if must_stay || !is_deleted(state) {
+        } else if must_stay || !is_deleted_by_policy(state) {
             Operation::Retain
         } else {
             Operation::Delete
@@ -142,7 +142,7 @@ impl LeavingResources {
         let mut in_use_again = HashSet::new();
         for (number, pending) in record.pending_deletes().into_iter().enumerate() {
             let id = pending.address().pending_delete(number);
-            if record.resource_states().any(|(address, state)| pending.is_held_by(address, state)) {
+            if record.resource_states().any(|(address, state)| pending.is_in_use_by(address, state)) {
                 in_use_again.insert(id.clone());
             }
             by_step_id.insert(id, (pending.address().clone(), pending.state));
@@ -159,7 +159,7 @@ impl LeavingResources {
         // If a nested stack is retained, by `retained` or by its policy, so are all resources in it.
         for stack in address.ancestors() {
             let Some((_, stack_state)) = self.by_step_id.get(&stack) else { continue };
-            if retained.lists(&stack) || !is_deleted(stack_state) {
+            if retained.lists(&stack) || !is_deleted_by_policy(stack_state) {
                 return true;
             }
         }
@@ -167,12 +167,14 @@ impl LeavingResources {
     }
 
     fn dependencies(&self, record: &Record) -> Dependencies {
-        let mut dependencies = nested::before_delete(record, &self.by_step_id, ReplacedResources::Included);
+        let mut dependencies =
+            nested::steps_waiting_for_deletes(record, &self.by_step_id, ReplacedResources::Included);
 
         // Leaving out the old resources of replacements may break a cycle.
         let has_cycle = dependencies_first(&dependencies).is_err();
         if has_cycle {
-            dependencies = nested::before_delete(record, &self.by_step_id, ReplacedResources::LeftOut);
+            dependencies =
+                nested::steps_waiting_for_deletes(record, &self.by_step_id, ReplacedResources::LeftOut);
         }
 
         self.put_custom_leftovers_last(&mut dependencies);
@@ -283,12 +285,12 @@ pub(crate) fn is_deleting(policy: DeletionPolicy, type_name: &ResourceType) -> b
     match policy {
         DeletionPolicy::Delete => true,
         // If cdkd cannot take the final snapshot, the resource is retained.
-        DeletionPolicy::Snapshot => takes_snapshot(type_name),
+        DeletionPolicy::Snapshot => supports_final_snapshot(type_name),
         _ => false,
     }
 }
 
 /// Whether the policy of a resource state deletes its resource.
-pub(crate) fn is_deleted(state: &ResourceState) -> bool {
+pub(crate) fn is_deleted_by_policy(state: &ResourceState) -> bool {
     is_deleting(policy_of(state), state.type_name())
 }

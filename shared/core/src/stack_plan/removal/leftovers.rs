@@ -63,7 +63,7 @@ impl SparedLeftovers {
             // deleted it yet.
             let is_leftover = step.is_pending_delete() || deploy.has_left_over(&step.id);
 
-            if names.iter().any(|name| is_called(&step.address, state, name)) {
+            if names.iter().any(|name| has_logical_or_physical_id(&step.address, state, name)) {
                 spared.given_up.insert(key_of_step(step));
             } else if is_leftover || stuck.contains(&step.id) {
                 spared.postponed.insert(key_of_step(step));
@@ -82,7 +82,7 @@ impl SparedLeftovers {
     /// Spares the leftovers that are older than what a rollback reverses, and the deletes that wait for them.
     pub fn for_rollback(deletes: &[Step], rollback_resources: &RollbackResources) -> Self {
         let older = selected_and_waiting(deletes, |_, state| rollback_resources.is_older_leftover(state));
-        let steps = deletes.iter().filter(|step| step.removes() && older.contains(&step.id));
+        let steps = deletes.iter().filter(|step| step.may_remove_resource() && older.contains(&step.id));
         Self { postponed: steps.map(key_of_step).collect(), ..Self::default() }
     }
 
@@ -402,7 +402,7 @@ fn key(address: &ResourceAddress, state: &ResourceState) -> String {
 }
 
 /// Whether a name is the physical id or the logical id of a resource.
-pub fn is_called(address: &ResourceAddress, state: &ResourceState, name: &str) -> bool {
+pub fn has_logical_or_physical_id(address: &ResourceAddress, state: &ResourceState, name: &str) -> bool {
     name == state.id() || name == address.logical_id()
 }
 

@@ -8,7 +8,7 @@ use super::companions::on_delete;
 use crate::resource_types::{self, OnDelete, companion, holds_data, holds_data_of_app};
 use crate::schema;
 use crate::stack_plan::changes::rotation::overwrites_secret;
-use crate::stack_plan::identity::names;
+use crate::stack_plan::identity::mentions_physical_id;
 use crate::stack_plan::ownership::Taint;
 use crate::stack_plan::{Operation, Phase, Step};
 use crate::state::{Record, ResourceState};
@@ -31,7 +31,7 @@ pub(crate) fn abandons_data(step: &Step) -> bool {
     let is_stateful = holds_data_of_app(state.type_name()) || step.has_data_volume;
 
     // A step that restores an earlier resource gives the app that resource's data, and not an empty resource.
-    let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
+    let is_replaced = step.phase == Phase::Apply && step.may_remove_resource() && step.restores.is_none();
     is_stateful && is_replaced && step.retains()
 }
 
@@ -85,10 +85,10 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
         return false;
     }
 
-    // `removes` covers a delete and a certain or possible replacement. `retains` says that the policy of the step
+    // `may_remove_resource` covers a delete and a certain or possible replacement. `retains` says that the policy of the step
     // leaves the old resource in AWS.
     let is_stateful = holds_data(state.type_name()) || step.has_data_volume;
-    is_stateful && step.removes() && !step.retains()
+    is_stateful && step.may_remove_resource() && !step.retains()
 }
 
 /// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected).
@@ -110,7 +110,7 @@ pub(crate) fn breaks_protection(step: &Step) -> bool {
         return false;
     }
 
-    step.removes() && !step.retains()
+    step.may_remove_resource() && !step.retains()
 }
 
 /// Whether a step is an update for which only AWS can tell if it needs a replacement.
@@ -135,7 +135,7 @@ pub(crate) fn is_left_to_aws(step: &Step) -> bool {
 
 /// Whether a resource is a companion whose delete may empty its target. This judges a recorded resource, whereas
 /// `destroys_data` judges a step of a plan, and a resource of any type.
-pub fn deletes_data(state: &ResourceState) -> bool {
+pub fn is_emptying_companion(state: &ResourceState) -> bool {
     companion(state.type_name()).is_some() && on_delete(state) != OnDelete::KeepsData
 }
 
@@ -169,5 +169,5 @@ fn names_moved_store(custom_resource: &ResourceState, record: &Record) -> bool {
     let departed = record.departures().into_iter().map(|(departure, _)| departure.state);
 
     let mut moved_stores = arrived.chain(departed).filter(|moved| holds_data(moved.type_name()));
-    moved_stores.any(|store| names(custom_resource.properties(), store.id()))
+    moved_stores.any(|store| mentions_physical_id(custom_resource.properties(), store.id()))
 }

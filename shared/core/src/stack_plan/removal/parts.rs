@@ -23,7 +23,7 @@ fn is_id_or_arn(text: &str, physical_id: &str) -> bool {
 pub(crate) fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'s Step, &'s Step)> {
     let mut retained = Vec::new();
     let mut deleted = Vec::new();
-    for step in steps.filter(|step| step.removes()) {
+    for step in steps.filter(|step| step.may_remove_resource()) {
         let Some(state) = &step.before else { continue };
         if step.retains() {
             retained.push((step, state));

@@ -12,7 +12,7 @@ use crate::resource_types::facts;
 use crate::{json, schema};
 
 /// Whether a patch sets a property that AWS never lowers.
-pub(crate) fn sets_any(type_name: &ResourceType, patch: &[Value]) -> bool {
+pub(crate) fn sets_growing_property(type_name: &ResourceType, patch: &[Value]) -> bool {
     patch.iter().any(|operation| growing_property(type_name, operation).is_some())
 }
 
@@ -25,7 +25,7 @@ pub(crate) fn lowered(type_name: &ResourceType, live: &Value, operation: &Value)
 
 /// Returns the property that an operation of a patch sets, if that property can only grow.
 fn growing_property(type_name: &ResourceType, operation: &Value) -> Option<String> {
-    let name = schema::patched(operation)?;
+    let name = schema::patched_property(operation)?;
     facts(type_name).update.only_grows.contains(&name.as_str()).then_some(name)
 }
 

@@ -24,7 +24,7 @@ use crate::schema;
 use crate::stack_plan::ownership::Taint;
 use crate::stack_plan::removal::companions;
 use crate::stack_plan::values::provenance::fingerprint;
-use crate::stack_plan::{Operation, Phase, Step, is_deleted};
+use crate::stack_plan::{Operation, Phase, Step, is_deleted_by_policy};
 use crate::state::tree::NESTED;
 use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
@@ -161,7 +161,7 @@ impl<'e> Earlier<'e> {
         }
         match self {
             Self::Retained(_) => true,
-            Self::Pending(_, state) => !is_deleted(state),
+            Self::Pending(_, state) => !is_deleted_by_policy(state),
         }
     }
 
@@ -254,7 +254,7 @@ impl RollbackResources {
     /// that is certain to be retained.
     pub fn retain_undeletable(&self, steps: &mut [Step]) -> Vec<String> {
         let mut warnings = Vec::new();
-        for step in steps.iter_mut().filter(|step| step.removes() && !step.retains()) {
+        for step in steps.iter_mut().filter(|step| step.may_remove_resource() && !step.retains()) {
             let Some(state) = &step.before else { continue };
             if self.may_delete(state, step.is_pending_delete()) {
                 continue;
@@ -283,7 +283,7 @@ impl RollbackResources {
     pub(crate) fn warnings_of_retained<'s>(&self, steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in steps {
-            let is_certain_to_be_retained = step.removes() && step.retains() && !step.may_replace;
+            let is_certain_to_be_retained = step.may_remove_resource() && step.retains() && !step.may_replace;
             if !is_certain_to_be_retained || step.has_moved_away() {
                 continue;
             }

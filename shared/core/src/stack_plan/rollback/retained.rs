@@ -11,7 +11,7 @@
 //! behind*.
 //!
 //! The callers use this module in three stages. First, [`Plan::names_possibly_retained`], [`Plan::new_stores`] and
-//! [`Plan::stores_from_failed_deploys`] tell what to look for in the history of the stack. Then [`retained_under`] and
+//! [`Plan::stores_from_failed_deploys`] tell what to look for in the history of the stack. Then [`reusable_under_names`] and
 //! [`predecessors`] pick the candidates among the [`Retained`] resources that the history lists. Those that still exist become a
 //! [`RetainedInAws`], and `Plan::reuse` and `Plan::leave_behind` write them into the plan.
 //!
@@ -200,7 +200,7 @@ impl Plan {
         self.warnings.push(format!(
             "`{address}` is created empty, although the stack has retained `{}` with its data; {}",
             retained.id(),
-            way_back(&self.key, step, retained.id())
+            adoption_hint(&self.key, step, retained.id())
         ));
     }
 
@@ -278,7 +278,7 @@ fn note_step(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) 
 }
 
 /// Returns the hint on how to get the retained resource back for the logical id of a step.
-pub(crate) fn way_back(key: &RecordKey, step: &Step, retained: &PhysicalId) -> String {
+pub(crate) fn adoption_hint(key: &RecordKey, step: &Step, retained: &PhysicalId) -> String {
     let adopt_hint =
         format!("deploy with `--adopt {}`", quoted(&format!("{}:{}={retained}", key.stack, step.address)));
 
@@ -411,7 +411,7 @@ impl<'s> Naming<'s> {
 }
 
 /// Returns the retained resources that have one of the `names` and can be reused. `retained` is ordered from oldest to newest.
-pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> RetainedResources {
+pub fn reusable_under_names(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> RetainedResources {
     let mut reusable = RetainedResources::new();
 
     for WantedName { step, name } in names {

@@ -26,9 +26,9 @@ pub enum RollbackStep {
     /// The run deleted the resource to make room for a replacement. It is created again.
     Recreate { address: ResourceAddress, before: ResourceState },
     /// The run replaced the resource. The old one returns to the record, and the new one is deleted.
-    Return { address: ResourceAddress, before: ResourceState, replacement: ResourceState },
+    UndoReplacement { address: ResourceAddress, before: ResourceState, replacement: ResourceState },
     /// Only the resource state on record differs, so AWS is not called.
-    Note { address: ResourceAddress, before: ResourceState },
+    RestoreRecordOnly { address: ResourceAddress, before: ResourceState },
 }
 
 impl RollbackStep {
@@ -37,8 +37,8 @@ impl RollbackStep {
             RollbackStep::Delete { address, .. }
             | RollbackStep::Restore { address, .. }
             | RollbackStep::Recreate { address, .. }
-            | RollbackStep::Return { address, .. }
-            | RollbackStep::Note { address, .. } => address,
+            | RollbackStep::UndoReplacement { address, .. }
+            | RollbackStep::RestoreRecordOnly { address, .. } => address,
         }
     }
 }
@@ -76,18 +76,18 @@ fn step_for_existing(
     // The run has imported the same physical resource under another type, such as a table as a global table. That has
     // changed only the record. This case comes first, because the new type would look like a replacement.
     if now.is_imported() && is_other_type_of(&before, now.type_name(), now.id()) {
-        return Some(RollbackStep::Note { address, before });
+        return Some(RollbackStep::RestoreRecordOnly { address, before });
     }
     if !before.is_same_resource(&now) {
-        return Some(RollbackStep::Return { address, before, replacement: now });
+        return Some(RollbackStep::UndoReplacement { address, before, replacement: now });
     }
-    if has_changed(&before, &now) || uses_outdated_response(&before, outdated) {
+    if may_have_changed_in_aws(&before, &now) || uses_outdated_response(&before, outdated) {
         return Some(RollbackStep::Restore { address, before });
     }
     if before == now {
         return None;
     }
-    Some(RollbackStep::Note { address, before })
+    Some(RollbackStep::RestoreRecordOnly { address, before })
 }
 
 /// Whether a resource uses a secret from one of the `outdated` responses. The record has only a mask for such a secret,
@@ -103,9 +103,9 @@ fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
     let mut outdated = BTreeSet::new();
 
     for (address, state_before) in before.resource_states() {
-        let Some(response) = state_before.response() else { continue };
+        let Some(response) = state_before.response_id() else { continue };
         let Some(state_now) = now.view(address) else { continue };
-        if state_now.response() != Some(response) || has_changed(state_before, state_now) {
+        if state_now.response_id() != Some(response) || may_have_changed_in_aws(state_before, state_now) {
             outdated.insert(response.to_owned());
         }
     }
@@ -113,7 +113,7 @@ fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
 }
 
 /// Whether the run may have changed a resource in AWS, so that restoring its entry in the record is not enough.
-pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
+pub fn may_have_changed_in_aws(before: &ResourceState, now: &ResourceState) -> bool {
     // Two secrets have the same mask, so the properties alone do not show that one has changed.
     if before.properties() != now.properties() || before.generated_secrets() != now.generated_secrets() {
         return true;
@@ -265,7 +265,7 @@ mod tests {
                     address: "Tried".into(),
                     before: resource_state("t", Timestamp::from_millis(1))
                 },
-                RollbackStep::Note {
+                RollbackStep::RestoreRecordOnly {
                     address: "Noted".into(),
                     before: resource_state("n", Timestamp::from_millis(1))
                 },
@@ -273,7 +273,7 @@ mod tests {
                     address: "New".into(),
                     state: resource_state("new", Timestamp::from_millis(1))
                 },
-                RollbackStep::Return {
+                RollbackStep::UndoReplacement {
                     address: "Replaced".into(),
                     before: resource_state("r1", Timestamp::from_millis(1)),
                     replacement: resource_state("r2", Timestamp::from_millis(2))

@@ -217,7 +217,9 @@ fn p32_the_plan_says_what_may_be_replaced() {
         step.refuses_replacement = step.may_replace;
     }
     assert!(
-        guarded.steps().all(|step| !step.removes() && !crate::stack_plan::removal::losses::loses_data(step))
+        guarded
+            .steps()
+            .all(|step| !step.may_remove_resource() && !crate::stack_plan::removal::losses::loses_data(step))
     );
     let views = [view::view(&guarded, &view::ViewContext::default())];
     assert_eq!(view::approval::reason(&views, crate::input::options::Approval::Destructive), None);

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{Case, resource_state};
 use crate::name::PhysicalId;
 use crate::stack_plan::identity::physical_resources;
-use crate::stack_plan::rollback::retained::{Retained, RetainedResources, retained_under};
+use crate::stack_plan::rollback::retained::{Retained, RetainedResources, reusable_under_names};
 use crate::state::Origin;
 
 /// Returns what a new resource with the properties `wanted` reuses of one that was retained under another logical id.
@@ -16,7 +16,7 @@ fn reused(type_name: &str, retained: &Value, wanted: &Value) -> RetainedResource
 
     let mut state = resource_state(type_name, "earlier", retained.clone(), &json!({}));
     state.set_origin(Some(Origin::Create { run: "first".to_owned(), mark: None }));
-    retained_under(
+    reusable_under_names(
         &plan.names_possibly_retained(&case.record),
         &[Retained { id: Some(&"Old".into()), state: &state }],
     )

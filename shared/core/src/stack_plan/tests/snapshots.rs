@@ -22,7 +22,7 @@ fn version() -> Value {
 fn published(id: &str, wanted: &Value) -> Case {
     let mut case = adopted(id, wanted);
     let mut state = case.record.resource(id).unwrap();
-    Capture::for_snapshot(&state, &[]).unwrap().note(&mut state, &case.record, &|_| true);
+    Capture::for_snapshot(&state, &[]).unwrap().record_digests(&mut state, &case.record, &|_| true);
     case.record.put_resource(&id.into(), state);
     case
 }
@@ -39,7 +39,9 @@ fn adopted(id: &str, wanted: &Value) -> Case {
 /// Does what a run does that dies after the update of the function.
 fn die_after_update(case: &mut Case, id: &str) {
     let state = case.record.resource(id).unwrap();
-    if let Some(completed) = Capture::for_snapshot(&state, &[]).unwrap().completed(&state, &case.record) {
+    if let Some(completed) =
+        Capture::for_snapshot(&state, &[]).unwrap().with_missing_digests(&state, &case.record)
+    {
         case.record.put_resource(&id.into(), completed);
     }
     let wanted = case.template["Resources"]["Fn"]["Properties"].clone();
@@ -133,7 +135,8 @@ fn p33_a_version_follows_its_function_while_it_changes_stacks() {
         serde_json::from_value(json!({"stack": stack, "logicalId": HANDWRITTEN})).unwrap()
     };
     let case = published(HANDWRITTEN, &function("1", "new"));
-    let arrived = case.record.resource(HANDWRITTEN).unwrap().arrived(&location("Former"), &location("Web"));
+    let arrived =
+        case.record.resource(HANDWRITTEN).unwrap().into_arrival(&location("Former"), &location("Web"));
     assert_eq!(outcome(&case.on_record(HANDWRITTEN, arrived), HANDWRITTEN), "replace");
 }
 
@@ -194,6 +197,7 @@ fn p36_an_adopted_deployment_is_made_anew_without_a_removed_method() {
     case.template["Resources"].as_object_mut().unwrap().shift_remove("Get");
     case.template["Resources"]["Live"]["DependsOn"] = json!([]);
     assert_eq!(outcome(&case, "Live"), "replace");
-    let completed = Capture::for_snapshot(&state, &[]).unwrap().completed(&state, &case.record).unwrap();
+    let completed =
+        Capture::for_snapshot(&state, &[]).unwrap().with_missing_digests(&state, &case.record).unwrap();
     assert_eq!(outcome(&case.on_record("Live", completed), "Live"), "replace");
 }

@@ -34,7 +34,7 @@ impl Exposure {
         let mut exposure = Self::default();
         for record in records {
             // The origins of a record say from which resources each of its exports comes.
-            exposure.is_unknown |= origins::lacks_any(record);
+            exposure.is_unknown |= origins::has_value_without_provenance(record);
             // These are the resources that any export has ever referred to, also one that is gone by now.
             exposure.fingerprints.extend(record.exposed());
 
@@ -119,16 +119,16 @@ fn staying_fingerprints(
 impl DeletedResources {
     /// Collects the resources that the steps are certain to delete. Possible replacements and retained resources are
     /// left out. `record` is the one for which the steps were planned.
-    pub fn from_deletes<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
+    pub fn from_certain_deletes<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         Self::from_steps(steps.into_iter().filter(|step| certainly_deletes(step)), record)
     }
 
-    /// Does the same as `from_deletes`, but only for exposed resources. `Exposure::mark` must have run on the steps.
+    /// Does the same as `from_certain_deletes`, but only for exposed resources. `Exposure::mark` must have run on the steps.
     pub fn exposed<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
-        Self::from_deletes(steps.into_iter().filter(|step| step.is_exposed), record)
+        Self::from_certain_deletes(steps.into_iter().filter(|step| step.is_exposed), record)
     }
 
-    /// Collects the existing resource of each step, whatever its operation and policy are. Unlike with `from_deletes`,
+    /// Collects the existing resource of each step, whatever its operation and policy are. Unlike with `from_certain_deletes`,
     /// the caller decides which steps count as deletes, and so can include possible replacements.
     pub fn from_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         // These addresses lose the resource that they have now.

@@ -22,7 +22,7 @@ use crate::error::Result;
 use crate::name::{ExportName, ResourceType};
 use crate::resource_types::facts;
 use crate::schema;
-use crate::stack_plan::changes::attributes::{Creation, Outlook, Update};
+use crate::stack_plan::changes::attributes::{AttributePrediction, Creation, Update};
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::{Record, ResourceState};
 use crate::template::cloudformation_only::APPLICATION;
@@ -184,9 +184,9 @@ impl<'a> PlannedResources<'a> {
 
         let outlook = self.updates.borrow().get(address).map(|update| update.attribute(state, name));
         let (expected_value, likelihood_in_place) = match outlook {
-            Some(Outlook::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
-            Some(Outlook::MayChange(likelihood)) => (recorded_value, Some(likelihood)),
-            Some(Outlook::Stays) | None => (recorded_value, None),
+            Some(AttributePrediction::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
+            Some(AttributePrediction::MayChange(likelihood)) => (recorded_value, Some(likelihood)),
+            Some(AttributePrediction::Stays) | None => (recorded_value, None),
         };
         if self.track_use_and_check_unknown(planned_change.likelihood_of_new_value(likelihood_in_place)) {
             return Ok(pending(address, Some(name)));
@@ -280,7 +280,7 @@ impl Imports for PlannedImports<'_> {
 
 /// Whether a resource has to be read after an update. Some types have attributes that name a version, which each update
 /// changes, and their handlers may return the version from before the update.
-pub(crate) fn has_to_be_read(type_name: &ResourceType) -> bool {
+pub(crate) fn needs_read_after_update(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
     !facts.attributes.update_returns_version && !facts.attributes.versions.is_empty()
 }

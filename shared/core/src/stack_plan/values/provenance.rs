@@ -79,7 +79,7 @@ impl Tracer<'_> {
     pub fn origins(self, path: &StackPath, outputs: &OutputEntries) -> Provenances {
         let mut origins = Provenances::new();
 
-        for (name, entry) in outputs.entries.iter().filter(|(_, entry)| entry.export) {
+        for (name, entry) in outputs.entries.iter().filter(|(_, entry)| entry.is_export) {
             let Ok(stored) = entry.value.stored() else { continue };
 
             let mut provenance = Provenance { value: Some(digest(&stored)), ..Provenance::default() };

@@ -11,7 +11,7 @@ use crate::name::{PhysicalId, ResourceType};
 use crate::provider::single_resource_stack;
 use crate::provider::tool_identifier;
 use crate::resource_types::facts;
-use crate::schema::{self, ADDED_LATER, names_of_attributes};
+use crate::schema::{self, ATTRIBUTE_ADDED_AFTER_CREATE, names_of_attributes};
 use crate::secrets::{attribute_store, placeholders};
 use crate::state::{Record, ResourceState};
 use crate::template::Resources;
@@ -208,7 +208,7 @@ fn has_only_used_attributes(state: &ResourceState) -> bool {
 
 /// Whether an attribute that is missing from the record can be read through Cloud Control. A valid attribute may be
 /// missing for three reasons. cdkd records the `more_attributes` of a schema, most of which are also properties, only
-/// when a template asks for them. The command line tool does not record all attributes. And `ADDED_LATER` gets its
+/// when a template asks for them. The command line tool does not record all attributes. And `ATTRIBUTE_ADDED_AFTER_CREATE` gets its
 /// value after the resource is recorded.
 pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
     // CloudFormation manages the resource, or its create has not ended.
@@ -227,13 +227,13 @@ pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
         return true;
     }
 
-    // `ADDED_LATER` is the attribute `Ipv6CidrBlocks` of a VPC, which another resource adds after the VPC is recorded.
-    let may_be_missing = !state.is_by_cloud_control() || name == ADDED_LATER;
+    // `ATTRIBUTE_ADDED_AFTER_CREATE` is the attribute `Ipv6CidrBlocks` of a VPC, which another resource adds after the VPC is recorded.
+    let may_be_missing = !state.is_by_cloud_control() || name == ATTRIBUTE_ADDED_AFTER_CREATE;
     may_be_missing && names_of_attributes(&schema).any(|attribute_name| attribute_name == top_level_name)
 }
 
 /// Returns the attributes that `error` reports as missing and that can be read from AWS, each with the address of its resource.
-pub(crate) fn unread_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
+pub(crate) fn readable_missing_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
     error.each().iter().filter_map(|single_error| unread_attribute(record, single_error)).collect()
 }
 
@@ -262,7 +262,7 @@ fn returned_value_to_node(
         returned_value_to_node(item, type_name, identifier, &format!("{attribute}.{key}"))
     };
     match value {
-        Value::String(text) if attribute_store::named_in(text).is_some() => {
+        Value::String(text) if attribute_store::store_named_in(text).is_some() => {
             Node::Text(attribute_store::pieces(text))
         }
         Value::String(text) if text.contains(MASK) => {
@@ -368,7 +368,7 @@ mod tests {
         let node = Node::Map([("Value".to_owned(), Node::text(TOKEN))].into_iter().collect());
         let (marked, placeholders) = SecretPlaceholders::substitute(&node).unwrap();
         state.set_marked(&marked, &placeholders);
-        assert_eq!((state.properties(), state.lifted()), (&json!({ "Value": TOKEN }), node));
+        assert_eq!((state.properties(), state.parsed_properties()), (&json!({ "Value": TOKEN }), node));
         assert_eq!(attribute(&"P".into(), &state, "Value").unwrap(), Node::text(TOKEN));
         state.set_marked(&json!({"Value": "plain"}), &SecretPlaceholders::default());
         assert_eq!(state.cdkd_metadata().texts, None);

@@ -43,7 +43,7 @@ pub struct Exported {
     pub published: Published,
     /// Why the export is withdrawn although the template still has it: its value names the resource with this
     /// logical id, which is replaced or deleted.
-    pub names: Option<String>,
+    pub removed_resource: Option<String>,
     /// The stacks that import it, each as `Stack (region)`.
     pub consumers: Vec<String>,
 }
@@ -96,7 +96,7 @@ pub struct ViewContext {
     pub needs_saved_plan: bool,
     /// Whether the run has the action `Rollback`, which returns to an earlier deploy. This is not the automatic
     /// rollback of a failed deploy.
-    pub goes_back: bool,
+    pub is_rollback_run: bool,
     /// The manual changes in AWS that the updates would overwrite.
     pub hotfixes: StackHotfixes,
 }
@@ -123,7 +123,7 @@ impl Exported {
 
     /// Whether the value names a resource that is replaced or deleted. The export is then withdrawn.
     fn names_removed_resource(&self) -> bool {
-        self.names.is_some()
+        self.removed_resource.is_some()
     }
 }
 
@@ -212,7 +212,7 @@ fn export_view(exported: &Exported, context: &ViewContext) -> ExportView {
     ExportView {
         output: published.view(),
         change,
-        because: exported.names.clone(),
+        because: exported.removed_resource.clone(),
         consumers: exported.consumers.clone(),
         importers: context.importers.get(&published.name).cloned().unwrap_or_default(),
     }
@@ -259,7 +259,7 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
         loses_data: loses_data(step),
         gives_up_store: gives_up_store(step),
         returns: step.restores.clone().map(String::from),
-        is_created_empty: context.goes_back && creates_empty_stateful_resource(step),
+        is_created_empty: context.is_rollback_run && creates_empty_stateful_resource(step),
         repoints: step.repoints,
         statements,
         properties,

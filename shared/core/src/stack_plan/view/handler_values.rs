@@ -14,7 +14,7 @@ use super::stack_view::StackView;
 use crate::address::ResourceAddress;
 use crate::provider::custom_attributes::{edit_texts, replace_credential};
 use crate::resource_types::CFN_JSON;
-use crate::secrets::attribute_store::named_in;
+use crate::secrets::attribute_store::store_named_in;
 use crate::secrets::field_kind::FieldKind;
 use crate::state::{Record, ResourceState};
 use crate::{json, schema};
@@ -81,7 +81,7 @@ impl HandlerValues {
 /// If a value looks like a generated credential, returns it and those of its parts that `Fn::Split` may have passed on.
 /// Returns nothing for an ARN, or for a reference to the attribute store, which only says where a secret is kept.
 fn generated_parts(value: &str) -> Vec<&str> {
-    let refers_to_attribute_store = named_in(value).is_some();
+    let refers_to_attribute_store = store_named_in(value).is_some();
     if refers_to_attribute_store || value.starts_with("arn:") || !looks_generated(value) {
         return Vec::new();
     }

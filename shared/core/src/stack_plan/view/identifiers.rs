@@ -19,7 +19,7 @@ use super::stack_view::{NamedIdentifier, StackView};
 use super::values::texts_in;
 use crate::address::ResourceAddress;
 use crate::name::{Account, Region};
-use crate::secrets::chance::is_common;
+use crate::secrets::chance::is_plain_word_or_number;
 use crate::stack_plan::Operation;
 use crate::stack_plan::values::recorded::reference;
 use crate::state::{Record, ResourceState};
@@ -89,7 +89,10 @@ impl Identifiers {
     pub fn add_values(&mut self, values: &HandlerValues) {
         for (value, reference) in &values.references {
             let is_account_or_region = value.parse::<Account>().is_ok() || value.parse::<Region>().is_ok();
-            if value.len() >= MIN_IDENTIFIER_LENGTH && !is_account_or_region && !is_common(value) {
+            if value.len() >= MIN_IDENTIFIER_LENGTH
+                && !is_account_or_region
+                && !is_plain_word_or_number(value)
+            {
                 self.constructs.entry(value.clone()).or_insert_with(|| Some(reference.clone()));
             }
         }

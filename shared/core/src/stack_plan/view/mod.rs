@@ -24,11 +24,11 @@ pub use differences::{Difference, differences};
 pub(crate) use handler_values::HandlerValues;
 pub(crate) use identifiers::Identifiers;
 pub use names::KnownResources;
-pub(crate) use names::name_imports;
+pub(crate) use names::fill_in_planned_imports;
 pub(crate) use names::unknown_values;
-pub(crate) use secrets::mask_restored_secrets;
+pub(crate) use secrets::collect_restored_plaintexts;
 pub use secrets::{Plaintexts, mask_secrets};
-pub(crate) use secrets::{mask_steps, mask_values};
+pub(crate) use secrets::{mask_output_values, mask_steps};
 pub use stack_view::{
     AmbiguousMove, ExportChange, ExportView, MoveEnd, MoveView, NamedIdentifier, OutputView, Reader,
     ReaderEffect, ResourceView, StackView, UncertainInputs,

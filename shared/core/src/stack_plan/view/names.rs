@@ -1,7 +1,7 @@
 //! Adds construct paths to the view of a plan, because CDK users know `Api/Handler` and not the logical id `ApiHandler5E7490E8`.
 //!
 //! It names resources, the holders of policies, and the resources that unknown values wait for. `view` in `build.rs`
-//! does that for one stack. Once all views of a run exist, [`name_imports`] fills in the values that come from earlier
+//! does that for one stack. Once all views of a run exist, [`fill_in_planned_imports`] fills in the values that come from earlier
 //! stacks.
 //!
 //! The *holders* of a policy are the identities (`who`) and the resources (`on`) to which it is attached. An unknown value is part
@@ -192,7 +192,7 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
 ///
 /// For example, `Api` imports the ARN of a bucket that `Data` creates in the same run. The view of `Api` says only that
 /// the value is known after the deploy of `Data`. It gets the text from the view of `Data`, which names the bucket.
-pub(crate) fn name_imports(views: &mut [StackView]) {
+pub(crate) fn fill_in_planned_imports(views: &mut [StackView]) {
     // The planned values of the outputs of the stacks so far. An import that is not known yet has a reason such as "known after the
     // deploy of {stack} as {name}". `later_value` builds the same text for each output, and that text is the key.
     let mut planned_outputs = BTreeMap::<String, String>::new();
@@ -280,7 +280,7 @@ mod tests {
         );
         add_construct_paths(&mut api, &context("Role1ABCC5F0", "Dev/Api/Role"));
         let mut views = [data, api];
-        name_imports(&mut views);
+        fill_in_planned_imports(&mut views);
         assert_eq!(views[0].exports[0].output.holds.as_deref(), Some("the ARN of Dev/Data/Files"));
         assert_eq!(
             permission::in_words(&views[1].permissions[0]),

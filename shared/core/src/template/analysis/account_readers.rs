@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::template::Template;
 
 /// The beginning of the names of the outputs that CDK generates for `Fn::GetStackOutput`.
-pub const READ_BY_OTHERS: &str = "PublishOutput";
+pub const PUBLISHED_OUTPUT_PREFIX: &str = "PublishOutput";
 /// The name of each reader role contains this text. The installation allows `resolve` to assume roles with such names.
 const READER_ROLE: &str = "GetStackOutputRole";
 

@@ -135,7 +135,7 @@ impl<'t> Analyzer<'t> {
     /// Checks the form of the dynamic references in a string. They are refused in conditions and in the arguments that
     /// say what to read from another stack.
     pub(crate) fn visit_string(&mut self, text: &str, at: &Path<'_>) {
-        let Some(service) = dynamic_reference::begins(text) else { return };
+        let Some(service) = dynamic_reference::service_of_first_head(text) else { return };
         if matches!(self.context, Context::Value | Context::ExportName) {
             if let Err(error) = reference::check(text) {
                 self.errors.push(error.location(&at.location()));

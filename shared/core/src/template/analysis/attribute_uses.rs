@@ -19,7 +19,7 @@ pub(crate) struct AttributeUses {
     /// The delimiters at which the attribute may be split.
     pub delimiters: BTreeSet<String>,
     /// Whether the attribute is part of a dynamic reference, and so of the name of a secret or a parameter.
-    pub names_secret: bool,
+    pub is_in_dynamic_reference: bool,
 }
 
 impl AttributeUses {
@@ -65,7 +65,7 @@ impl AttributeUses {
     ) {
         for expression in expressions(template) {
             self.add_delimiters(expression, may_contain_attribute);
-            self.names_secret |=
+            self.is_in_dynamic_reference |=
                 dynamic_references(&expression.to_string()).any(|content| spellings.occur_in(content));
         }
     }

@@ -635,8 +635,8 @@ mod tests {
         let asked = |properties: Value| {
             let mut stack = Stack::new(document(properties));
             assert_eq!(stack.check(), Ok(()));
-            stack.bound.fill(&stack.template, &stack.lookups).unwrap();
-            stack.lookups.take_asked()
+            stack.bound.fill_from_ssm(&stack.template, &stack.lookups).unwrap();
+            stack.lookups.take_unanswered()
         };
         let version = Lookup::Parameter("/cdk-bootstrap/hnb659fds/version".into());
         assert!(asked(json!({})).is_empty());
@@ -650,7 +650,7 @@ mod tests {
         stack
             .lookups
             .extend([(version.clone(), text("21")), (Lookup::Parameter("/subnets:3".into()), text("a, b"))]);
-        stack.bound.fill(&stack.template, &stack.lookups).unwrap();
+        stack.bound.fill_from_ssm(&stack.template, &stack.lookups).unwrap();
         let properties = stack.evaluate(&stack.template.resources["R"].properties.clone()).unwrap();
         assert_eq!(properties.stored().unwrap(), json!({"V": "21", "S": ["a", "b"]}));
         // The record keeps the names of the SSM parameters and not their values.
@@ -661,7 +661,7 @@ mod tests {
         let again: BoundParameters = serde_json::from_value(json!(stack.bound)).unwrap();
         assert_eq!(again, stack.bound);
         stack.lookups.extend([(version, LookupResult::Secret)]);
-        let error = stack.bound.fill(&stack.template, &stack.lookups).unwrap_err();
+        let error = stack.bound.fill_from_ssm(&stack.template, &stack.lookups).unwrap_err();
         assert_eq!(error.code(), Code::InvalidParameter);
     }
 

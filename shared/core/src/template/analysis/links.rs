@@ -27,11 +27,11 @@ pub struct Links {
     /// The names of the exports that it imports. They are in the same region as the stack (requirement E32).
     pub imports: BTreeSet<ExportName>,
     /// The stacks of the same account whose outputs it reads by `Fn::GetStackOutput`.
-    pub outputs: BTreeSet<RecordKey>,
+    pub output_producers: BTreeSet<RecordKey>,
     /// The stacks of other accounts whose outputs it reads.
-    pub outputs_of_other_accounts: BTreeSet<(Account, RecordKey)>,
+    pub output_producers_in_other_accounts: BTreeSet<(Account, RecordKey)>,
     /// The names of the SSM parameters that it creates.
-    pub parameters: BTreeSet<String>,
+    pub created_parameters: BTreeSet<String>,
     /// The names of the SSM parameters that it reads, through parameters of SSM types or through dynamic references.
     pub read_parameters: BTreeSet<String>,
 }
@@ -120,9 +120,9 @@ impl Links {
                 }
                 Some(ReadTarget::Output(read)) => {
                     if let Some(account) = read.other_account(&scope.pseudo.account) {
-                        self.outputs_of_other_accounts.insert((account, read.source));
+                        self.output_producers_in_other_accounts.insert((account, read.source));
                     } else {
-                        self.outputs.insert(read.source);
+                        self.output_producers.insert(read.source);
                     }
                 }
                 None => {}
@@ -149,7 +149,7 @@ impl Links {
             if let Some(expression) = resource.properties.get(name_property)
                 && let Some(parameter_name) = evaluate_name(logical_id, expression, scope)
             {
-                self.parameters.insert(parameter_name);
+                self.created_parameters.insert(parameter_name);
             }
         }
     }
@@ -180,7 +180,8 @@ mod tests {
         });
         let sources =
             ParameterSources { run: [("Given".to_owned(), json!("g"))].into(), ..Default::default() };
-        let Links { exports, imports, outputs, .. } = links(&template(document), &sources, &pseudo());
+        let Links { exports, imports, output_producers: outputs, .. } =
+            links(&template(document), &sources, &pseudo());
         let join = |names: BTreeSet<ExportName>| names.into_iter().collect::<Vec<_>>().join(" ");
         [join(exports), join(imports), join(outputs.iter().map(|read| read.to_string().into()).collect())]
     }
@@ -236,7 +237,7 @@ mod tests {
             }}},
         }));
         let found = links(&template, &ParameterSources::default(), &pseudo());
-        assert_eq!(found.parameters, ["/eu-west-1/p".to_owned()].into());
+        assert_eq!(found.created_parameters, ["/eu-west-1/p".to_owned()].into());
         assert_eq!(found.read_parameters, ["/net/vpc".to_owned(), "/net/zone".to_owned()].into());
     }
 

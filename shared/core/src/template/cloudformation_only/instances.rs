@@ -22,7 +22,7 @@ use serde_json::{Map, Value, json};
 
 use super::STACK_PREFIX;
 use super::script::{Edit, Word, commands, edit_texts};
-use crate::json::{self, listed};
+use crate::json::{self, items_or_single};
 use crate::name::LogicalId;
 use crate::resource_types::facts;
 use crate::template::Resource;
@@ -72,7 +72,7 @@ pub(super) fn redirect_to_single_resource_stacks(
 /// Whether instances will read the configuration of this resource, or send signals to it.
 fn needs_stack_for_instances(resource: &Resource) -> bool {
     let facts = facts(&resource.type_name);
-    let is_configured = !configuration(resource).is_empty();
+    let is_configured = !cfn_init_metadata(resource).is_empty();
     let is_launch_template = facts.cloudformation.has_user_data_of_group;
     if is_launch_template && is_configured {
         return true;
@@ -94,7 +94,7 @@ fn waits_for_signals(resource: &Resource) -> bool {
 }
 
 /// Returns the metadata that `cfn-init` reads.
-pub(super) fn configuration(resource: &Resource) -> Map<String, Value> {
+pub(super) fn cfn_init_metadata(resource: &Resource) -> Map<String, Value> {
     let metadata = resource.metadata.as_object().into_iter().flatten();
     let for_cfn_init = metadata.filter(|(name, _)| name.starts_with(CONFIGURATION_PREFIX));
     for_cfn_init.map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -134,8 +134,8 @@ fn move_configurations(
 ) -> BTreeMap<LogicalId, LogicalId> {
     let mut moved = BTreeMap::new();
     for (launch_template, launcher) in launchers {
-        let entries_to_move = configuration(&resources[launch_template]);
-        if entries_to_move.is_empty() || !configuration(&resources[launcher]).is_empty() {
+        let entries_to_move = cfn_init_metadata(&resources[launch_template]);
+        if entries_to_move.is_empty() || !cfn_init_metadata(&resources[launcher]).is_empty() {
             continue;
         }
         if let Some(remaining_metadata) = resources[launch_template].metadata.as_object_mut() {
@@ -181,7 +181,7 @@ fn allow_single_resource_stacks(value: &mut Value) {
                 && let Some(allowed_arns) = fields.get_mut("Resource")
                 && mentions_own_stack(allowed_arns)
             {
-                let mut arns = listed(allowed_arns).to_vec();
+                let mut arns = items_or_single(allowed_arns).to_vec();
                 arns.push(json!({ "Fn::Sub": SINGLE_RESOURCE_STACKS_ARN }));
                 *allowed_arns = Value::Array(arns);
                 return;
@@ -195,7 +195,7 @@ fn allow_single_resource_stacks(value: &mut Value) {
 /// Whether an object is an IAM statement with the action that `cfn-signal` or `cfn-init` needs.
 fn allows_signal_or_read(statement: &Map<String, Value>) -> bool {
     let Some(actions) = statement.get("Action") else { return false };
-    listed(actions).iter().any(|action| {
+    items_or_single(actions).iter().any(|action| {
         action == "cloudformation:SignalResource" || action == "cloudformation:DescribeStackResource"
     })
 }

@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::json::listed;
+use crate::json::items_or_single;
 use crate::state::tree::NESTED;
 use crate::template::cloudformation_only::{APPLICATION, TRANSFORM, needed_macro};
 
@@ -14,13 +14,13 @@ use crate::template::cloudformation_only::{APPLICATION, TRANSFORM, needed_macro}
 pub(crate) fn needed_by<'t>(resource: &Value, template: &'t Value) -> Option<&'t str> {
     let type_name = resource["Type"].as_str()?;
     let (_, prefix) = needed_macro(&type_name.into(), &resource["Properties"])?;
-    let mut declared = listed(&template[TRANSFORM]).iter().filter_map(Value::as_str);
+    let mut declared = items_or_single(&template[TRANSFORM]).iter().filter_map(Value::as_str);
     declared.find(|name| name.starts_with(prefix))
 }
 
 /// Adds a macro to those that a template declares.
 pub fn declare(template: &mut Value, name: &str) {
-    let declared = template.get(TRANSFORM).map(listed).unwrap_or_default();
+    let declared = template.get(TRANSFORM).map(items_or_single).unwrap_or_default();
     let mut declared = declared.to_vec();
     if !declared.contains(&json!(name)) {
         declared.push(json!(name));

@@ -11,7 +11,7 @@ use super::{parse_saved_json, remove_if_empty, take_metadata};
 use crate::json;
 
 /// The logical id of the secret. CloudFormation deletes it with the stack, or when the adoption is rolled back.
-pub const SECRET: &str = "CdkdProbes";
+pub const SECRET_LOGICAL_ID: &str = "CdkdProbes";
 /// How many resources a template may have (AWS CloudFormation User Guide, "Quotas").
 pub(crate) const MOST_RESOURCES: usize = 500;
 
@@ -65,12 +65,14 @@ pub fn read(content: &str, logical_id: &str, attribute: &str) -> Option<Value> {
 
 /// Returns the name of the secret, if a template has it.
 pub(crate) fn secret_name(template: &Value) -> Option<&str> {
-    template["Resources"][SECRET]["Properties"]["Name"].as_str()
+    template["Resources"][SECRET_LOGICAL_ID]["Properties"]["Name"].as_str()
 }
 
 /// Returns the probes that a template has.
 pub fn listed(template: &Value) -> Vec<Probe> {
-    let fields = json::listed(&template["Resources"][SECRET]["Properties"]["SecretString"]["Fn::Join"][1]);
+    let fields = json::items_or_single(
+        &template["Resources"][SECRET_LOGICAL_ID]["Properties"]["SecretString"]["Fn::Join"][1],
+    );
 
     // Only the fields that describe probes are strings of JSON. The title and the expressions drop out.
     fields.iter().filter_map(|field| serde_json::from_str(field.as_str()?).ok()).collect()
@@ -86,7 +88,7 @@ pub fn with(template: &Value, probes: &[Probe], new_name: &str) -> Value {
     let all_probes = [&listed(template), probes].concat();
 
     let mut extended = without(template);
-    extended["Resources"][SECRET] = secret(&all_probes, secret_name(template).unwrap_or(new_name));
+    extended["Resources"][SECRET_LOGICAL_ID] = secret(&all_probes, secret_name(template).unwrap_or(new_name));
     extended
 }
 
@@ -108,7 +110,7 @@ pub(crate) fn secret(probes: &[Probe], name: &str) -> Value {
 pub(super) fn without(template: &Value) -> Value {
     let mut template = template.clone();
     if let Some(resources) = template.get_mut("Resources").and_then(Value::as_object_mut) {
-        resources.shift_remove(SECRET);
+        resources.shift_remove(SECRET_LOGICAL_ID);
     }
     remove_probe_outputs(&mut template);
     template

@@ -6,7 +6,7 @@
 //!
 //! 1. [`outside_ascii`] collects such texts from the app's template, for example `Grüße`. It lists each text twice:
 //!    alone, and with the JSON pointer of its place in the template.
-//! 2. [`needed`] drops the entry with the pointer, unless another text is garbled in the same way, as `Größe` is.
+//! 2. [`without_needless_pointers`] drops the entry with the pointer, unless another text is garbled in the same way, as `Größe` is.
 //! 3. [`restore`] replaces the garbled text `Gr??e` in the returned template by `Grüße`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
 }
 
 /// Returns those of the results of [`outside_ascii`] that [`restore`] needs. The texts without a pointer come first.
-pub fn needed(texts: &BTreeSet<String>) -> Vec<String> {
+pub fn without_needless_pointers(texts: &BTreeSet<String>) -> Vec<String> {
     let (entries_with_pointer, mut needed_entries): (Vec<String>, Vec<String>) =
         texts.iter().cloned().partition(|text| text.contains(POINTER_SEPARATOR));
 
@@ -92,7 +92,7 @@ fn edit_strings(value: &mut Value, pointer: &str, change: &mut dyn FnMut(&str, &
         }
         Value::Object(members) => {
             for (mut key, mut member) in std::mem::take(members) {
-                let member_pointer = json::member(pointer, &key);
+                let member_pointer = json::member_pointer(pointer, &key);
                 change(&member_pointer, &mut key);
                 edit_strings(&mut member, &member_pointer, change);
                 members.insert(key, member);
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn keys_and_values_come_back_and_their_places_decide_if_several_fit() {
         let template = json!({ "a": ["Aufträge", "süß", "säß", "why?"], "b": { "Größe": "süß" } });
-        let texts = needed(&outside_ascii(&template));
+        let texts = without_needless_pointers(&outside_ascii(&template));
         assert_eq!(texts.len(), 7, "four texts, and three places of ambiguous ones: {texts:?}");
 
         let mut returned: Value = garbled(&template.to_string()).parse().unwrap();

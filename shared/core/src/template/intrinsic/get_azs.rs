@@ -87,6 +87,6 @@ mod tests {
         }
         let first = json!({"Fn::Select": [1, {"Fn::GetAZs": ""}]});
         assert_eq!(stack.stored(&first), Ok(json!("eu-west-1b")));
-        assert_eq!(stack.lookups.take_asked(), [Lookup::Zones("eu-central-1".into())].into());
+        assert_eq!(stack.lookups.take_unanswered(), [Lookup::Zones("eu-central-1".into())].into());
     }
 }

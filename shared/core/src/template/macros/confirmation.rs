@@ -213,7 +213,7 @@ impl Confirmation<'_> {
     /// Parses a processed template and replaces its placeholders by the real values, so that the results of both requests can be compared.
     fn filled_in(&self, processed: &[u8]) -> Value {
         let mut template = self.with_placeholders.comparable(processed);
-        self.with_placeholders.placeholders.fill_in(&mut template, &self.values);
+        self.with_placeholders.placeholders.replace_by_values(&mut template, &self.values);
         template
     }
 }

@@ -38,7 +38,7 @@ use super::{
 use crate::address::flatten;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::json::listed;
+use crate::json::items_or_single;
 use crate::name::LogicalId;
 use crate::resource_types;
 use crate::value::Node;
@@ -107,7 +107,7 @@ pub(super) fn may_read(template: &Template, parameter: &str) -> bool {
 
 /// Returns the entries of the section `Transform`.
 fn declared_macros(document: &Document) -> impl Iterator<Item = &Value> {
-    document.get(TRANSFORM).into_iter().flat_map(listed)
+    document.get(TRANSFORM).into_iter().flat_map(items_or_single)
 }
 
 /// Returns the name of a macro, which a template gives as a string or as an object with `Name`.
@@ -130,7 +130,7 @@ fn transform_calls(value: &Value) -> Vec<&Value> {
         Value::Object(fields) => {
             let mut calls = Vec::new();
             if let Some(arguments) = fields.get(FN_TRANSFORM) {
-                calls.extend(listed(arguments));
+                calls.extend(items_or_single(arguments));
             }
             calls.extend(fields.values().flat_map(transform_calls));
             calls
@@ -142,7 +142,7 @@ fn transform_calls(value: &Value) -> Vec<&Value> {
 /// Gives the parameters of a template their values, also if its macros have not run yet.
 ///
 /// # Errors
-/// Returns the errors of [`bind()`] and [`BoundParameters::fill`].
+/// Returns the errors of [`bind()`] and [`BoundParameters::fill_from_ssm`].
 pub fn parameters(
     template: &[u8],
     stack: &str,
@@ -152,11 +152,11 @@ pub fn parameters(
     let has_user_macros = needed(template).iter().any(|name| name != SAM);
     let mut template = parse_parameters(parse_document(template)?, stack)?;
     if has_user_macros {
-        // A macro of the user may read any parameter. This mark makes `fill` look up all of them (see `may_read`).
+        // A macro of the user may read any parameter. This mark makes `fill_from_ssm` look up all of them (see `may_read`).
         template.metadata = json!({ METADATA_KEY: { "readsParameters": true } });
     }
     let mut bound = bind(&template, sources)?;
-    bound.fill(&template, lookups)?;
+    bound.fill_from_ssm(&template, lookups)?;
     Ok(bound)
 }
 
@@ -268,7 +268,7 @@ impl Expansion {
 
     /// Returns the same expansion with other placeholders, so that the caller can compare the results of both. `None`
     /// means that no comparison is needed, because there is no macro of the user or no placeholder to vary.
-    pub fn counterpart(&self) -> Option<Self> {
+    pub fn with_other_placeholders(&self) -> Option<Self> {
         // Without a macro of the user there is only SAM, which never computes anything from a placeholder.
         if !self.has_user_macros() {
             return None;
@@ -289,13 +289,13 @@ impl Expansion {
     }
 
     /// Returns the macros that run code of the user.
-    pub fn own_macros(&self) -> impl Iterator<Item = &str> {
+    pub fn user_macros(&self) -> impl Iterator<Item = &str> {
         self.macros.iter().map(String::as_str).filter(|name| *name != SAM)
     }
 
     /// Whether any of the macros runs code of the user, unlike SAM.
     fn has_user_macros(&self) -> bool {
-        self.own_macros().next().is_some()
+        self.user_macros().next().is_some()
     }
 
     /// Returns a digest that identifies this expansion. A macro of the user may give another result each time, so with such a macro
@@ -326,7 +326,7 @@ impl Expansion {
         reveal_texts(&mut template).map_err(|error| error.location(&location))?;
         self.placeholders
             .with_stack(name, id)
-            .replace(&mut template)
+            .replace_by_references(&mut template)
             .map_err(|error| error.location(&location))?;
         self.hidden.restore(&mut template);
 

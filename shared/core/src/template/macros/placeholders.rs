@@ -159,7 +159,7 @@ impl Placeholders {
         self.0.iter().map(|placeholder| (placeholder.parameter.clone(), placeholder.text.clone())).collect()
     }
 
-    /// Adds the name and the id of the temporary stack in which the macros have run. Where a macro has copied them, `replace` writes
+    /// Adds the name and the id of the temporary stack in which the macros have run. Where a macro has copied them, `replace_by_references` writes
     /// `AWS::StackName` and `AWS::StackId`, which then refer to the user's stack.
     pub(crate) fn with_stack(&self, name: &str, id: &str) -> Self {
         // The id contains the name, so it comes first.
@@ -173,7 +173,7 @@ impl Placeholders {
 
     /// Replaces all placeholders by references, which gives the template to deploy. Fails if a placeholder is left
     /// afterwards, as when it is a part of a key or a macro has changed its case.
-    pub fn replace(&self, template: &mut Value) -> Result<()> {
+    pub fn replace_by_references(&self, template: &mut Value) -> Result<()> {
         self.replace_in(template);
         let text = template.to_string().to_lowercase();
         match self.0.iter().find(|placeholder| text.contains(&placeholder.text.to_lowercase())) {
@@ -183,8 +183,8 @@ impl Placeholders {
     }
 
     /// Replaces placeholders by real values, which are given by the names of their parameters. Unlike that of
-    /// `replace`, the result is only compared, and never deployed.
-    pub(crate) fn fill_in(&self, template: &mut Value, values: &BTreeMap<String, String>) {
+    /// `replace_by_references`, the result is only compared, and never deployed.
+    pub(crate) fn replace_by_values(&self, template: &mut Value, values: &BTreeMap<String, String>) {
         for placeholder in &self.0 {
             let Some(value) = values.get(&placeholder.parameter) else { continue };
             if placeholder.is_list {

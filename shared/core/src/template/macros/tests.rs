@@ -206,7 +206,10 @@ fn a_macro_gets_the_real_name_of_the_stack_and_not_its_id() {
 #[test]
 fn a_result_may_change_with_each_run_but_not_with_the_stand_ins() {
     let expansion = expansion(&with_secrets()).unwrap();
-    assert_ne!(expansion.counterpart().unwrap().parameters["Token"], expansion.parameters["Token"]);
+    assert_ne!(
+        expansion.with_other_placeholders().unwrap().parameters["Token"],
+        expansion.parameters["Token"]
+    );
     let check = |results: [Value; 3]| {
         let [result, repeated, other] = results.map(|result| result.to_string().into_bytes());
         expansion.check_independence(&result, &repeated, &other)
@@ -224,7 +227,7 @@ fn a_result_may_change_with_each_run_but_not_with_the_stand_ins() {
 #[test]
 fn the_second_stand_ins_show_what_a_macro_has_computed() {
     let first = expansion(&with_secrets()).unwrap();
-    let second = first.counterpart().unwrap();
+    let second = first.with_other_placeholders().unwrap();
     let result = |expansion: &Expansion, name: &str, change: fn(&str) -> Value| {
         finished(expansion, &json!({ "Resources": [change(&expansion.parameters[name])] })).unwrap()
     };
@@ -241,11 +244,14 @@ fn the_second_stand_ins_show_what_a_macro_has_computed() {
     assert_eq!(second.parameters["Keys"].split(',').count(), 2);
 
     let first = expansion(&json!({ "Transform": "Own", "Description": "Größe {{resolve:ssm:/a}}" })).unwrap();
-    let second = first.counterpart().unwrap();
+    let second = first.with_other_placeholders().unwrap();
     assert_ne!(first.template, second.template);
     assert_eq!(finished(&first, &first.template).unwrap(), finished(&second, &second.template).unwrap());
     assert!(
-        expansion(&json!({ "Transform": "Own", "Description": "plain" })).unwrap().counterpart().is_none()
+        expansion(&json!({ "Transform": "Own", "Description": "plain" }))
+            .unwrap()
+            .with_other_placeholders()
+            .is_none()
     );
 }
 

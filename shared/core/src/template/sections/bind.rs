@@ -1,6 +1,6 @@
 //! Gives each parameter of a template its value (requirements T6, T9, T15, S17).
 //!
-//! [`bind`] chooses each value and checks it against the declaration. [`BoundParameters::fill`] then adds the values that come from
+//! [`bind`] chooses each value and checks it against the declaration. [`BoundParameters::fill_from_ssm`] then adds the values that come from
 //! Parameter Store, and [`BoundParameters::stored`] returns what the record of the stack keeps. A value is a [`Node`], whose strings may
 //! have secret and unknown pieces.
 
@@ -50,7 +50,7 @@ pub enum ParameterOrigin {
 /// The parameters of a template with their values, in template order.
 ///
 /// A number is a string, as in CloudFormation, and a list is a list of strings. A parameter of an SSM type
-/// has a value after [`BoundParameters::fill`].
+/// has a value after [`BoundParameters::fill_from_ssm`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BoundParameters {
@@ -74,7 +74,7 @@ impl BoundParameters {
     /// # Errors
     /// Returns [`Code::InvalidParameter`] for a parameter that refers to a `SecureString`. CloudFormation
     /// does not allow it either, and the secret would be visible wherever parameters are shown.
-    pub fn fill(&mut self, template: &Template, lookups: &Lookups) -> Result<()> {
+    pub fn fill_from_ssm(&mut self, template: &Template, lookups: &Lookups) -> Result<()> {
         let section_location = TemplateLocation::stack(template.stack.as_str()).down("Parameters");
         let mut errors = Vec::new();
 
@@ -107,7 +107,7 @@ impl BoundParameters {
         }
 
         // For a parameter of an SSM type, the record keeps the name of the SSM parameter, but only if its value is
-        // known. So a parameter that nothing uses is left out, because `fill` has never looked it up.
+        // known. So a parameter that nothing uses is left out, because `fill_from_ssm` has never looked it up.
         for (name, ssm_name) in &self.fetched {
             let has_known_value = self.values.get(name).is_some_and(|value| value.unknown().is_none());
             if has_known_value {
@@ -127,7 +127,7 @@ fn look_up_value(
 ) -> Result<Node> {
     let lookup = Lookup::Parameter(ssm_name.to_owned());
 
-    // If there is no result yet, `get` notes the lookup, so that the caller can make it and call `fill` again.
+    // If there is no result yet, `get` notes the lookup, so that the caller can make it and call `fill_from_ssm` again.
     let Some(result) = lookups.get(lookup.clone()) else {
         // A missing SSM parameter does not exist yet, and an earlier stack of the run may create it.
         let reason = if lookups.is_missing(&lookup) {
@@ -188,7 +188,7 @@ pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundPara
         }
         match choose_value(name, parameter, sources) {
             Ok((origin, node)) => {
-                // The value of a parameter of an SSM type is only a name, which `fill` looks up later.
+                // The value of a parameter of an SSM type is only a name, which `fill_from_ssm` looks up later.
                 if let Some(plain) = node.as_plain()
                     && parameter.is_fetched()
                 {

@@ -41,7 +41,7 @@ const ATTRIBUTES_BY_TYPE: &[(&str, &[&str])] = &[
 /// The type whose values cannot be listed, because there are too many public images.
 const UNLISTABLE_TYPE: &str = "AWS::EC2::Image::Id";
 /// The beginning of an attribute that is a tag.
-pub const TAGS: &str = "Tags.";
+pub const TAG_ATTRIBUTE_PREFIX: &str = "Tags.";
 const RULE_KEYS: &[&str] = &["RuleCondition", "Assertions"];
 const ASSERTION_KEYS: &[&str] = &["Assert", "AssertDescription"];
 
@@ -354,7 +354,7 @@ impl RuleChecker<'_> {
 
     /// Returns the type if it has the attribute, and reports an error otherwise.
     fn type_with_attribute(&mut self, type_name: &str, attribute: &str, at: &Path<'_>) -> Option<String> {
-        let is_tag = attribute.strip_prefix(TAGS).is_some_and(|key| !key.is_empty());
+        let is_tag = attribute.strip_prefix(TAG_ATTRIBUTE_PREFIX).is_some_and(|key| !key.is_empty());
         let hint = if let Some(attributes) = attributes_of_type(type_name) {
             if is_tag || attributes.contains(&attribute) {
                 return Some(type_name.to_owned());
@@ -582,7 +582,7 @@ mod tests {
         let bound = bind(&template, &ParameterSources::default()).unwrap();
         let lookups = Lookups::default();
         let unanswered = check(&template, &bound, &pseudo(), &lookups);
-        let asked = lookups.take_asked();
+        let asked = lookups.take_unanswered();
         if let Some(error) = unanswered.first() {
             return (Err(error.code().name().to_owned()), asked.into_iter().collect());
         }
@@ -603,7 +603,7 @@ mod tests {
             (lookup.clone(), LookupResult::List(found.iter().map(|text| (*text).to_owned()).collect()))
         }));
         let found = check(&template, &bound, &pseudo(), &lookups);
-        assert!(lookups.take_asked().is_empty());
+        assert!(lookups.take_unanswered().is_empty());
         (Ok(found.is_empty()), asked.into_iter().collect())
     }
 
@@ -691,7 +691,7 @@ mod tests {
             let mut bound = bind(&template, &ParameterSources::default()).unwrap();
             let lookups = Lookups::default();
             lookups.extend([(Lookup::Parameter("/cdk/version".into()), LookupResult::Text(version.into()))]);
-            bound.fill(&template, &lookups).unwrap();
+            bound.fill_from_ssm(&template, &lookups).unwrap();
             let found = check(&template, &bound, &pseudo(), &lookups);
             assert_eq!(found.len(), broken, "{version}");
             if let Some(error) = found.first() {

@@ -18,7 +18,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::{self, Fault};
 use crate::name::LogicalId;
 use crate::template::cloudformation_only::{
-    BY_CLOUDFORMATION, copy_attributes_into_properties, note_macros, remove_attributes,
+    BY_CLOUDFORMATION, copy_attributes_into_properties, copy_macros_into_properties, remove_attributes,
 };
 use crate::template::intrinsic::DEPLOY_WITH_CLOUDFORMATION;
 use crate::template::sections::parameters::Parameter;
@@ -118,7 +118,7 @@ impl Template {
 /// properties of the resource here (see `cloudformation_only`).
 fn prepare_cloudformation_only_features(template: &mut Template) {
     // Each resource that needs a macro of AWS gets the name of that macro as its property `Transform`.
-    note_macros(&mut template.resources, &template.transform);
+    copy_macros_into_properties(&mut template.resources, &template.transform);
     let was_deployed_by_cloudformation = template.metadata[BY_CLOUDFORMATION] == true;
     if was_deployed_by_cloudformation {
         // `CreationPolicy` and `UpdatePolicy` stay out of the record, and the next deploy adds them as a change.

@@ -63,7 +63,11 @@ impl StackTree<'_> {
 
     /// Returns the export names of a stack that are function calls and that evaluate to plain text with `sources`.
     /// Literal names are left out, and so are names that still have an unknown part.
-    pub(crate) fn known_export_names(&self, path: &StackPath, sources: ValueSources<'_>) -> Vec<ExportName> {
+    pub(crate) fn known_computed_export_names(
+        &self,
+        path: &StackPath,
+        sources: ValueSources<'_>,
+    ) -> Vec<ExportName> {
         let names = self.computed_export_names(path, sources);
         names.iter().filter_map(|(_, name)| name.as_plain()).map(ExportName::from).collect()
     }

@@ -107,8 +107,8 @@ pub fn command(app: &App, arguments: &[&str], app_command: Option<&str>, config:
     if config.is_on_command_line("profile") {
         cdk.args(["--profile", config.profile.as_deref().unwrap_or_default()]);
     }
-    // Likewise, `only_region` is the region only if `--region` is on the command line.
-    if let Some(region) = config.only_region() {
+    // Likewise, `region_on_command_line` is the region only if `--region` is on the command line.
+    if let Some(region) = config.region_on_command_line() {
         cdk.args(["--region", region]);
     }
 
@@ -137,7 +137,7 @@ pub fn command(app: &App, arguments: &[&str], app_command: Option<&str>, config:
 pub fn set_environment(command: &mut Command, folder: &Path, config: &Config) {
     command.current_dir(folder);
     // Earlier versions of the CLI have no `--region`.
-    if let Some(region) = config.only_region() {
+    if let Some(region) = config.region_on_command_line() {
         command.env("AWS_REGION", region);
     }
     // The CLI takes each variable that begins with `CDK` for a flag, and would warn of this one, which `npx cdkdctl` sets.

@@ -28,7 +28,7 @@ use std::time::Duration;
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::manifests::tree::Assembly;
-use cdkd_core::assembly::stacks::bundling::{chosen, with_dependencies, wrongly_skipped};
+use cdkd_core::assembly::stacks::bundling::{stacks_to_deploy, with_dependencies, wrongly_skipped};
 use cdkd_core::assembly::stacks::select::Exporters;
 use cdkd_core::assembly::{AssemblyReader, Request};
 
@@ -151,7 +151,7 @@ impl Synthesis<'_> {
             return None;
         }
         let assembly = app.all_stacks().ok()?;
-        let deployed = chosen(&assembly, request, &|path| app.file(path));
+        let deployed = stacks_to_deploy(&assembly, request, &|path| app.file(path));
 
         let mut paths = BTreeSet::new();
         for stack in patterns::stacks_at(&assembly, &deployed) {
@@ -167,7 +167,7 @@ impl Synthesis<'_> {
             let assembly = self.runner.app.all_stacks()?;
             // `chosen` are the stacks that the request deploys. `skipped` are the unbundled stacks that are chosen themselves, or whose
             // assets a chosen template depends on, as that of a pipeline does.
-            let chosen = chosen(&assembly, request, &read_assembly_file);
+            let chosen = stacks_to_deploy(&assembly, request, &read_assembly_file);
             let skipped = wrongly_skipped(&assembly, &chosen, &read_assembly_file);
             let needed = construct_paths(&assembly, chosen.union(&skipped));
             if needed.is_subset(&bundled) {

@@ -27,7 +27,7 @@ pub fn own_variables() -> Variables {
 }
 
 /// Acts as the second `cdkdctl` if the arguments ask for it, and returns whether they do. `main` calls this first.
-pub fn serve(arguments: impl Iterator<Item = OsString>) -> bool {
+pub fn report_environment_if_asked(arguments: impl Iterator<Item = OsString>) -> bool {
     let arguments: Vec<OsString> = arguments.collect();
     let [_, first, socket] = &arguments[..] else { return false };
     if first != REPORT {

@@ -110,7 +110,7 @@ impl CacheEntry {
 
         // The CLI has inherited the variables of this process, and got `AWS_REGION` from `cli::set_environment`.
         let mut cli_variables = own_variables();
-        if let Some(region) = config.only_region() {
+        if let Some(region) = config.region_on_command_line() {
             cli_variables.insert("AWS_REGION".to_owned(), region.to_owned());
         }
         let assembly = app.outdir();

@@ -47,7 +47,7 @@ fn run_and_capture(command: &mut Command, code: Code, action: &str) -> Result<St
 }
 
 /// Returns the name under which `docker` can run an image. An image asset is built or loaded first.
-pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
+pub fn prepare_image(target: &Target<'_>, image: &Image) -> Result<String> {
     let (tag, source) = match image {
         Image::Asset { tag, source } => (tag, source),
         Image::Published(address) => return Ok(address.clone()),

@@ -17,7 +17,7 @@ use cdkd_core::json::to_utf8;
 use cdkd_core::local::{Function, Package, Runtime, SourceOfCode};
 use serde_json::{Value, json};
 
-use super::container::{Container, Launch, prepare};
+use super::container::{Container, Launch, prepare_image};
 use super::process::{INTERRUPTED, Process, Signals};
 use super::runtime_api::{Progress, serve};
 use super::search_paths::Folders;
@@ -51,7 +51,7 @@ pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
 
 /// Starts the Runtime API and the function, waits for the response or the timeout, and prints the response.
 pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
-    let Function { package, seconds: timeout_seconds } = Function::new(&target.values())?;
+    let Function { package, timeout_seconds: timeout_seconds } = Function::new(&target.values())?;
     let variables = Function::environment(&target.values().properties, &target.function_name());
     let mut environment = target.environment(variables).await?;
 
@@ -68,7 +68,7 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     // The image is built before signals are caught, so that Ctrl-C ends a build at once. A function that is packaged as
     // files has no image, and its empty name is never read.
     let image = match &package {
-        Package::Image { image, .. } => prepare(target, image)?,
+        Package::Image { image, .. } => prepare_image(target, image)?,
         Package::Files { .. } => String::new(),
     };
     let signals = Signals::catch()?;

@@ -71,7 +71,7 @@ impl Local {
             .hint("leave out `--print`"));
         }
         // The standard output belongs to the code that runs.
-        let terminal = &terminal.keeping_results_apart();
+        let terminal = &terminal.with_progress_on_stderr();
         let find_target = |name, types| Box::pin(Target::find(self, name, types, config, terminal));
         match &self.action {
             Action::Exec { target, container, command } => {

@@ -10,7 +10,7 @@ use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::manifests::resource;
 use cdkd_core::assembly::manifests::resource::DeclaredResource;
-use cdkd_core::local::{Function, Known, Values, Variable};
+use cdkd_core::local::{DeploymentFacts, Function, Values, Variable};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::state::ResourceState;
 use cdkd_core::value::{Piece, Text};
@@ -42,7 +42,7 @@ pub struct Target<'t> {
     pub app: App,
     resource: DeclaredResource,
     /// What is known for resolving references: the region, and with `--from-state` the deployed state.
-    known: Known,
+    known: DeploymentFacts,
     /// The connection to the deployed stack, or `None` without `--from-state`.
     pub deployed: Option<Deployed>,
     pub terminal: &'t Terminal,
@@ -114,7 +114,7 @@ impl<'t> Target<'t> {
 
         let resource = resource::find(&app.all_stacks()?, &|path| app.file(path), types, name)?;
         let region = resource.template().region.clone().or_else(|| config.region.clone());
-        let known = Known { region, ..Known::default() };
+        let known = DeploymentFacts { region, ..DeploymentFacts::default() };
         let mut target =
             Self { app, resource, known, deployed: None, terminal, profile: config.profile.clone() };
         if local.from_state {
@@ -154,7 +154,7 @@ impl<'t> Target<'t> {
                 .insert(template.path.clone(), serde_json::from_slice(&document).unwrap_or_default());
         }
 
-        self.known = Known {
+        self.known = DeploymentFacts {
             account: Some(client.account.clone()),
             region: Some(root_key.region.to_string()),
             parameters: self.deployed_parameters(&client, &root_key.region).await?,

@@ -12,7 +12,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::local::{self, Condition, Task};
 
-use super::container::{Container, Launch, prepare};
+use super::container::{Container, Launch, prepare_image};
 use super::process::{INTERRUPTED, Process, Signals, exit_code};
 use super::target::Target;
 use crate::app::settings::unusable;
@@ -40,7 +40,7 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
     let mut prepared = Vec::new();
     for definition in &task.containers {
         let environment = target.environment(definition.environment.clone()).await?;
-        prepared.push((definition, prepare(target, &definition.image)?, environment));
+        prepared.push((definition, prepare_image(target, &definition.image)?, environment));
     }
 
     let signals = Signals::catch()?;
@@ -168,7 +168,7 @@ impl TaskContainer<'_> {
                 if check_status.is_some_and(|status| status.success()) {
                     return Ok(true);
                 }
-                let seconds_until_unhealthy = check.seconds;
+                let seconds_until_unhealthy = check.unhealthy_after_seconds;
                 if started_at.elapsed().as_secs() > seconds_until_unhealthy {
                     return never_met("did not become healthy");
                 }

@@ -26,7 +26,7 @@ impl Inventory {
     /// Adds the resources of a stack, including old ones that wait to be deleted. Only the state record names them, so
     /// this has to be called before the stack is destroyed. Custom resources are left out, because Cloud Control cannot
     /// read them. Nothing is added if the record cannot be read.
-    pub async fn note(&self, client: &Client, stack: &str) {
+    pub async fn add_resources_of(&self, client: &Client, stack: &str) {
         let Ok(key) = RecordKey::parse(stack, client.region.as_str()) else { return };
         let Ok(record) = client.record(&key).await else { return };
 
@@ -36,7 +36,7 @@ impl Inventory {
     }
 
     /// Fails with a list of everything that still exists.
-    pub async fn search(self, client: &Client, prefix: &str) -> Result<()> {
+    pub async fn check_for_leftovers(self, client: &Client, prefix: &str) -> Result<()> {
         let resources = self.0.into_inner();
         let mut still_existing = remaining_stacks(client, prefix).await?;
 

@@ -144,11 +144,11 @@ impl Verify {
             let began = Instant::now();
             let steps_error = Box::pin(experiment.run_steps(&mut bench)).await.err();
             let clean_up_error = bench.clean_up().await.err();
-            bench.timings.note("total", began);
+            bench.timings.record_measured_time("total", began);
             add_row(Row::new(experiment.name(), bench.timings, [steps_error, clean_up_error]));
         }
 
-        let leftover_search = inventory.search(&client, &self.stack_prefix).await;
+        let leftover_search = inventory.check_for_leftovers(&client, &self.stack_prefix).await;
         add_row(Row::new("leftovers", Timings::default(), [leftover_search.err(), None]));
 
         report.was_interrupted = interrupted.load(Ordering::Relaxed);
@@ -253,6 +253,6 @@ fn catch_signals() -> Arc<AtomicBool> {
         // If the registration fails, the signal ends the command, and the next `verify` names the stacks that were left.
         let _registered = signal_hook::flag::register(*signal, Arc::clone(&interrupted));
     }
-    crate::screen::interrupt::end_command_at_second(Arc::clone(&interrupted));
+    crate::screen::interrupt::end_command_on_second_ctrl_c(Arc::clone(&interrupted));
     interrupted
 }

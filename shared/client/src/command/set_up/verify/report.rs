@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::timings::Timings;
-use crate::screen::show::person;
+use crate::screen::show::caller_name;
 
 /// Explains the figures in parentheses.
 const ABOUT_MODEL: &str = "Modelled seconds are cdkd's estimate of how long AWS itself needs for the slowest stack \
@@ -60,7 +60,12 @@ impl Report {
         for name in ["ArtifactPrefix", "Architecture", "MemorySize", "PermissionDelay", "ServiceCalls"] {
             facts.extend(installation.parameters.get(name).map(|value| (name, value.clone())));
         }
-        Self { rows: Vec::new(), was_interrupted: false, facts, caller: person(&client.caller).to_owned() }
+        Self {
+            rows: Vec::new(),
+            was_interrupted: false,
+            facts,
+            caller: caller_name(&client.caller).to_owned(),
+        }
     }
 
     pub fn has_passed(&self) -> bool {

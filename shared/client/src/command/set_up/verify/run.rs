@@ -67,7 +67,7 @@ impl ScenarioRun<'_> {
         for stack in self.scenario.prefixed_stacks(self.prefix) {
             // The changed version may replace or remove resources, so those of the original are added to the inventory
             // now.
-            self.inventory.note(self.client, &stack).await;
+            self.inventory.add_resources_of(self.client, &stack).await;
         }
 
         self.expect_deploy("unchanged", "unchanged", &assembly).await?;
@@ -269,7 +269,7 @@ impl ScenarioRun<'_> {
     pub async fn clean_up(&self) -> Result<()> {
         let stacks = self.scenario.prefixed_stacks(self.prefix);
         for stack in &stacks {
-            self.inventory.note(self.client, stack).await;
+            self.inventory.add_resources_of(self.client, stack).await;
         }
 
         let input = json!({ "stacks": stacks });

@@ -38,7 +38,7 @@ impl Timings {
         let before = records(client, stacks).await;
         let began = Instant::now();
         let outcome = work.await;
-        self.note(step, began);
+        self.record_measured_time(step, began);
 
         let after = records(client, stacks).await;
         let paths =
@@ -48,7 +48,7 @@ impl Timings {
     }
 
     /// Records only the measured time of a step.
-    pub fn note(&self, step: &'static str, began: Instant) {
+    pub fn record_measured_time(&self, step: &'static str, began: Instant) {
         self.seconds.borrow_mut().insert(step, began.elapsed().as_secs_f32());
     }
 

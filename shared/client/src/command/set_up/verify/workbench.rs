@@ -85,7 +85,7 @@ impl Workbench<'_> {
         let outcome = self.client.follow(&execution).await?;
         // The inventory remembers the resources, even of a failed deploy, so that `verify` can later look for any that
         // were left behind.
-        self.inventory.note(self.client, &self.name()).await;
+        self.inventory.add_resources_of(self.client, &self.name()).await;
         outcome.output()
     }
 

@@ -248,7 +248,7 @@ impl RunConfig {
     }
 
     /// Returns the stacks of the run for which the stack `key` waits, directly or indirectly.
-    pub fn before(&self, key: &RecordKey) -> Vec<RecordKey> {
+    pub fn stacks_before(&self, key: &RecordKey) -> Vec<RecordKey> {
         let stacks: BTreeMap<String, &StackOfLevel> =
             self.levels.iter().flatten().map(|stack| (id_in_run(&stack.key()), stack)).collect();
         let direct_needs = |id: &String| stacks.get(id).map(|stack| stack.needs.clone()).unwrap_or_default();
@@ -297,7 +297,7 @@ impl RunConfig {
     /// If the stack waits for others of the run, one of them may yet create an SSM parameter that it uses. So these
     /// lookups treat a missing parameter as an unknown value.
     pub fn early_lookups(&self, key: &RecordKey) -> Lookups {
-        if self.reads_from_run(key) { Lookups::before_others() } else { Lookups::default() }
+        if self.reads_from_run(key) { Lookups::allowing_missing_parameters() } else { Lookups::default() }
     }
 
     /// Returns the options of a deploy.
@@ -356,7 +356,7 @@ impl DeployTask {
         let has_guards = self.guards != Guards::default();
         let has_requests = self.requests != ResourceRequests::default();
         let expects_revisions = self.stacks.iter().any(|stack| stack.expected_revision.is_some());
-        has_guards || has_requests || self.retires() || expects_revisions
+        has_guards || has_requests || self.retires_exports() || expects_revisions
     }
 
     /// Whether a dry run has found that the stack is managed by CloudFormation. It is always false in a real deploy,
@@ -391,7 +391,7 @@ impl DeployTask {
     }
 
     /// Whether an export that has left the template is kept (*retired*) as long as other stacks import it.
-    pub fn retires(&self) -> bool {
+    pub fn retires_exports(&self) -> bool {
         self.options.on_export_removal == OnExportRemoval::Retire
     }
 
@@ -492,7 +492,7 @@ impl StackConfig {
         let Some(ExpiryRequest { lifetime, requested_at }) = self.expiry else { return recorded_expiry };
 
         let is_new = record.is_new() && !self.takes_over_resources(record);
-        lifetime.applied(recorded_expiry, is_new, requested_at)
+        lifetime.expiry_after_deploy(recorded_expiry, is_new, requested_at)
     }
 
     /// Returns the expiry on record, unless the deploy gives the stack to another app, which may want to keep it.
@@ -519,7 +519,7 @@ impl StackConfig {
 
         // The requested expiry by itself: the one that a new stack without an earlier expiry would get.
         let as_new_stack = true;
-        let requested = lifetime.applied(None, as_new_stack, requested_at)?;
+        let requested = lifetime.expiry_after_deploy(None, as_new_stack, requested_at)?;
 
         let replaces_recorded_expiry =
             record.expiry().is_some() && self.expires_at(record) == Some(requested);

@@ -114,7 +114,7 @@ impl From<StoredTask> for DeployTask {
 
 impl From<DeployTask> for StoredTask {
     fn from(task: DeployTask) -> Self {
-        let retires = task.retires();
+        let retires = task.retires_exports();
         let DeployTask {
             options,
             guards,

@@ -68,7 +68,7 @@ impl Bound {
 
         Some(Self {
             only_data: !binds_removals,
-            steps: ids_of_steps(Step::removes),
+            steps: ids_of_steps(Step::may_remove_resource),
             losses: ids_of_steps(is_loss),
             changes,
         })
@@ -114,7 +114,7 @@ impl Bound {
 
     /// Whether a step may remove a resource, although the bound limits removals and does not list this one.
     fn has_unapproved_removal(&self, step: &Step) -> bool {
-        !self.only_data && step.removes() && !self.steps.contains(&step.id)
+        !self.only_data && step.may_remove_resource() && !self.steps.contains(&step.id)
     }
 
     /// Returns the words for what a step does beyond the bound, or `None` if it stays within the bound.

@@ -40,7 +40,7 @@ impl Deployment {
 
 impl RunPlan<'_> {
     /// Returns every reason for which other stacks forbid the plan of a stack, the most important first. Also sets
-    /// `held` and `taken_over` in `prepared`.
+    /// `exports_to_hold` and `taken_over` in `prepared`.
     pub(super) fn check_consumers(
         &self,
         deployment: &Deployment,
@@ -91,7 +91,7 @@ impl RunPlan<'_> {
             // A record that cannot be read may own one of the names, so it is an error.
             records.push((*key, record.map_err(Clone::clone)?));
         }
-        export_state::conflicts(exporter, names, &self.dropped, records)
+        export_state::check_name_conflicts(exporter, names, &self.dropped, records)
     }
 
     /// Returns the exports to hold for consumers in the run.
@@ -117,7 +117,7 @@ impl RunPlan<'_> {
         if !lost_names.is_empty() {
             let difference = planned.difference();
             let importers = scan::consumers(key, Some(&lost_names), external.records.iter().copied())?;
-            to_hold = held(&difference, &importers, is_in_this_run);
+            to_hold = exports_to_hold(&difference, &importers, is_in_this_run);
             scan::refuse(key, &importers.without(is_in_this_run), Intent::Withdraw(&difference.lost()))?;
         }
 
@@ -199,7 +199,7 @@ pub(super) fn check_importers_in_cloudformation(
 
 /// Returns the exports of a stack that have to stay until the clean-up. The template no longer has them, but other
 /// stacks of the run import them until they are deployed. `consumers` has the importers of the removed exports.
-pub fn held(
+pub fn exports_to_hold(
     difference: &Difference,
     consumers: &Scan,
     is_in_run: impl Fn(&Consumer) -> bool,

@@ -21,14 +21,14 @@ use crate::next_command::NextCommand;
 use crate::resource_types::companion;
 use crate::run::plan::names::Names;
 use crate::run::plan::{RunPlan, StackPlan};
-use crate::stack_plan::identity::{kind_of, names};
+use crate::stack_plan::identity::{kind_of, mentions_physical_id};
 use crate::stack_plan::removal::companions::works_on;
 use crate::stack_plan::removal::leftovers::release_command;
 use crate::stack_plan::removal::losses::{
     abandons_data, breaks_protection, gives_up_store, is_left_to_aws, loses_data, retyped_store,
     reverses_move,
 };
-use crate::stack_plan::rollback::retained::way_back;
+use crate::stack_plan::rollback::retained::adoption_hint;
 use crate::stack_plan::{Operation, Step, overwrites_secret};
 
 /// The stacks whose data is treated as guarded.
@@ -226,9 +226,9 @@ impl RunPlan<'_> {
 
         if let Some(retained) = &step.leaves_behind {
             // An empty resource cannot be created under the name that the retained one has.
-            let has_same_name = names(&step.desired, retained);
+            let has_same_name = mentions_physical_id(&step.desired, retained);
             let rename = if has_same_name { "give the new resource another name, and " } else { "" };
-            return Some(format!("{}; otherwise {rename}", way_back(key, step, retained)));
+            return Some(format!("{}; otherwise {rename}", adoption_hint(key, step, retained)));
         }
 
         if overwrites_secret(step).is_some() {

@@ -92,7 +92,8 @@ impl StackPlan {
         if self.deletes_leftovers() {
             return true;
         }
-        self.may_delete() && refers_to_any(&self.values_in_ssm_parameters(), &self.deleted())
+        self.may_delete()
+            && refers_to_any(&self.values_in_ssm_parameters(), &self.possibly_deleted_resources())
     }
 
     /// Returns, as a JSON array, what the resources in the plan have published in SSM parameters: as parameters of
@@ -108,11 +109,11 @@ impl StackPlan {
 
 impl RunPlan<'_> {
     /// Returns the resources of dependent stacks in the run that stop referring to what `stack` deletes.
-    pub(crate) fn users(&self, stack: &StackPlan) -> Vec<Users> {
+    pub(crate) fn users_of_deleted_resources(&self, stack: &StackPlan) -> Vec<Users> {
         if !stack.may_delete() {
             return Vec::new();
         }
-        let deleted = stack.deleted();
+        let deleted = stack.possibly_deleted_resources();
         let dependents = self.edges.dependents([stack.key()]);
         let drops_reference =
             |step: &&Step| has_used(step, &deleted) && !refers_to_any(&step.desired, &deleted);
@@ -133,7 +134,7 @@ impl RunPlan<'_> {
 
     /// Refuses to delete a resource to which another stack's retired export still refers through a kept resource. No
     /// deploy updates a kept resource.
-    pub(super) fn refusals_of_retired(&self) -> Vec<Error> {
+    pub(super) fn refusals_of_retired_exports(&self) -> Vec<Error> {
         let mut refusals = Vec::new();
         for using_stack in self.stacks.iter().filter(|stack| !stack.plan().retired.is_empty()) {
             for deleting_stack in self.stacks.iter().filter(|stack| stack.key() != using_stack.key()) {

@@ -30,7 +30,7 @@ use crate::timestamp::Timestamp;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timing {
     /// Other steps come between this check and the handshake, or the run is a dry run.
-    Ahead,
+    PredictedValue,
     /// The handshake comes next. It checks new export names and the importers of destroyed stacks itself.
     BeforeHandshake,
 }
@@ -46,7 +46,7 @@ pub struct RequiredReads {
     /// be read before the records.
     pub locks: bool,
     /// For each stack, the exports whose importers in CloudFormation are needed.
-    pub proxied: BTreeMap<RecordKey, Vec<ExportName>>,
+    pub proxy_exports_to_check: BTreeMap<RecordKey, Vec<ExportName>>,
     /// The stacks outside of the run that share an unfinished move with a stack of the run.
     pub partners: BTreeSet<RecordKey>,
     /// The stacks outside of the run whose resources may appear in the values that the plan shows.
@@ -86,7 +86,7 @@ pub struct ExternalState<'s> {
     /// What each record says about exports and imports, or the error from reading it.
     pub records: Vec<Extract<'s>>,
     pub locks: Vec<(&'s RecordKey, Result<&'s Lock, &'s Error>)>,
-    /// For each stack in `RequiredReads::proxied`, the importers of its exports in CloudFormation.
+    /// For each stack in `RequiredReads::proxy_exports_to_check`, the importers of its exports in CloudFormation.
     pub importers: BTreeMap<RecordKey, Result<Scan>>,
     /// The records of the stacks outside of the run that share an unfinished move with a stack of the run.
     pub partners: BTreeMap<RecordKey, Record>,
@@ -136,7 +136,7 @@ impl RunPlan<'_> {
 
         for stack in &self.stacks {
             let key = stack.key();
-            required.doomed.insert(key.clone(), stack.doomed());
+            required.doomed.insert(key.clone(), stack.sample_of_doomed_resources());
             if self.is_plan_shown() && stack.plan().has_steps() {
                 required
                     .producers
@@ -157,9 +157,9 @@ impl RunPlan<'_> {
                     let move_partners = move_sources.chain(destinations(key, stack.record()));
                     required.partners.extend(move_partners.filter(|partner| !self.has(partner)));
                     required.all_records |= self.destroy_needs_all_records();
-                    if timing == Timing::Ahead {
+                    if timing == Timing::PredictedValue {
                         required.locks |= destruction.intent.takes_from_others();
-                        required.proxied.insert(key.clone(), stack.proxied_exports());
+                        required.proxy_exports_to_check.insert(key.clone(), stack.proxied_exports());
                     }
                 }
             }
@@ -168,7 +168,7 @@ impl RunPlan<'_> {
         // The locks are read for a scan for consumers, and that scan needs all records.
         required.all_records |= required.locks;
         required.doomed.retain(|_, resources| !resources.is_empty());
-        required.proxied.retain(|_, exports| !exports.is_empty());
+        required.proxy_exports_to_check.retain(|_, exports| !exports.is_empty());
         required
     }
 
@@ -188,7 +188,7 @@ impl RunPlan<'_> {
         if shows_readers && (stack.may_delete() || stack.reason().leaves()) {
             return true;
         }
-        stack.disturbs_outputs() || stack.may_strand_dependents()
+        stack.may_affect_readers() || stack.may_strand_dependents()
     }
 
     /// Whether a destroy has to know the readers of its stacks. The plan shows them, they refuse an expiry, and the id
@@ -229,11 +229,11 @@ impl RequiredReads {
         // A warning names the stacks outside of the run that read from a stack with recreated resources.
         self.all_records |= !stack.recreate.is_empty();
         let has_new_export_names = !planned.difference().claims.is_empty();
-        if timing == Timing::Ahead && has_new_export_names {
+        if timing == Timing::PredictedValue && has_new_export_names {
             self.regions.insert(stack.key().region.clone());
         }
         if let Some(proxy) = &planned.plan.proxy {
-            self.proxied.insert(stack.key().clone(), proxy.leaving.clone());
+            self.proxy_exports_to_check.insert(stack.key().clone(), proxy.leaving.clone());
         }
     }
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::bound::{Bound, ReviewedPermissions};
 use super::consumers::{check_destroy, check_importers_in_cloudformation};
-use super::snapshots::{StrandedSnapshot, warnings_of};
+use super::snapshots::{StrandedSnapshot, warnings_of_stranded_snapshots};
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
@@ -22,9 +22,10 @@ use crate::run::guards::ApprovedPlan;
 use crate::run::guards::rules;
 use crate::run::guards::saved_plan::{check_bases, id_of};
 use crate::run::moves::expiring_stacks;
-use crate::run::moves::unfinished::{unfinished_departure, unfinished_move};
+use crate::run::moves::unfinished::{refusal_to_destroy_destination, refusal_to_destroy_source};
 use crate::run::plan::{
-    Deployment, ExternalState, Prediction, PreparedStack, RunPlan, StackPlan, Work, protection,
+    Deployment, ExternalState, Prediction, PreparedStack, RunPlan, StackPlan, Work,
+    termination_protection_error,
 };
 use crate::run::selection::Records;
 use crate::run::{Action, StackReason, id_in_run};
@@ -165,7 +166,7 @@ impl Judge<'_> {
         let plan = self.plan;
         self.verdict.refuse(task.refusals_as_errors());
         self.verdict.refuse(plan.refusals_of_protected_stacks());
-        self.verdict.refuse(plan.lost_parameters());
+        self.verdict.refuse(plan.refusals_of_lost_parameters());
         self.verdict.refuse(
             plan.stacks.iter().flat_map(|stack| regional_exports::refusals(stack.plan(), stack.record())),
         );
@@ -183,7 +184,7 @@ impl Judge<'_> {
             let mut prepared = self.prepare_stack(stack, deployment);
             if !plan.is_dry_run() {
                 // A dry run gets these warnings from its views instead.
-                prepared.warnings.extend(warnings_of(&stranded, stack.key()));
+                prepared.warnings.extend(warnings_of_stranded_snapshots(&stranded, stack.key()));
                 prepared.warnings.extend(plan.warnings_of_alarms(stack));
             }
             prepared.follows_permissions = after_permissions.contains(stack.key());
@@ -197,7 +198,7 @@ impl Judge<'_> {
             }
         }
 
-        self.verdict.refuse(plan.refusals_of_retired());
+        self.verdict.refuse(plan.refusals_of_retired_exports());
         self.verdict.refuse(plan.moves.refusals_of(plan.stacks.iter().map(StackPlan::plan)));
         let stacks: Vec<_> = plan.deployments().map(|deployment| &deployment.stack).collect();
         self.verdict.refuse(expiring_stacks::refusals(&stacks, &plan.moves.decided));
@@ -208,7 +209,8 @@ impl Judge<'_> {
     fn check_moves_of_leaving_stacks(&mut self) {
         for stack in self.plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
             for (partner_key, partner_record) in &self.external.partners {
-                let refusal = unfinished_departure(stack.key(), stack.record(), partner_key, partner_record);
+                let refusal =
+                    refusal_to_destroy_source(stack.key(), stack.record(), partner_key, partner_record);
                 self.verdict.refuse(refusal);
             }
         }
@@ -252,7 +254,7 @@ impl Judge<'_> {
             bound: Bound::from_plan(&plan.guards, stack.plan()),
             permissions: ReviewedPermissions::from_plan(&plan.guards, stack),
             inherited_expiry: deployment.stack.inherited_expiry,
-            users: plan.users(stack),
+            users: plan.users_of_deleted_resources(stack),
             awaits_dependents: plan.awaits_dependents(stack),
             ..PreparedStack::default()
         }
@@ -322,8 +324,13 @@ impl Judge<'_> {
     fn check_moves_of_destroyed_stack(&mut self, stack: &StackPlan) {
         let key = stack.key();
         for (partner_key, partner_record) in &self.external.partners {
-            self.verdict.refuse(unfinished_move(key, stack.record(), partner_key, partner_record));
-            self.verdict.refuse(unfinished_departure(key, stack.record(), partner_key, partner_record));
+            self.verdict.refuse(refusal_to_destroy_destination(
+                key,
+                stack.record(),
+                partner_key,
+                partner_record,
+            ));
+            self.verdict.refuse(refusal_to_destroy_source(key, stack.record(), partner_key, partner_record));
         }
     }
 
@@ -499,7 +506,7 @@ impl RunPlan<'_> {
             return None;
         }
 
-        let error = protection(stack.key(), stack.record())?;
+        let error = termination_protection_error(stack.key(), stack.record())?;
         match self.config.action() {
             // cdkd only stops managing the stack, and deletes nothing.
             Action::Forget => None,
@@ -542,7 +549,7 @@ fn check_side_effects(task: &DeployTask, deployment: &Deployment) -> Result<()> 
     }
 
     // A redeploy of a stored revision must not remove resources unasked.
-    stack.check_repeat(planned)
+    stack.check_removals_of_redeploy(planned)
 }
 
 /// Refuses deletes and replacements in a run that should only remove resources from the record. Such a run deploys

@@ -40,7 +40,7 @@ impl StackPlan {
     /// manages them too. The sample is empty unless the plan removes the stack or destroys data. The leftovers that
     /// need consent (an earlier delete has failed, and another try could lose something) come first, and then resources
     /// with data.
-    pub(crate) fn doomed(&self) -> Vec<DoomedResource> {
+    pub(crate) fn sample_of_doomed_resources(&self) -> Vec<DoomedResource> {
         let mut steps: Vec<&Step> = self.plan().steps().filter(|step| deletes_resource(step)).collect();
 
         // A pending delete, such as the old resource of an earlier replacement, counts only if it is such a leftover.

@@ -85,7 +85,7 @@ fn may_delete(step: &Step) -> bool {
     match step.operation {
         Operation::Delete => true,
         Operation::Retain => false,
-        _ => step.removes() && !step.retains(),
+        _ => step.may_remove_resource() && !step.retains(),
     }
 }
 
@@ -96,7 +96,7 @@ impl StackPlan {
     }
 
     /// Returns the resources that the plan deletes, or may delete.
-    pub(crate) fn deleted(&self) -> DeletedResources {
+    pub(crate) fn possibly_deleted_resources(&self) -> DeletedResources {
         DeletedResources::from_steps(self.plan().steps().filter(|step| may_delete(step)), self.record())
     }
 
@@ -119,7 +119,7 @@ impl StackPlan {
 
     /// Whether the plan may change or remove an output, or deletes a resource that an earlier value of an output may
     /// refer to.
-    pub(super) fn disturbs_outputs(&self) -> bool {
+    pub(super) fn may_affect_readers(&self) -> bool {
         self.deletes_moved_resource()
             || self.records().into_iter().any(|(path, record)| self.disturbs_outputs_at(path, record))
     }
@@ -172,11 +172,11 @@ impl StackPlan {
             return None;
         }
 
-        // The reader may have an earlier value than the current one (`Other`), or its record may not say (`Unknown`). No record
+        // The reader may have an earlier value than the current one (`Different`), or its record may not say (`Unknown`). No record
         // says which resource an earlier value refers to, so a delete may affect the reader.
         let may_lose_earlier_value = match reader.compare(current.as_ref()) {
             Match::Same => false,
-            Match::Other => !deletes.by_stack.is_empty(),
+            Match::Different => !deletes.by_stack.is_empty(),
             Match::Unknown => self.deletes_leftovers(),
         };
         if may_lose_earlier_value {
@@ -251,7 +251,7 @@ impl RunPlan<'_> {
 
         // If the stack replaces a resource that has just moved here, the former stack has to give up the old resource
         // first.
-        if stack.plan().applies.iter().any(|step| step.has_moved_here() && step.removes()) {
+        if stack.plan().applies.iter().any(|step| step.has_moved_here() && step.may_remove_resource()) {
             return true;
         }
 
@@ -293,7 +293,7 @@ impl RunPlan<'_> {
         let readers: BTreeSet<_> =
             self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
         let dependents = self.edges.dependents([key]);
-        let deleted = stack.deleted();
+        let deleted = stack.possibly_deleted_resources();
 
         self.deployments().any(|other| {
             if readers.contains(other.stack.key()) && other.may_stop_using_values() {
@@ -416,7 +416,7 @@ impl RunPlan<'_> {
         let stacks: Vec<&StackPlan> =
             self.stacks.iter().filter(|stack| stack.may_delete() && is_included(stack)).collect();
         PlannedDeletes {
-            by_stack: stacks.iter().map(|stack| stack.deleted()).collect(),
+            by_stack: stacks.iter().map(|stack| stack.possibly_deleted_resources()).collect(),
             has_replacement: stacks.iter().flat_map(|stack| &stack.plan().applies).any(replaces_for_certain),
         }
     }

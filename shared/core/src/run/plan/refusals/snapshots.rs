@@ -66,7 +66,10 @@ impl StrandedSnapshot<'_> {
 }
 
 /// Returns the warnings about the stranded snapshots of a stack that cause no refusal.
-pub(crate) fn warnings_of(stranded: &[StrandedSnapshot<'_>], key: &RecordKey) -> Vec<String> {
+pub(crate) fn warnings_of_stranded_snapshots(
+    stranded: &[StrandedSnapshot<'_>],
+    key: &RecordKey,
+) -> Vec<String> {
     let warned = stranded.iter().filter(|finding| finding.snapshot.key == key && finding.refusal().is_none());
     warned.map(|finding| format!("{}; {}", finding.message(), finding.hint())).collect()
 }
@@ -156,5 +159,5 @@ fn update_steps(stack: &StackPlan) -> impl Iterator<Item = &Step> {
 }
 
 fn removes_resource(stack: &StackPlan, address: &ResourceAddress) -> bool {
-    stack.plan().steps().any(|step| step.id == address && step.removes())
+    stack.plan().steps().any(|step| step.id == address && step.may_remove_resource())
 }

@@ -48,7 +48,7 @@ impl UnplannedStack {
 
         for (path, part) in &planned.parts {
             let record_before =
-                self.before(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
+                self.record_before_plan(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
             let exports_before = record_before.importable();
             view_context.outputs.extend(output_views(path, part, &record_before.outputs(), &exports_before));
             view_context.exports.extend(export_views(part, &exports_before, consumers));
@@ -269,7 +269,7 @@ fn export_views(
     let names: IndexSet<String> = names_after.chain(exports_before.keys().cloned()).collect();
     let mut exports = Vec::new();
     for name in names {
-        let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
+        let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.is_export);
         let withdrawal = part.difference.withdrawn.iter().find(|withdrawal| withdrawal.name == name);
 
         // An export may be withdrawn because it names a resource that is replaced or deleted.
@@ -278,7 +278,7 @@ fn export_views(
             _ => None,
         };
         exports.push(view::Exported {
-            names: removed_resource,
+            removed_resource,
             consumers: consumers.get(&name).cloned().unwrap_or_default(),
             published: view::Published {
                 before: exports_before.get(&name).cloned(),

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::run::documents::plan::PlanDocument;
-use crate::stack_plan::view::{Plaintexts, mask_steps, mask_values};
+use crate::stack_plan::view::{Plaintexts, mask_output_values, mask_steps};
 use crate::state::field::convert;
 
 /// Masks the earlier plain values of properties that are secret now. The documents cannot be carried out afterwards.
@@ -21,7 +21,7 @@ pub fn mask_earlier_secrets(documents: &mut [PlanDocument]) {
     // `mask_steps`, which removes the plain values from the steps.
     for document in &mut *documents {
         let outputs = document.outputs.iter_mut().flat_map(IndexMap::values_mut);
-        mask_values(&document.applies, outputs.map(|output| &mut output.value));
+        mask_output_values(&document.applies, outputs.map(|output| &mut output.value));
     }
 
     // The second pass masks the steps of all stacks, and returns the plain values to search for in the other parts.

@@ -11,7 +11,7 @@ use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::moves::Move;
-use crate::run::plan::refusals::snapshots::warnings_of;
+use crate::run::plan::refusals::snapshots::warnings_of_stranded_snapshots;
 use crate::run::plan::{Deployment, ExternalState, RunPlan, Work};
 use crate::run::{Action, StackReason};
 use crate::stack_plan::denying;
@@ -85,7 +85,7 @@ impl RunPlan<'_> {
             context.paths.clone_from(&stack.paths);
             context.known = Rc::clone(&names.known_resources);
             context.denying.clone_from(&names.ids_of_denying_resources);
-            context.goes_back = self.config.action() == Action::Rollback;
+            context.is_rollback_run = self.config.action() == Action::Rollback;
             context.follows = stack.reason() == StackReason::Follower;
             context.needs_saved_plan = self.guards.needs_saved_plan(stack.key());
             context.hotfixes = external.hotfixes.get(stack.key()).cloned().unwrap_or_default();
@@ -105,10 +105,10 @@ impl RunPlan<'_> {
 
             view.changes |= is_created || stack.reason().leaves();
             view.needs_saved_plan &= view.changes || stack.plan().has_steps();
-            view.warnings.extend(warnings_of(&stranded_snapshots, stack.key()));
+            view.warnings.extend(warnings_of_stranded_snapshots(&stranded_snapshots, stack.key()));
             view.warnings.extend(self.warnings_of_alarms(stack));
             if self.config.action() == Action::Rollback {
-                view::mask_restored_secrets(&mut view, stack.plan());
+                view::collect_restored_plaintexts(&mut view, stack.plan());
             }
             views.push(view);
         }
@@ -118,7 +118,7 @@ impl RunPlan<'_> {
             self.stacks.iter().map(|stack| (&stack.key().region, stack.record())),
         );
         // Imports that an earlier stack of the run has yet to publish get the planned value of that output.
-        view::name_imports(&mut views);
+        view::fill_in_planned_imports(&mut views);
         view::mask_secrets(&mut views);
 
         // Last, hide the credentials that custom resources have returned, and list the physical ids that each view

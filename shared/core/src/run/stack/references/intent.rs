@@ -34,9 +34,9 @@ impl Planned {
         let difference = self.difference();
         StackIntent {
             key: key.clone(),
-            sources: self.plan.imports.sources(),
+            sources: self.plan.imports.producers_to_recheck(),
             claims: claims.collect(),
-            takes: ExportLoss::Some { lost: difference.lost(), changed: difference.changed },
+            export_loss: ExportLoss::Some { lost: difference.lost(), changed: difference.changed },
             deleted: self.deleted.clone(),
         }
     }
@@ -89,7 +89,7 @@ pub fn destroy_intent(
     let takes = if has_any_export { ExportLoss::All } else { ExportLoss::Nothing };
 
     let deleted = exposed_deletes_of_destroy(key, records, retained);
-    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), takes, deleted }
+    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), export_loss: takes, deleted }
 }
 
 /// Returns the *exposed* resources that a destroy deletes. A resource is exposed if an export has referred to it, so
@@ -247,7 +247,7 @@ mod tests {
         for (records, expected) in table {
             let records = ["", "N"].map(Into::into).into_iter().zip(records.iter().cloned()).collect();
             assert_eq!(
-                destroy_intent(&key("P"), &records, &Retained::default()).takes,
+                destroy_intent(&key("P"), &records, &Retained::default()).export_loss,
                 expected,
                 "{records:?}"
             );
@@ -258,7 +258,7 @@ mod tests {
     fn what_the_handshake_is_about() {
         let intent = planned().intent();
         assert_eq!(intent.claims, [(key("P"), vec!["New".into()]), (key("P~N"), vec!["Inner".into()])]);
-        let ExportLoss::Some { lost, changed } = intent.takes else { panic!("a deploy") };
+        let ExportLoss::Some { lost, changed } = intent.export_loss else { panic!("a deploy") };
         assert_eq!((lost.len(), changed.len()), (1, 0));
         let mut records = StackRecords::new(&key("P"), [(StackPath::ROOT, producer("P", &["X"]))].into());
         withdraw_all(&mut records);

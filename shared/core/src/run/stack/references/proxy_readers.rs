@@ -29,7 +29,7 @@ impl UnplannedStack {
         let tree = self.tree()?;
         let root = tree.stack(&StackPath::ROOT)?;
         let references = listing.references(&root.template.output_references(&root.conditions));
-        let deleted = DeletedResources::from_deletes(plan.steps(), &self.record);
+        let deleted = DeletedResources::from_certain_deletes(plan.steps(), &self.record);
         let steps_that_may_replace = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
         let maybe_replaced = DeletedResources::from_steps(steps_that_may_replace, &self.record);
 

@@ -76,7 +76,7 @@ impl UnplannedStack {
         let key = self.key();
         let mut warnings = Vec::new();
         for (name, entry) in planned.parts.values().flat_map(|part| &part.listing.entries) {
-            if entry.export && is_secret(entry) {
+            if entry.is_export && is_secret(entry) {
                 warnings.push(format!(
                     "CloudFormation stacks cannot import `{name}` from {key}, because it contains a secret; if they need \
                      it, export the ARN of the secret instead"
@@ -120,7 +120,7 @@ impl Planned {
 impl Plan {
     /// Whether the proxy stack takes over export names from other stacks of the run. It gets them only in the clean-up,
     /// so the stack needs a clean-up even if it has nothing to delete.
-    pub fn awaits_exports(&self) -> bool {
+    pub fn proxy_awaits_exports(&self) -> bool {
         self.proxy.as_ref().is_some_and(|proxy| !proxy.arriving.is_empty())
     }
 }

@@ -42,10 +42,10 @@ pub struct Candidate {
     /// stack.
     has_stuck_delete: bool,
     /// The stacks of cdkd whose records import an export that this stack may retire. One that is in the run may give
-    /// its import up. The caller fills in this field and `importers`.
+    /// its import up. The caller fills in this field and `cloudformation_importers`.
     pub consumers: Vec<Consumer>,
     /// The CloudFormation stacks that import such an export. They always count as keeping the import.
-    pub importers: Vec<Consumer>,
+    pub cloudformation_importers: Vec<Consumer>,
 }
 
 impl Candidate {
@@ -55,7 +55,7 @@ impl Candidate {
             imports: imports.collect(),
             has_stuck_delete: false,
             consumers: Vec::new(),
-            importers: Vec::new(),
+            cloudformation_importers: Vec::new(),
         }
     }
 
@@ -93,7 +93,7 @@ fn exports_in_use(producer: &Candidate, stacks: &[Candidate], retired: &[Retirem
         producer.consumers.iter().filter(|consumer| !drops_import(consumer, stacks, retired));
 
     let mut exports = Retirements::new();
-    for consumer in staying_consumers.chain(&producer.importers) {
+    for consumer in staying_consumers.chain(&producer.cloudformation_importers) {
         exports.entry(consumer.export.clone()).or_default().push(consumer.key.to_string());
     }
     exports
@@ -115,7 +115,7 @@ fn drops_import(consumer: &Consumer, stacks: &[Candidate], retired: &[Retirement
 }
 
 /// Returns a record without the `retired` exports, so that a plan does not see them as removed.
-pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n ExportName>) -> Record {
+pub fn without_retired<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n ExportName>) -> Record {
     export_state::withdraw(&mut record, retired);
     record
 }
@@ -292,7 +292,8 @@ impl UnplannedStack {
     /// Infers the *provenance* (or *origins*) of each export whose record lacks it: the resources from which its value comes.
     pub(crate) fn inferred_origins(&self) -> Provenances {
         let mut inferred = Provenances::new();
-        let records: Vec<_> = self.records().filter(|(_, record)| origins::lacks_any(record)).collect();
+        let records: Vec<_> =
+            self.records().filter(|(_, record)| origins::has_value_without_provenance(record)).collect();
         if records.is_empty() {
             return inferred;
         }

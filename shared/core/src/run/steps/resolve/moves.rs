@@ -52,11 +52,11 @@ pub fn take_records(stacks: &mut [UnplannedStack], mover: &Mover) {
 pub fn planned_stacks(stacks: &[UnplannedStack]) -> Result<PlannedStacks> {
     let mut planned_stacks = PlannedStacks::default();
     for stack in stacks {
-        for exports in stack.names()? {
+        for exports in stack.export_names()? {
             planned_stacks.add(&exports.key, exports.before.as_ref(), exports.names.iter());
         }
     }
-    planned_stacks.check()?;
+    planned_stacks.check_unique_export_names()?;
     Ok(planned_stacks)
 }
 

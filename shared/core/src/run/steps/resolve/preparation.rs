@@ -164,7 +164,7 @@ fn entries_of_moves(plan: &RunPlan<'_>) -> Result<Vec<HistoryEntry>> {
         // A stack that had no revision gets no entry here: it is new (`Before::New`), or for example another tool has
         // deployed it (`Before::Other`).
         if plan.moves.involve(stack.key())
-            && let Some((key, entry)) = StoredEntry::for_turn(plan.config, stack, planned.plan())?
+            && let Some((key, entry)) = StoredEntry::for_stack_plan(plan.config, stack, planned.plan())?
             && matches!(key.before, Before::Revision(_))
         {
             entries.push(HistoryEntry { stack: stack.key().clone(), key, entry });

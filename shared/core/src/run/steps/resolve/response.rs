@@ -55,7 +55,7 @@ impl Resolved {
             outcome: if has_changes { Changes::Changes } else { Changes::Unchanged },
             applies: plan.applies.len().max(least_applies),
             deletes: plan.deletes.len(),
-            held: plan.coordination.delays_deletes() || plan.awaits_exports() || deletes_moved_resource,
+            held: plan.coordination.delays_deletes() || plan.proxy_awaits_exports() || deletes_moved_resource,
             scan: plan.steps().any(|step| step.is_exposed),
             proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
             watched: false,

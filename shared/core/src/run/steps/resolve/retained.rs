@@ -11,7 +11,7 @@ use crate::run::documents::history::StoredEntry;
 use crate::run::stack::UnplannedStack;
 use crate::stack_plan::Plan;
 use crate::stack_plan::rollback::retained::{
-    RetainedResources, WantedName, is_on_record, predecessors, retained_under,
+    RetainedResources, WantedName, is_on_record, predecessors, reusable_under_names,
 };
 use crate::state::Record;
 
@@ -69,7 +69,7 @@ impl<'p> RetainedSearch<'p> {
         stores.extend(self.unused.iter().map(|(address, state)| (address, state.type_name())));
 
         RetainedCandidates {
-            under_names: retained_under(&self.names, &retained),
+            under_names: reusable_under_names(&self.names, &retained),
             predecessors: predecessors(&stores, &retained),
         }
     }

@@ -15,7 +15,7 @@ use crate::run::Run;
 use crate::run::documents::begun::Begun;
 use crate::run::documents::config::DeployTask;
 use crate::run::plan::PreparedStack;
-use crate::run::stack::redeploy::{check_is_deployed, check_is_expected};
+use crate::run::stack::redeploy::{check_expected_revision, check_repeated_revision};
 use crate::run::stack::{
     BoundStack, DeployedTemplates, FoundRecords, StackInputs, UnplannedStack, note_deploy,
 };
@@ -52,8 +52,8 @@ pub struct Baseline {
 impl StoredStack {
     /// Refuses a stack that another run has deployed since this run decided to redeploy, roll back or prune it.
     pub fn check(&self, inputs: &StackInputs) -> Result<()> {
-        check_is_deployed(&inputs.key, &inputs.config, self.revision.as_ref())?;
-        check_is_expected(&inputs.key, &inputs.config, self.records.root.as_ref())
+        check_repeated_revision(&inputs.key, &inputs.config, self.revision.as_ref())?;
+        check_expected_revision(&inputs.key, &inputs.config, self.records.root.as_ref())
     }
 
     pub fn into_baseline(self, inputs: &StackInputs, account: &Account) -> Baseline {

@@ -5,7 +5,7 @@ use crate::address::StackPath;
 use crate::input::pending::PendingOutputs;
 use crate::name::Account;
 use crate::references::imported::Imported;
-use crate::references::planned_stacks::{Ahead, PlannedStacks};
+use crate::references::planned_stacks::{PlannedStacks, PredictedValue};
 use crate::run::documents::config::StackConfig;
 use crate::run::plan::Certainty;
 use crate::run::stack::{BoundStack, DeployedTemplates, FoundRecords, StackInputs};
@@ -55,7 +55,7 @@ impl Stack {
         let mut stack = UnplannedStack::new(
             bound,
             found,
-            DeployedTemplates { same: vec![StackPath::ROOT], ..DeployedTemplates::default() },
+            DeployedTemplates { unchanged_paths: vec![StackPath::ROOT], ..DeployedTemplates::default() },
             &account,
             "run",
         );
@@ -63,13 +63,13 @@ impl Stack {
         let mut imported = Imported { may_change: planned_stacks.may_change(), ..Imported::default() };
         for name in stack.reads().exports.into_keys() {
             match planned_stacks.export(&key, &name).unwrap() {
-                Ahead::Value(found) => drop(imported.exports.insert(name, found)),
-                Ahead::After(producer) => drop(imported.later_exports.insert(name, producer)),
+                PredictedValue::Value(found) => drop(imported.exports.insert(name, found)),
+                PredictedValue::After(producer) => drop(imported.later_exports.insert(name, producer)),
             }
         }
         let planned = stack.plan(&imported).unwrap();
         planned_stacks.add(&key, None, planned.parts[""].listing.export_names());
-        planned_stacks.plan(&key, &planned.parts[""].listing);
+        planned_stacks.set_planned(&key, &planned.parts[""].listing);
         (stack, planned)
     }
 
@@ -198,8 +198,8 @@ fn a_parameter_of_ssm_may_get_another_value_from_any_stack_with_changes() {
     app[1].lookups.extend([(Lookup::Parameter("/name".into()), LookupResult::Text("value".into()))]);
     assert_eq!(unchanged(&app, |same| same), ["A", "Reads", "Lacks"]);
     assert_eq!(unchanged(&app, only("A", |stack| stack.with("DisplayName", "second"))), ["Lacks"]);
-    let lookups = Lookups::before_others();
-    lookups.note_missing(&Lookup::Parameter("/name".into()));
+    let lookups = Lookups::allowing_missing_parameters();
+    lookups.try_mark_missing(&Lookup::Parameter("/name".into()));
     assert_eq!(
         unchanged(&app, only("Lacks", |stack| Stack { lookups: lookups.clone(), ..stack })),
         ["A", "Reads"]

@@ -8,7 +8,7 @@
 //! [`Plaintexts`], which are masked in the whole run.
 //!
 //! Users can also read the plan documents of a dry run, which have whole steps instead of views.
-//! `run/plan/view/masked.rs` masks those with `mask_values` and `mask_steps`.
+//! `run/plan/view/masked.rs` masks those with `mask_output_values` and `mask_steps`.
 
 mod earlier;
 mod fetched;
@@ -34,7 +34,7 @@ const STRUCTURAL_FIELDS: [&str; 5] =
     ["resourceType", "dependencies", "deletionPolicy", "updateReplacePolicy", "provisionedBy"];
 
 /// Masks in the views of a run each earlier value that is a secret now in any of them. Call it after
-/// `name_imports`, which may show that an import is a secret.
+/// `fill_in_planned_imports`, which may show that an import is a secret.
 pub fn mask_secrets(views: &mut [StackView]) {
     let mut plaintexts = secrets_in_moved_outputs(views);
     for view in &mut *views {
@@ -47,7 +47,7 @@ pub fn mask_secrets(views: &mut [StackView]) {
 
 /// A run with the action `Rollback` may replace a secret with the plain text of an earlier template. This adds such
 /// texts to `view.plaintexts`. It masks nothing itself, so [`mask_secrets`] has to run afterwards.
-pub(crate) fn mask_restored_secrets(view: &mut StackView, plan: &Plan) {
+pub(crate) fn collect_restored_plaintexts(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
         let Some(state) = &step.before else { continue };
         let mut secrets = EarlierSecrets::default();
@@ -78,7 +78,7 @@ fn secrets_in_moved_outputs(views: &[StackView]) -> Plaintexts {
 }
 
 /// Masks, in the values of a stack's outputs, the plain texts that its steps turn into secrets.
-pub(crate) fn mask_values<'v>(steps: &[Step], values: impl Iterator<Item = &'v mut Value>) {
+pub(crate) fn mask_output_values<'v>(steps: &[Step], values: impl Iterator<Item = &'v mut Value>) {
     let found: Vec<EarlierSecrets> = steps.iter().map(earlier_secrets_in_step).collect();
     for value in values {
         for secrets in &found {
@@ -152,7 +152,7 @@ pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
 }
 
 /// Masks the earlier values of the properties and outputs whose imports have turned out to be secrets.
-/// `without_imports` is the same view before `name_imports` has filled in the imports.
+/// `without_imports` is the same view before `fill_in_planned_imports` has filled in the imports.
 pub(super) fn mask_imported(view: &mut StackView, without_imports: &StackView) {
     for (resource, resource_without_imports) in view.resources.iter_mut().zip(&without_imports.resources) {
         let mut secrets = EarlierSecrets::default();

@@ -9,7 +9,7 @@ use crate::references::imported::later_value;
 use crate::render::plan::{Remarks, markdown, page, report};
 use crate::run::documents::plan::{PlanDocument, PlannedOutput};
 use crate::run::plan::view::masked::mask_earlier_secrets;
-use crate::stack_plan::view::{Exported, Published, ViewContext, differences, name_imports, view};
+use crate::stack_plan::view::{Exported, Published, ViewContext, differences, fill_in_planned_imports, view};
 
 const REFERENCE: &str = "{{resolve:secretsmanager:db:SecretString:password}}";
 const PASSWORD: &str = "Tr0ub4dor-and-3";
@@ -90,7 +90,7 @@ fn a_password_that_leaves_the_template_is_masked() {
 fn the_plain_text_that_a_rollback_puts_back_is_masked() {
     let plan = update(json!({ "Value": REFERENCE }), &json!({ "Value": PASSWORD }));
     let mut views = [view(&plan, &ViewContext::default())];
-    mask_restored_secrets(&mut views[0], &plan);
+    collect_restored_plaintexts(&mut views[0], &plan);
     mask_secrets(&mut views);
     assert!(!everything(&views).contains(PASSWORD));
 }
@@ -159,7 +159,7 @@ fn parameters_outputs_and_exports_are_masked() {
         outputs: vec![published("Old", Some("q4x"), None), published("New", None, Some(REFERENCE))],
         exports: vec![Exported {
             published: published("Export", Some("q5x"), Some(REFERENCE)),
-            names: None,
+            removed_resource: None,
             consumers: Vec::new(),
         }],
         ..ViewContext::default()
@@ -178,7 +178,7 @@ fn an_import_that_turns_out_to_be_a_secret_masks_the_earlier_value() {
         view(&producer, &ViewContext { outputs: vec![output], ..ViewContext::default() }),
         view(&update(json!({ "A": PASSWORD }), &json!({ "A": imported })), &ViewContext::default()),
     ];
-    name_imports(&mut views);
+    fill_in_planned_imports(&mut views);
     mask_secrets(&mut views);
     assert!(!everything(&views).contains(PASSWORD));
 }

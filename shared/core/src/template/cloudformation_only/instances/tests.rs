@@ -1,4 +1,4 @@
-use super::super::{STACK_NAME, WAIT_CONDITION, is_needed};
+use super::super::{STACK_NAME, WAIT_CONDITION, has_copied_attributes};
 use super::*;
 use crate::template::Template;
 
@@ -21,7 +21,8 @@ fn text(value: &Value) -> String {
 }
 
 fn with_own_stack(found: &IndexMap<LogicalId, Resource>) -> Vec<&str> {
-    let needed = found.iter().filter(|(_, resource)| is_needed(&resource.type_name, &resource.properties));
+    let needed =
+        found.iter().filter(|(_, resource)| has_copied_attributes(&resource.type_name, &resource.properties));
     needed.map(|(id, _)| id.as_str()).collect()
 }
 

@@ -18,7 +18,7 @@ use serde::Serialize;
 use tempfile::TempDir;
 
 use crate::app::relay;
-use crate::app::relay::Messages;
+use crate::app::relay::OutputRelay;
 use crate::app::synthesis::app_command::AppCommand;
 use crate::private;
 use crate::screen::print::quoted;
@@ -82,12 +82,12 @@ impl PausedSynthesis {
     /// Waits for the process to exit. Returns `None` if the caller has to run a fresh synthesis instead.
     pub fn wait(&mut self) -> Option<Result<()>> {
         self.wait_for_user_code()?;
-        let messages = self.messages.take().map(Messages::relay);
+        let messages = self.messages.take().map(OutputRelay::relay);
         let status = self.wait_for_exit()?;
         if let Some(messages) = messages {
             messages.finish();
         }
-        Some(relay::check(status))
+        Some(relay::check_cdk_synth_status(status))
     }
 
     /// Waits until the user's code has begun to run. Returns `None` if the process is outdated, or exits first. Such
