@@ -76,8 +76,8 @@ impl Client {
         expiry: Timestamp,
         now: Timestamp,
     ) -> Result<String> {
-        // The schedule derives the name of a destroy from its stacks, their expiry and the current day. So this looks
-        // up today's destroy of this stack alone, and does not find one that covers a group of stacks.
+        // The schedule derives the name of a destroy from its stacks, their expiry and the current day. A stack that
+        // no other stack needs is destroyed alone.
         let (run, _) = destroy_of(&[key.clone()].into(), expiry, now);
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
             return Ok(match outcome.error {

@@ -328,7 +328,7 @@ impl Client {
             }
 
             let stack = self.released_stack(&plan.key.region, &plan.name);
-            let Some(exports) = stack.exports_in_region().await? else { return Ok(()) };
+            let Some(exports) = stack.exports_in_region().await? else { continue };
             for export in exports {
                 let name = export.name().unwrap_or_default();
                 let owner = export.exporting_stack_id().and_then(name_in_stack_id).unwrap_or_default();
