@@ -24,7 +24,7 @@ use cdkd_core::{Code, Result};
 
 use super::Reader;
 
-/// The hint that the action `refuse_if_doubtful_and_lost` passes when its own listing has shown that a stack has no journal. That action
+/// The hint that the action `check` passes when its own listing has shown that a stack has no journal. That action
 /// reads with `dry_run` set, because it holds no lock. Only together with `dry_run` does this value skip any reads.
 pub(crate) const NO_JOURNAL: u64 = 0;
 
@@ -45,7 +45,7 @@ impl Reader {
             async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
 
         // Reading the traces costs a listing, which two kinds of callers can do without. In a real run, the step
-        // `begin` has already compared them with the records. The action `refuse_if_doubtful_and_lost`, which passes `NO_JOURNAL`, compares
+        // `begin` has already compared them with the records. The action `check`, which passes `NO_JOURNAL`, compares
         // them later in `has_failure_in_history`. Every other read without locks needs them here.
         let lost_records = self.invocation.state.lost_records();
         let needs_traces = run.dry_run && stack.journal != Some(NO_JOURNAL);

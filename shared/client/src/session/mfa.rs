@@ -42,7 +42,7 @@ fn source_profile<'p>(profiles: &'p ProfileSet, profile: &Profile) -> Option<&'p
     if source_name == profile.name() { None } else { profiles.get_profile(source_name) }
 }
 
-/// A credentials provider that assumes `roles_from_first_with_mfa` in order, and returns the credentials of the last one.
+/// A credentials provider that assumes `roles` in order, and returns the credentials of the last one.
 #[derive(Debug)]
 pub(crate) struct RolesWithMfa {
     /// The configuration with the credentials that assume the first role.

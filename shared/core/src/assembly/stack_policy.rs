@@ -68,7 +68,7 @@ pub fn ids_denied_replace_or_delete(policy: &str, template: &Value) -> Vec<Strin
     denied(policy, template, &["Update:Replace", "Update:Delete"])
 }
 
-/// Returns a policy that keeps the `ids_denied_replace_or_delete` logical ids from being replaced or deleted, and allows all else.
+/// Returns a policy that keeps the `protected` logical ids from being replaced or deleted, and allows all else.
 ///
 /// If the ids make the policy too long, they are shortened to patterns such as `Orders*`, as little as possible. No pattern matches one
 /// of the `unprotected`. Returns `None` if even the shortest such patterns do not fit.

@@ -50,7 +50,7 @@ impl StoredAsset {
 pub enum Reason {
     /// A document names it.
     InUse,
-    /// One of its names or tags begins with a prefix that the input lists under `prefixes_to_keep`.
+    /// One of its names or tags begins with a prefix that the input lists under `keep`.
     Kept,
     /// Its name has no hash, so it is impossible to tell whether a document refers to it.
     NoHash,

@@ -348,7 +348,7 @@ impl Lease {
         }
     }
 
-    /// Returns the end of a fence that is stored or renewed at `with_own_fence`.
+    /// Returns the end of a fence that is stored or renewed at `now`.
     fn fence_end(&self, now: Timestamp) -> Timestamp {
         self.deadline.min(now + FENCE_DURATION)
     }

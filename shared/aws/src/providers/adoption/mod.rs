@@ -253,7 +253,7 @@ async fn list_importers(client: &Client, region: &Region, export: ExportName) ->
     Ok(importers)
 }
 
-/// Returns a proxy stack that has the outputs of `describe_for_adoption` with these names.
+/// Returns a proxy stack that has the outputs of `stack` with these names.
 fn proxy_with_outputs(stack: &Stack, names: &[String]) -> Proxy {
     let mut proxy = Proxy::default();
     for output in stack.outputs() {

@@ -63,41 +63,45 @@ const COMMAND_RULES: &[CommandRule] = &[
     CommandRule {
         flags: "--yes",
         commands: "plan list synth publish-assets gc doctor",
-        treatment: Use::Ignored,
+        treatment: Treatment::Ignored,
     },
     // In CDK, `--force` publishes assets that exist already. cdkd needs no such flag, because it skips an asset only
     // if its `ETag` proves that it has the right content.
-    CommandRule { flags: "--concurrency --force", commands: "publish-assets", treatment: Use::Ignored },
+    CommandRule { flags: "--concurrency --force", commands: "publish-assets", treatment: Treatment::Ignored },
     CommandRule {
         flags: "--strict --ignore-errors",
         commands: "list destroy drift rollback bootstrap gc doctor",
-        treatment: Use::Ignored,
+        treatment: Treatment::Ignored,
     },
     CommandRule {
         flags: "--app --context --output",
         commands: "bootstrap gc doctor",
-        treatment: Use::Ignored,
+        treatment: Treatment::Ignored,
     },
-    CommandRule { flags: "--import-existing-resources", commands: "bootstrap", treatment: Use::Ignored },
+    CommandRule {
+        flags: "--import-existing-resources",
+        commands: "bootstrap",
+        treatment: Treatment::Ignored,
+    },
     CommandRule {
         flags: "--validate-bootstrap-version --qualifier --bootstrap-stack-name --confirm",
         commands: "rollback bootstrap gc",
-        treatment: Use::Ignored,
+        treatment: Treatment::Ignored,
     },
     CommandRule {
         flags: "--exclusively --strict --ignore-errors --staging --watch",
         commands: "synth",
-        treatment: Use::PassedOn,
+        treatment: Treatment::PassedOn,
     },
     CommandRule {
         flags: "--force",
         commands: "rollback",
-        treatment: Use::Refused { unless: "false", instead: NOTHING_TO_ORPHAN },
+        treatment: Treatment::Refused { unless: "false", instead: NOTHING_TO_ORPHAN },
     },
     CommandRule {
         flags: "--region",
         commands: "doctor",
-        treatment: Use::Refused {
+        treatment: Treatment::Refused {
             unless: "",
             instead: Text("set the environment variable `AWS_REGION` instead"),
         },
@@ -105,7 +109,7 @@ const COMMAND_RULES: &[CommandRule] = &[
     CommandRule {
         flags: "--rollback",
         commands: "import",
-        treatment: Use::Refused {
+        treatment: Treatment::Refused {
             unless: "true",
             instead: Text("leave it out; a failed import is always rolled back"),
         },
@@ -113,7 +117,7 @@ const COMMAND_RULES: &[CommandRule] = &[
     CommandRule {
         flags: "--action --type --rollback-buffer-days --created-buffer-days",
         commands: "gc",
-        treatment: Use::Refused {
+        treatment: Treatment::Refused {
             unless: "full all",
             instead: Text(
                 "`gc` deletes unused assets from cdkd's own bucket and repository; use `--dry-run` and `--older-than`",
@@ -126,7 +130,7 @@ const COMMAND_RULES: &[CommandRule] = &[
          --deny-external-id --tags --trust --trust-for-lookup --untrust --cloudformation-execution-policies \
          --termination-protection --show-template --template --previous-parameters",
         commands: "bootstrap",
-        treatment: Use::Refused {
+        treatment: Treatment::Refused {
             unless: "",
             instead: WithCommand(|| {
                 format!(
@@ -332,14 +336,14 @@ pub fn treatment_of(flag: &str, command: &str) -> Option<Treatment> {
     }
 
     if list_contains(IGNORED_FLAGS, flag) {
-        return Some(Use::Ignored);
+        return Some(Treatment::Ignored);
     }
     if list_contains(PASSED_ON_FLAGS, flag) {
-        return Some(Use::PassedOn);
+        return Some(Treatment::PassedOn);
     }
 
     let refusal = REFUSED_FLAGS_AND_SETTINGS.iter().find(|refusal| list_contains(refusal.flags, flag))?;
-    Some(Use::Refused { unless: refusal.unless, instead: refusal.instead })
+    Some(Treatment::Refused { unless: refusal.unless, instead: refusal.instead })
 }
 
 /// Refuses the settings with which CDK would reach AWS in another way, or with other credentials.

@@ -209,11 +209,11 @@ impl<'c> CommandLine<'c> {
         let value = flag.take_value(option, remaining_words)?;
         let flag_with_value = format!("{name}={value}");
         match treatment {
-            Use::Ignored => {}
-            Use::PassedOn => self.for_cdk.push(flag_with_value),
+            Treatment::Ignored => {}
+            Treatment::PassedOn => self.for_cdk.push(flag_with_value),
             // The flag has a harmless value, such as `--execute=true`.
-            Use::Refused { unless, .. } if list_contains(unless, &value) => {}
-            Use::Refused { unless, instead } => {
+            Treatment::Refused { unless, .. } if list_contains(unless, &value) => {}
+            Treatment::Refused { unless, instead } => {
                 // The message shows the value only if that is the problem, as in `--method=prepare-change-set`.
                 let has_no_harmless_value = unless.is_empty();
                 let shown_flag = if has_no_harmless_value || flag.is_bare_switch(&value) {
@@ -245,12 +245,12 @@ impl<'c> CommandLine<'c> {
 
         let is_ignored_with_note = match listed_treatment {
             None => true,
-            Some(Use::Refused { .. }) => list_contains(READ_ONLY_COMMANDS, command),
-            Some(Use::Ignored | Use::PassedOn) => false,
+            Some(Treatment::Refused { .. }) => list_contains(READ_ONLY_COMMANDS, command),
+            Some(Treatment::Ignored | Treatment::PassedOn) => false,
         };
         if is_ignored_with_note {
             self.notes.push(format!("`{}` has no effect on this command, as in CDK", option.name()));
-            return Some(Use::Ignored);
+            return Some(Treatment::Ignored);
         }
         listed_treatment
     }

@@ -71,7 +71,7 @@ impl Setting {
         }
         // A flag that `cdk_flags` refuses is added, so that it causes its error. An ignored flag need not be added,
         // and neither does one that is passed on, because the CDK CLI reads the variable itself.
-        matches!(cdk_flags::treatment_of(self.flag, line.command()), Some(Use::Refused { .. }))
+        matches!(cdk_flags::treatment_of(self.flag, line.command()), Some(Treatment::Refused { .. }))
     }
 }
 

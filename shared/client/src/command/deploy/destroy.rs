@@ -99,7 +99,8 @@ impl Destroy {
             self.yes && !self.dry_run && self.wait_in_line.is_some_and(|seconds| seconds > 0);
         // A destroy that waits in line runs after the queued deploys, so it also covers stacks that those will
         // create.
-        let stacks_to_search = if waits_for_queued_deploys { Stacks::AlsoAwaited } else { Stacks::OnRecord };
+        let stacks_to_search =
+            if waits_for_queued_deploys { StacksToSearch::AlsoAwaited } else { StacksToSearch::OnRecord };
         let deployed = Deployed { client: &client, config, terminal };
         let existing = Box::pin(deployed.existing(self.all, stacks_to_search)).await?;
         if self.yes && self.plan.is_none() {

@@ -63,7 +63,7 @@ pub struct Deploy {
     #[arg(long, value_name = "ID", conflicts_with = "dry_run")]
     pub plan: Option<String>,
     /// The changes that need an approval: never, any-change, broadening or destructive
-    #[arg(long, value_name = "LEVEL", value_parser = level)]
+    #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
     require_approval: Option<Approval>,
     /// Approves all changes
     #[arg(long, short)]

@@ -29,7 +29,7 @@ pub struct Plan {
     #[arg(long)]
     pub fail: bool,
     /// Fails if there are changes of this kind: never, any-change, broadening or destructive
-    #[arg(long, value_name = "LEVEL", value_parser = level, conflicts_with = "fail")]
+    #[arg(long, value_name = "LEVEL", value_parser = parse_level, conflicts_with = "fail")]
     pub fail_on: Option<Approval>,
     /// Shows only changes that broaden permissions
     #[arg(long)]

@@ -62,7 +62,7 @@ pub struct Rollback {
     dry_run: bool,
     /// The changes that need an approval: never, any-change, broadening or destructive; defaults to any-change at a terminal, and
     /// to destructive without one
-    #[arg(long, value_name = "LEVEL", value_parser = level)]
+    #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
     require_approval: Option<Approval>,
     /// Approves all changes
     #[arg(long, short)]

@@ -79,7 +79,7 @@ impl Deployed<'_> {
         }
 
         let has_all_flag = false;
-        match Box::pin(self.existing(has_all_flag, Stacks::OnRecord)).await? {
+        match Box::pin(self.existing(has_all_flag, StacksToSearch::OnRecord)).await? {
             Existing::Named(named) | Existing::Guessed(named) => Ok(named),
             // If all arguments are exact names, the missing stacks stay in the list, so that the command reports them
             // as missing.
@@ -139,8 +139,8 @@ impl Deployed<'_> {
         // The queue is read before the records. A run leaves the queue only after it has locked its stacks, so a stack
         // whose deploy starts between the two reads is found by at least one of them.
         let awaited = match among {
-            Stacks::OnRecord | Stacks::AlsoReleased => BTreeSet::new(),
-            Stacks::AlsoAwaited => self.client.awaited_stacks().await?,
+            StacksToSearch::OnRecord | StacksToSearch::AlsoReleased => BTreeSet::new(),
+            StacksToSearch::AlsoAwaited => self.client.awaited_stacks().await?,
         };
         let on_record = self.all_stacks_on_record(&stacks).await?;
         self.warn_of_namesakes(&stacks, &on_record);

@@ -16,10 +16,11 @@ impl Deployed<'_> {
     /// Returns the stacks to release, in all regions.
     pub async fn to_release(self) -> Result<Dependencies> {
         let has_all_flag = false;
-        let (mut stacks, missing) = match Box::pin(self.existing(has_all_flag, Stacks::AlsoReleased)).await? {
-            Existing::Named(named) | Existing::Guessed(named) => return self.with_regions(named).await,
-            Existing::Found { stacks, missing, .. } => (stacks, missing),
-        };
+        let (mut stacks, missing) =
+            match Box::pin(self.existing(has_all_flag, StacksToSearch::AlsoReleased)).await? {
+                Existing::Named(named) | Existing::Guessed(named) => return self.with_regions(named).await,
+                Existing::Found { stacks, missing, .. } => (stacks, missing),
+            };
 
         // A stack without a record is kept if all arguments are exact names, or if it was released earlier. Any other
         // is dropped, because a pattern may also match stacks of the app that cdkd never had.
@@ -67,8 +68,10 @@ impl Deployed<'_> {
         among: StacksToSearch,
     ) -> Result<Option<RecordKey>> {
         match among {
-            Stacks::AlsoReleased => self.client.find_released(name, self.config.region.as_deref()).await,
-            Stacks::OnRecord | Stacks::AlsoAwaited => Ok(None),
+            StacksToSearch::AlsoReleased => {
+                self.client.find_released(name, self.config.region.as_deref()).await
+            }
+            StacksToSearch::OnRecord | StacksToSearch::AlsoAwaited => Ok(None),
         }
     }
 }

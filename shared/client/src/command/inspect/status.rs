@@ -1,4 +1,4 @@
-//! `status_in_words` lists the deployed stacks, and says what needs attention in them.
+//! `status` lists the deployed stacks, and says what needs attention in them.
 //!
 //! The list comes from the state bucket. [`Details`] adds deploys and destroys that did not finish, resources that wait to be deleted,
 //! expiry dates, outdated references, and *lost* records: state files that were deleted or damaged.

@@ -82,7 +82,7 @@ fn named_stacks(assembly: &Assembly, request: &Request) -> BTreeSet<usize> {
     stacks
 }
 
-/// Selects the `stacks_to_deploy` stacks of each account as its run would. Adds the stacks that this selects, and their producers in other accounts.
+/// Selects the `chosen` stacks of each account as its run would. Adds the stacks that this selects, and their producers in other accounts.
 fn add_producers(
     assembly: &Assembly,
     request: &Request,
@@ -120,7 +120,7 @@ fn account_of(stack: &AssemblyStack, request: &Request) -> Account {
     declared_account.unwrap_or_else(|| request.account.clone())
 }
 
-/// Returns the stacks whose bundling was skipped although the `stacks_to_deploy` stacks need it. A skipped stack is needed in three cases:
+/// Returns the stacks whose bundling was skipped although the `chosen` stacks need it. A skipped stack is needed in three cases:
 ///
 /// - It is chosen itself.
 /// - A chosen template has the hash of one of its skipped assets, as the template of a pipeline has for the assets that it publishes.

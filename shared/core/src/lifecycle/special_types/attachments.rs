@@ -158,7 +158,7 @@ impl Engine<'_> {
     }
 
     /// Gives a state a higher rank than all others that share these attachments, so that its properties win. A target
-    /// that `state_to_restore` a recorded state is skipped, because `state_after` has given it the rank of that state.
+    /// that restores a recorded state is skipped, because `state_after` has given it the rank of that state.
     fn raise_rank<'t>(
         &self,
         target: &Target<'_>,

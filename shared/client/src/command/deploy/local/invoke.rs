@@ -51,7 +51,7 @@ pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
 
 /// Starts the Runtime API and the function, waits for the response or the timeout, and prints the response.
 pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
-    let Function { package, timeout_seconds: timeout_seconds } = Function::new(&target.values())?;
+    let Function { package, timeout_seconds } = Function::new(&target.values())?;
     let variables = Function::environment(&target.values().properties, &target.function_name());
     let mut environment = target.environment(variables).await?;
 
