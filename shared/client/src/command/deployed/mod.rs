@@ -9,7 +9,7 @@
 //! - `find`, or `existing` for more detail: the stacks that exist. A pattern is matched only against the app.
 //! - `names`, or `name` for one stack: the names in AWS, even of stacks without a state record. Words that the app lacks are passed on.
 //! - `find_to_read`, `names_to_read` and `filter`: for read-only commands, whose patterns match all deployed stacks if there is no app.
-//! - `to_release` and `to_adopt`: for `release` and `adopt`.
+//! - `to_release` and `stacks_to_adopt`: for `release` and `adopt`.
 
 mod existing;
 mod released;
@@ -271,7 +271,7 @@ impl Deployed<'_> {
     }
 
     /// Resolves the arguments of `adopt`. Returns the stacks grouped into one run per region, and their app if there is one.
-    pub async fn to_adopt(&self) -> Result<(Vec<NamedStacks>, Option<App>)> {
+    pub async fn stacks_to_adopt(&self) -> Result<(Vec<NamedStacks>, Option<App>)> {
         let client = self.client;
         let words = &self.config.stacks;
         let are_exact_names = !words.is_empty() && words.iter().all(|word| is_exact_name(word));

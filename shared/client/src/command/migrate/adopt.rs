@@ -59,7 +59,7 @@ impl Adopt {
         let client = connect(config, terminal).await?;
         // Each entry of `runs` names the stacks of one region. `app` is `None` if all arguments are exact stack names
         // and no app could be read.
-        let (runs, app) = Box::pin(Deployed { client: &client, config, terminal }.to_adopt()).await?;
+        let (runs, app) = Box::pin(Deployed { client: &client, config, terminal }.stacks_to_adopt()).await?;
         // Each region has a run of its own. The parameters of all regions are checked before the first run starts.
         for region_run in &runs {
             Box::pin(GivenParameters(&self.parameters).check_in_cloudformation(&client, region_run)).await?;
