@@ -131,8 +131,9 @@ enum Distance {
     BetweenStacks,
 }
 
-/// A possible move. The lowest rank wins.
+/// A removed and an added resource that are alike, and so a possible move.
 struct CandidatePair<'m> {
+    /// If several pairs share a resource, the pair with the lowest rank wins: the most alike, and then the nearest.
     rank: (Likeness, Distance),
     candidate: Move,
     source: &'m MovingStack,
@@ -149,17 +150,18 @@ struct ChosenMoves {
 }
 
 impl Mover {
-    /// Whether a resource that may move disappears while one of its type appears. Otherwise nothing has to be evaluated.
+    /// Whether the search for equal resources may find anything. If not, the stacks need not be evaluated.
     pub fn has_candidates(&self) -> bool {
         self.has_candidates_among(|_any_type| true)
     }
 
     /// Whether [`Self::move_after_plans`] may find anything.
     pub fn needs_plans(&self) -> bool {
-        !self.postponed.is_empty() || self.has_candidates_among(is_snapshot_with_sources)
+        !self.postponed.is_empty() || self.has_candidates_among(snapshots::has_sources)
     }
 
-    /// Whether a resource of an included type disappears while one of the same type appears, and may move unlisted.
+    /// Whether the run removes a resource and creates another of the same type, and would move such a resource without
+    /// an entry in a mapping file. Only the types that `includes_type` accepts count.
     fn has_candidates_among(&self, includes_type: impl Fn(&ResourceType) -> bool) -> bool {
         let removed_types = self.removed_types();
         if removed_types.is_empty() {
@@ -188,9 +190,11 @@ impl Mover {
                 .any(|stack| stack.renamed_to.is_some() || stack.record.has_unfinished_moves())
     }
 
-    /// Whether the run is a rollback, and the type is a setting that cannot exist twice. Such a resource moves
-    /// without being asked to: the deploy may have deleted it in one stack and created it in a later one, and the
-    /// rollback would run the create first.
+    /// Whether the run is a rollback, and the type is a setting that cannot exist twice. Such a resource moves even
+    /// without `--moves`.
+    ///
+    /// For example, a deploy has deleted a bucket policy in one stack, and created it in a later stack. Without a move,
+    /// the rollback would create the policy in the first stack while the later stack still has it.
     fn moves_back_in_rollback(&self, type_name: &ResourceType) -> bool {
         // An attachment is a setting of another resource, such as a bucket policy. An expanded type is deployed as several parts,
         // such as an `AWS::IAM::Policy` with one part for each role. For a type with an existence check, cdkd asks AWS
@@ -207,7 +211,9 @@ impl Mover {
         removed.map(|(_, state)| state.type_name().to_owned()).collect()
     }
 
-    /// Evaluates a stack after the moves so far. Returns what it would create, and what it and its nested stacks would publish.
+    /// Evaluates the templates of a stack against its record after the moves so far. Returns the resources that the
+    /// stack would create, but only of the types that the run also removes. Also returns the outputs and exports that
+    /// the stack and its nested stacks would publish.
     pub fn evaluate(
         &self,
         stack: &UnplannedStack,
@@ -264,8 +270,8 @@ impl Mover {
         self.move_with_owners(plans) || self.move_snapshots(newcomers, plans)
     }
 
-    /// Moves the snapshots that still match their sources after `plans`, because Lambda would refuse a second version
-    /// of an unchanged function. Returns whether any moved.
+    /// Moves the snapshots that still match their sources after `plans`, and returns whether any moved. Creating such a
+    /// snapshot again may fail: Lambda refuses a second version of an unchanged function.
     fn move_snapshots(&mut self, newcomers: &[Newcomer], plans: &[Plan]) -> bool {
         let pairs = self
             .candidate_pairs(newcomers, |removed, added, _| self.may_move_snapshot(removed, added, plans));
@@ -285,8 +291,9 @@ impl Mover {
         let RemovedResource { id, state, .. } = removed;
         let AddedResource { target, newcomer } = added;
 
-        // If the record does not say what the snapshot has captured, its new logical id may stand for new content. So
-        // the snapshot does not move, unless other resources have moved, which would also explain the new id.
+        // The record does not say what an adopted Lambda version has captured, for example. Its new logical id may then
+        // stand for new code, so the version does not move. But if other resources have moved in this run, a renamed
+        // construct may explain the new id, and the checks below decide.
         if !snapshots::knows_sources(state) && self.moves.is_empty() {
             return false;
         }
@@ -301,8 +308,9 @@ impl Mover {
         let Some(capture) = Capture::for_snapshot(state, &newcomer.needs) else { return false };
         match capture.freshness(state, &target.record, &plan.applies) {
             Some(Freshness::Current) => true,
-            // The source may change. The deploy then replaces the snapshot, which its old stack would not expect,
-            // so it moves only within a stack.
+            // Only the deploy will tell whether the source, such as the function of a version, changes. If it does, the
+            // deploy replaces the snapshot, which a former stack would not expect. So the snapshot moves only if its
+            // old id is on record in the target stack, as it is for a rename within one stack.
             Some(Freshness::Doubtful(_)) => {
                 let is_old_id_in_target = target.record.view(id).is_some();
                 has_hashed_id(&newcomer.id, state.type_name()) && is_old_id_in_target
@@ -335,15 +343,16 @@ impl Mover {
             return true;
         }
 
-        if likeness == Likeness::SameName
-            && source.key != target.key
-            && self.moves_back_in_rollback(state.type_name())
-        {
+        let has_same_name_in_other_stack = likeness == Likeness::SameName && source.key != target.key;
+        if has_same_name_in_other_stack && self.moves_back_in_rollback(state.type_name()) {
             return true;
         }
 
-        // A resource that configures another one follows the move of that resource, if it cannot exist twice or
-        // cannot stay.
+        // Without `--moves auto`, a resource that has no data still follows a dependency that has moved, in three
+        // cases:
+        // - It has the same name in AWS, and so cannot exist twice, as the policy of a moved bucket.
+        // - It is a companion. For example, the delete of `Custom::S3AutoDeleteObjects` would empty the moved bucket.
+        // - Its old stack is gone after the run.
         let has_to_follow = likeness == Likeness::SameName
             || companion(state.type_name()).is_some()
             || source.reason.leaves();
@@ -404,10 +413,6 @@ impl Mover {
     }
 }
 
-fn is_snapshot_with_sources(type_name: &ResourceType) -> bool {
-    snapshot(type_name).is_some_and(|facts| !facts.sources.is_empty())
-}
-
 /// Returns the properties with which a resource would be created. Returns `None` if they cannot be evaluated, which
 /// the plan reports later.
 fn desired_properties(
@@ -434,7 +439,8 @@ fn distance(removed: RemovedResource<'_>, newcomer: &Newcomer) -> Distance {
     }
 }
 
-/// Decides the pairs rank by rank, the strongest first. A pair moves if it has no rival of its rank and no obstacle.
+/// Decides the pairs rank by rank, the strongest first. A pair moves if it has no obstacle and no rival. A rival is
+/// another pair of the same rank with the same removed or the same added resource.
 fn choose_moves(mut pairs: Vec<CandidatePair<'_>>) -> ChosenMoves {
     let mut chosen = ChosenMoves::default();
     while let Some(strongest) = pairs.iter().map(|pair| pair.rank).min() {
@@ -452,8 +458,8 @@ fn choose_moves(mut pairs: Vec<CandidatePair<'_>>) -> ChosenMoves {
             }
         }
 
-        // Ambiguous and blocked pairs also use up their resources. Otherwise a weaker match would win in the next
-        // round.
+        // Drop the weaker pairs that share a resource with a pair of this rank, even if that pair is ambiguous or
+        // blocked. Otherwise a queue with two equal matches would move to a third queue that has other tags.
         pairs.retain(|pair| strongest_pairs.iter().all(|other| !pair.candidate.overlaps(&other.candidate)));
     }
     chosen
@@ -523,10 +529,10 @@ fn likeness(removed: RemovedResource<'_>, newcomer: &Newcomer) -> Option<Likenes
     likeness_of_properties(removed, newcomer, &schema, before)
 }
 
-/// Whether two sets of properties give a resource the same name in AWS. They must not need a replacement.
+/// Whether `before` and `desired` give a resource the same name in AWS. The caller has already checked that the change
+/// from `before` to `desired` needs no replacement.
 fn has_same_name(type_name: &ResourceType, schema: &TypeSchema, before: &Value, desired: &Value) -> bool {
-    // A create-only name is equal here, since a difference would need a replacement. So is the parent that scopes the
-    // name.
+    // A create-only `Name` needs no comparison, because another name would need a replacement.
     let has_create_only_name =
         before["Name"].is_string() && schema.create_only.contains(&PropertyPath::new(["Name"]));
     if has_create_only_name || !stack_plan::fixed_identity(schema, before, desired).is_empty() {
@@ -541,8 +547,9 @@ fn has_same_name(type_name: &ResourceType, schema: &TypeSchema, before: &Value, 
     !identities_before.is_empty() && identities_before == identities(desired)
 }
 
-/// Returns the likeness that follows from which properties differ: none, only the tags, or any of a companion.
-/// `before` has the properties of the removed resource.
+/// Returns the likeness of two resources that have no name in common. They are alike if all properties are equal, if
+/// only the tags differ, or if both are companions of the same resource. `before` has the properties of the removed
+/// resource.
 fn likeness_of_properties(
     removed: RemovedResource<'_>,
     newcomer: &Newcomer,
@@ -552,7 +559,8 @@ fn likeness_of_properties(
     let RemovedResource { id, state, .. } = removed;
     let type_name = state.type_name();
 
-    // Each stack has its own copy of a handler, so the `ServiceToken` of a custom resource is not compared.
+    // CDK gives each stack its own copy of the handler of a custom resource. So the `ServiceToken`, which is the ARN of
+    // that handler, is not compared.
     let mut differing = changed(type_name, before, &newcomer.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
     let has_same_id = id.logical_id() == newcomer.id.logical_id();

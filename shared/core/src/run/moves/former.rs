@@ -28,6 +28,7 @@ pub fn is_needed(
     selected: &SelectedStack,
     selected_record: &Record,
 ) -> bool {
+    // The record of the former stack has a mark of an unfinished move to or from the selected stack.
     if record.move_partners().contains(&selected.name) {
         return true;
     }
@@ -44,11 +45,11 @@ impl Mover {
     /// Even then, a resource with data must be named in `allowed_data_losses`.
     pub(super) fn refusals_of_former_stacks(&self, allowed_data_losses: &[String]) -> Vec<Error> {
         let former = self.stacks.iter().filter(|stack| stack.reason == StackReason::MoveSource);
-        former.filter_map(|stack| self.refusal_of(stack, allowed_data_losses)).collect()
+        former.filter_map(|stack| self.refusal_of_former_stack(stack, allowed_data_losses)).collect()
     }
 
     /// Returns the refusal for one former stack, if it would lose resources that it must not lose.
-    fn refusal_of(&self, stack: &MovingStack, allowed_data_losses: &[String]) -> Option<Error> {
+    fn refusal_of_former_stack(&self, stack: &MovingStack, allowed_data_losses: &[String]) -> Option<Error> {
         let name = &stack.key.stack;
         let deploy = stack.record.deploy().unwrap_or_default();
         let departures = stack.record.departures();
@@ -57,10 +58,14 @@ impl Mover {
         // stacks and snapshots (such as Lambda versions) are no reason to refuse.
         remaining.retain(|(_, state)| state.type_name() != NESTED && snapshot(state.type_name()).is_none());
 
-        // Each case words the refusal, which is made only if `remaining` is not empty afterwards. The first and the
-        // last case allow the delete of resources without data.
+        // An earlier run sets `is_dissolving` when it deploys the stack with the empty template.
+        let has_begun_to_empty = !departures.is_empty() || deploy.is_dissolving;
+        let has_only_failed_first_deploy = !stack.record.was_deployed() && departures.is_empty();
+
+        // Each case chooses the words of the refusal. The first and the last case also take the resources that may be
+        // deleted out of `remaining`. If nothing remains, there is no refusal.
         let (why, hint) = match &stack.renamed_to {
-            None if !stack.record.was_deployed() && departures.is_empty() => {
+            None if has_only_failed_first_deploy => {
                 keep_only_protected_data(&mut remaining, stack, allowed_data_losses);
                 let why = "its failed first deploy left resources that may hold data:".to_owned();
                 let hint = format!(
@@ -79,9 +84,8 @@ impl Mover {
                 );
                 (why, hint)
             }
-            // No resource has left for the new stack, and no earlier run has deployed the old one with the empty
-            // template (`is_dissolving`).
-            Some(new_name) if departures.is_empty() && !deploy.is_dissolving => (
+            // The mapping file renames the stack, but not one resource moves. The rename is probably a mistake.
+            Some(new_name) if !has_begun_to_empty => (
                 format!("the mapping file renames it to `{new_name}`, which has none of its resources"),
                 format!(
                     "remove that rename from the mapping file; to delete the stack, run {}",
@@ -93,6 +97,7 @@ impl Mover {
                 "list their moves in the mapping file, or deploy the old stack with `terminationProtection: false` first"
                     .to_owned(),
             ),
+            // The stack is renamed. Resources without a match in the new stack may be deleted, unless they hold data.
             Some(new_name) => {
                 keep_only_protected_data(&mut remaining, stack, allowed_data_losses);
                 let why =

@@ -124,9 +124,9 @@ impl Move {
 
     /// Refuses a move to another stack if the same deploy replaces the resource. Its former stack may still use it.
     ///
-    /// A [snapshot](crate::stack_plan::changes::snapshots), such as a Lambda version, is exempt. It has to follow its
-    /// source, which may change as it moves. The clean-up deletes the old snapshot once the former stack has given it
-    /// up.
+    /// A [snapshot](crate::stack_plan::changes::snapshots) is exempt. For example, a function may change in the deploy
+    /// that moves it, and its Lambda version then has to be replaced. The clean-up deletes the old version once the
+    /// former stack has given it up.
     pub fn check(&self, plan: &Plan) -> Result<()> {
         if !self.crosses_stacks() || !self.enters(&plan.key) || has_sources(&self.type_name) {
             return Ok(());
@@ -150,9 +150,11 @@ impl Move {
     }
 }
 
-/// Whether a resource without data gets properties that may need a replacement, as an EventBridge rule does on
-/// another event bus. Such a resource cannot move: it has to be deleted in its own stack, before its dependencies
-/// there. For a resource with data, the update is worth a try.
+/// Whether a resource has no data, and the properties `desired` may need a replacement. An example is an EventBridge
+/// rule that gets another event bus.
+///
+/// Such a resource cannot move to another stack: it has to be deleted in its old stack, before its dependencies there.
+/// A resource with data does move, because the update may succeed without a replacement.
 fn is_stateless_and_may_be_replaced(state: &ResourceState, desired: &serde_json::Value) -> bool {
     let type_name = state.type_name();
     !holds_data(type_name)
@@ -187,6 +189,7 @@ pub struct Moves {
     pub ambiguities: Vec<Ambiguity>,
     /// The errors that refuse the run, regardless of the plans of its stacks.
     pub refusals: Vec<Error>,
+    /// What has become of the entries of mapping files that have not led to a move.
     pub unmade: UnmadeEntries,
 }
 
@@ -225,7 +228,8 @@ struct MovingStack {
     stage: Option<String>,
     /// The new name of a stack that a mapping file renames as a whole.
     renamed_to: Option<StackName>,
-    /// The old and new ids of the resources that move only if a mapping file says so.
+    /// The ids of the resources that `--moves auto` must leave alone, as old or as new ids. A mapping file can still
+    /// move these resources.
     pinned: BTreeSet<ResourceAddress>,
     record: Record,
     /// The types of the resources that the templates have, by their ids.
@@ -265,7 +269,8 @@ impl MovingStack {
             pinned.extend(stack.record.retired_exports().into_values().flatten());
         }
 
-        // The assembly does not know the stage of a stack that has left the app.
+        // The stage in `config.app` comes first, because the assembly does not know the stage of a stack that has left
+        // the app.
         let stage = config.app.as_ref().map_or(&config.stage, |app| &app.stage);
         let nested_stack_ids =
             tree.stacks().map(|(path, stack)| (path.to_owned(), stack.pseudo.stack_id.clone()));
@@ -282,6 +287,11 @@ impl MovingStack {
             not_arrived: Vec::new(),
             earlier_resources: stack.rollback_resources().map(|rollback| rollback.resources.clone()),
         })
+    }
+
+    /// Whether the stack is deployed again from a stored revision, and not from the templates of the app.
+    const fn repeats_revision(&self) -> bool {
+        self.stage.is_none()
     }
 
     fn location(&self, address: &ResourceAddress) -> ResourceLocation {
@@ -349,7 +359,8 @@ pub struct Mover {
     pub ambiguities: Vec<Ambiguity>,
     /// The moves of equal resources that something prevents.
     blocked: Vec<BlockedMove>,
-    /// The moves of equal resources that can be decided only with the plans; see [owners].
+    /// The moves of equal resources that can have only one owner, as a target group has one load balancer. Only the
+    /// plans can decide these moves; see [owners].
     postponed: Vec<Move>,
     /// The errors about the resources with data that a rollback cannot move back.
     rollback_refusals: Vec<Error>,
@@ -403,9 +414,11 @@ impl Mover {
         self.make_moves(moves);
     }
 
-    /// Returns the stacks outside of the run whose records are needed: the destinations of unfinished moves, the
-    /// former stacks of resources that may move again, and the stacks that a mapping file names together with a stack
-    /// of the run.
+    /// Returns the stacks outside of the run whose records `resolve` has to read and pass to `add_partner`:
+    ///
+    /// - the destinations of the departures on record;
+    /// - the stacks from which removed resources once came, because these resources may now move again;
+    /// - the stacks that an entry of a mapping file names together with a stack of the run.
     pub fn partners(&self) -> Vec<RecordKey> {
         let mut keys = BTreeSet::new();
         for stack in &self.stacks {
@@ -470,8 +483,10 @@ impl Mover {
         self.record_of(&to.stack, region).is_some_and(|destination| destination.owns(state))
     }
 
-    /// Returns an error for each resource with data that should move but cannot, because the deploy would delete it
-    /// or leave it without an owner. `allowed_data_losses` names the resources whose data may be lost.
+    /// Returns the errors that refuse the run, whatever the plans of its stacks are. Most are about a resource with
+    /// data that should move but cannot, so that the deploy would delete it or leave it without a stack. The others are
+    /// about the remaining resources of a former stack, and about reused logical ids. `allowed_data_losses` has the
+    /// names of `--allow-data-loss`.
     pub fn refusals(&self, allowed_data_losses: &[String]) -> Vec<Error> {
         let mut errors: Vec<Error> =
             self.ambiguities.iter().filter_map(|ambiguity| ambiguity.refusal(allowed_data_losses)).collect();
@@ -485,11 +500,11 @@ impl Mover {
         errors
     }
 
-    /// Refuses a template that reuses the logical id of a resource whose move to another stack is not finished,
-    /// unless that resource moves back.
+    /// Refuses to create a resource under the old logical id of an unfinished move. For example, `Api.Table` has
+    /// arrived in `Data`, the record of `Api` still has the departure, and the template of `Api` has a new `Table`. If
+    /// the table has moved back instead, nothing is created, and there is no refusal.
     fn refusals_of_old_ids(&self, stack: &MovingStack) -> Vec<Error> {
-        let repeats_revision = stack.stage.is_none();
-        if stack.reason.leaves() || repeats_revision {
+        if stack.reason.leaves() || stack.repeats_revision() {
             return Vec::new();
         }
 
@@ -500,7 +515,7 @@ impl Mover {
             if !is_id_reused || !self.has_arrived(&departure.state, &to, &stack.key.region) {
                 continue;
             }
-            // A rollback may use the id if the deploy to which it returns did not have the departed resource there.
+            // A rollback may use the id if it belonged to another resource in the deploy to which the rollback returns.
             let is_displaced_in_rollback =
                 stack.in_rollback().is_some_and(|restored| restored.is_displaced(old_id, &departure.state));
             if !is_displaced_in_rollback {
@@ -519,14 +534,16 @@ impl Mover {
     fn moves_to_resume(&self) -> Vec<Move> {
         let mut moves = Vec::new();
         for stack in &self.stacks {
-            // A resource that has arrived goes back to its origin if the templates no longer have its new id.
+            // For example, the move of `Api.Table` to `Data.Table` was interrupted, and the user has undone it in the
+            // app. The table has arrived, but the template of `Data` lacks it, so it goes back to `Api`.
             for (id, state) in stack.removed_resources() {
                 if let Some(origin) = self.origin_of_unfinished_move(&state, &stack.key.region) {
                     self.add_resumed_move(&mut moves, stack, id, &state, &origin);
                 }
             }
 
-            // A move is completed if the resource has left but not arrived.
+            // If the table has left `Api` but has not arrived, and the template of `Data` has it, the move is
+            // completed.
             for (departure, to) in stack.record.departures() {
                 self.add_resumed_move(&mut moves, stack, departure.address(), &departure.state, &to);
             }
@@ -614,8 +631,9 @@ impl Mover {
             return Some(format!("`{other}` refers to the same physical resource"));
         }
 
-        // A resource cannot move on to a third stack while its previous stack still has its departure. Nothing stands
-        // in the way if it has no previous stack, or if the record of that stack was not read.
+        // A table that has moved from `Api` to `Data` cannot move on to a third stack while `Api` still has its
+        // departure. The table may return to `Api`, though. The two `?` mean that there is no obstacle if the resource
+        // has never moved, or if the record of its former stack was not read.
         let former = state.former_stack()?;
         let returns_to_former = former == target.key.stack;
         if returns_to_former || !self.record_of(&former, &source.key.region)?.has_departure_of(state) {
@@ -698,8 +716,8 @@ fn excluded_from_moves(path: &StackPath, template: &Template) -> Vec<ResourceAdd
     marked.map(|(logical_id, _)| path.join(logical_id)).collect()
 }
 
-/// Whether the resource is known to exist as its state describes it: its create has ended, and no attempted delete of
-/// it or its parent may have removed it.
+/// Whether the resource is known to exist as its state describes it. That is not so if its create has not ended, or if
+/// an attempt to delete the resource or its parent may have removed it.
 fn is_confirmed(state: &ResourceState) -> bool {
     !state.is_unfinished() && !state.is_doubtful()
 }

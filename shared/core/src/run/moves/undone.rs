@@ -1,9 +1,11 @@
 //! Reverses an unfinished move between two stacks when both are destroyed. The destroy does this before its deletes.
 //!
-//! Until its new stack is deployed, a moved resource still depends on resources of the old stack, and others there
-//! depend on it. Only the record of the old stack knows the order in which they can be deleted.
+//! For example, a deploy was interrupted while it moved a subnet from `Old` to `New`. Until `New` is deployed, the
+//! subnet still depends on the VPC in `Old`, and an instance in `Old` depends on the subnet. Only the record of `Old`
+//! knows the order in which the three can be deleted, so the subnet moves back.
 //!
-//! The old record has a *departure* for such a resource: a pending delete that names its destination.
+//! The record of the old stack has a *departure* for such a resource: a pending delete that names its destination.
+//! `RunPlan::for_destroy` calls this file.
 
 use indexmap::IndexMap;
 
@@ -15,25 +17,27 @@ use crate::state::{PendingDelete, Record, ResourceLocation};
 /// Returns the moves that give resources back to their old stacks. `stacks` are all stacks of the destroy.
 pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> Vec<Move> {
     let mut moves: Vec<Move> = Vec::new();
-    for (old, record) in stacks {
-        for (departure, to) in record.departures() {
-            let new = RecordKey::new(to.stack.clone(), old.region.clone());
-            let Some((_, new_record)) = stacks.iter().find(|(key, _)| **key == new) else { continue };
-            let old_location =
-                ResourceLocation { stack: old.stack.clone(), logical_id: departure.address().to_string() };
-            let Some(from) = source_of_move_back(&departure, &old_location, &to, new_record) else {
+    for (old_key, old_record) in stacks {
+        for (departure, new_location) in old_record.departures() {
+            let new_key = RecordKey::new(new_location.stack.clone(), old_key.region.clone());
+            let Some((_, new_record)) = stacks.iter().find(|(key, _)| **key == new_key) else { continue };
+            let old_location = ResourceLocation {
+                stack: old_key.stack.clone(),
+                logical_id: departure.address().to_string(),
+            };
+            let Some(from) = source_of_move_back(&departure, &old_location, &new_location, new_record) else {
                 continue;
             };
 
             // A retained resource stays in AWS, so it does not matter which stack has it.
-            let is_retained = retained.all || retained.listed.iter().any(|id| is_name_of(id, &to));
-            let is_old_id_in_use = record.view(&old_location.logical_id).is_some();
-            if is_retained || is_old_id_in_use || has_move_of(&moves, old, &departure) {
+            let is_retained = retained.all || retained.listed.iter().any(|id| is_name_of(id, &new_location));
+            let is_old_id_in_use = old_record.view(&old_location.logical_id).is_some();
+            if is_retained || is_old_id_in_use || has_move_of(&moves, old_key, &departure) {
                 continue;
             }
 
             moves.push(Move {
-                region: old.region.clone(),
+                region: old_key.region.clone(),
                 from,
                 to: old_location,
                 type_name: departure.state.type_name().to_owned(),
@@ -56,27 +60,31 @@ fn has_move_of(moves: &[Move], old: &RecordKey, departure: &PendingDelete) -> bo
     })
 }
 
+/// Whether `name` is the address of a location, such as `Network~Vpc`, or only its logical id, such as `Vpc`.
 fn is_name_of(name: &str, location: &ResourceLocation) -> bool {
     location.address() == name || location.address().logical_id() == name
 }
 
-/// Returns the location from which a departed resource moves back. That is `old_location` itself if the resource has
-/// never arrived. `None` means that it stays in its new stack: that stack has been deployed with it, or no longer has
-/// it at `to`.
+/// Returns the location from which a departed resource moves back. If the resource has never arrived, the move goes
+/// from `old_location` to `old_location`, and only puts the resource back on record there.
+///
+/// `None` means that the resource stays in its new stack. That stack has been deployed with the resource, or no longer
+/// has it at `new_location`.
 fn source_of_move_back(
     departure: &PendingDelete,
     old_location: &ResourceLocation,
-    to: &ResourceLocation,
+    new_location: &ResourceLocation,
     new_record: &Record,
 ) -> Option<ResourceLocation> {
     if !new_record.owns(&departure.state) {
         // The resource has never arrived, so no other stack would delete it.
         return Some(old_location.clone());
     }
-    let state = new_record.view(to.address()).filter(|state| state.has_same_id(&departure.state))?;
+    let state =
+        new_record.view(new_location.address()).filter(|state| state.has_same_id(&departure.state))?;
 
     // An arrival is `published` once the new stack has been deployed with the resource.
-    if state.arrival()?.published { None } else { Some(to.clone()) }
+    if state.arrival()?.published { None } else { Some(new_location.clone()) }
 }
 
 #[cfg(test)]

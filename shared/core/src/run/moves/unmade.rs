@@ -67,13 +67,15 @@ impl SkipReason {
 pub struct UnmadeEntries {
     /// The notes for the user, by the stack with which they are shown.
     pub notes: BTreeMap<RecordKey, Vec<String>>,
-    /// The entries that are treated as done, although a resource is also deployed at the old location.
+    /// The entries that are treated as done, although a resource is also deployed at the old location. For example,
+    /// `Table` has moved to `Orders`, and a later deploy has created a new `Table`.
     deployed_at_both_ends: Vec<(Region, Entry)>,
 }
 
 impl UnmadeEntries {
-    /// Refuses a plan that replaces a resource at either end of an entry in `deployed_at_both_ends`. Such an entry only
-    /// looks done, and was probably meant to prevent the replacement.
+    /// Refuses a plan that replaces a resource at either end of an entry in `deployed_at_both_ends`. For example, the
+    /// user has swapped the ids of two tables, so the entry only looks done. The entry was probably meant to prevent
+    /// the replacement.
     pub fn check(&self, plan: &Plan) -> Vec<Error> {
         let mut errors = Vec::new();
         for (region, entry) in &self.deployed_at_both_ends {
@@ -182,8 +184,8 @@ impl Mover {
         }
     }
 
-    /// Whether the user has forgotten the stack name: the entry has no dots, as if it renamed a stack, but that "stack"
-    /// is a deployed logical id.
+    /// Whether the user has forgotten the stack names, as in `"Table": "Orders"`. Without dots, the entry seems to
+    /// rename a stack, but `Table` is the logical id of a deployed resource.
     fn lacks_stack_name(&self, entry: &Entry) -> bool {
         let name = entry.from.stack.as_str();
         entry.renames_stack() && self.stacks.iter().any(|stack| stack.record.view(name).is_some())
@@ -219,9 +221,9 @@ impl Mover {
     fn is_worth_a_note(&self, reason: SkipReason, unmade: &UnmadeEntries) -> bool {
         match reason {
             SkipReason::Done => !unmade.deployed_at_both_ends.is_empty(),
-            SkipReason::NotDeployed => self.loses_resources() || !self.moves.is_empty(),
+            SkipReason::NotDeployed => self.removes_unmoved_resources() || !self.moves.is_empty(),
             SkipReason::OutdatedSnapshot => true,
-            SkipReason::OtherStacks => self.loses_resources(),
+            SkipReason::OtherStacks => self.removes_unmoved_resources(),
         }
     }
 
@@ -241,8 +243,9 @@ impl Mover {
         ))
     }
 
-    /// Whether a resource leaves its stack without a move, which a mistaken entry may have been meant to prevent.
-    fn loses_resources(&self) -> bool {
+    /// Whether the deploy removes a resource other than a snapshot, and does not move it. A skipped entry may have been
+    /// meant to move that resource.
+    fn removes_unmoved_resources(&self) -> bool {
         self.stacks
             .iter()
             .flat_map(MovingStack::removed_resources)
@@ -300,6 +303,7 @@ impl Mover {
         if self.is_made(region, entry) {
             return Ok(None);
         }
+        // A chain of moves may end where it began, as with A to B and then B to A.
         if from == to {
             return Ok(Some(SkipReason::Done));
         }
@@ -311,8 +315,9 @@ impl Mover {
                 .hint("in the mapping file, write the old stack name first, and the new one second"));
         }
 
-        // `move_listed` has already run, and has moved or refused each listed resource that has left the template, with
-        // two exceptions. So this is a snapshot, or a nested stack whose resources move one by one.
+        // The resource is still on record, although it has left the template. `move_listed` has already moved or
+        // refused all such resources, except snapshots and nested stacks. The resources of a nested stack move one by
+        // one, which needs no note.
         if is_source_deployed && source_in_app == InApp::No {
             let state = self.stack(region, from).and_then(|stack| stack.record.view(from.address()));
             let is_snapshot = state.is_some_and(|state| snapshot(state.type_name()).is_some());
@@ -325,13 +330,13 @@ impl Mover {
         if self.is_deployed(region, to) {
             return Ok(Some(SkipReason::Done));
         }
-        // If the source is deployed, its stack is outside of the run. The checks above have dealt with each deployed
-        // source in a stack of the run.
+        // The destination is not deployed, so the move has yet to be made. The checks above have dealt with each
+        // deployed source in a stack of the run. So a source that is deployed here is in a stack outside of the run.
         if is_source_deployed {
             return Err(not_in_run(from, to, from, region));
         }
 
-        match self.probably_meant(region, entry) {
+        match self.probably_meant_source(region, entry) {
             Some(near) => Err(refused(from, to, "no resource is deployed with the old logical id")
                 .hint(format!("did you mean `{near}`?"))),
             None => Ok(Some(SkipReason::NotDeployed)),
@@ -348,9 +353,9 @@ impl Mover {
             return Ok(());
         }
 
-        // Both resources are deployed, and another entry moves the second one away, as in a swap.
-        if is_source_deployed && is_destination_deployed && mapping.own.iter().any(|other| other.from == *to)
-        {
+        // A swap has two entries, A to B and B to A, and both resources are deployed.
+        let is_destination_moved_away = mapping.own.iter().any(|other| other.from == *to);
+        if is_source_deployed && is_destination_deployed && is_destination_moved_away {
             return Err(both_in_use(entry));
         }
 
@@ -373,12 +378,13 @@ impl Mover {
         }
     }
 
-    /// Returns a resource that the deploy would delete, and whose id the source of an entry may misspell.
-    fn probably_meant(&self, region: &Region, Entry { from, to }: &Entry) -> Option<ResourceLocation> {
+    /// Returns the resource that an entry probably means, if no resource is deployed at its source. That is a resource
+    /// which the deploy would delete, and which has a similar id or else the type of the destination.
+    fn probably_meant_source(&self, region: &Region, Entry { from, to }: &Entry) -> Option<ResourceLocation> {
         // If the run creates nothing at the destination, the entry is stale: its resource was removed or renamed
         // since.
         if let Some(target) = self.stack(region, to)
-            && !target.may_create(to.address())
+            && !target.creates_similar_id(to.address())
         {
             return None;
         }
@@ -388,11 +394,10 @@ impl Mover {
             return None;
         }
 
-        // A similar id wins over an equal type.
-        let deleted = self.deleted_resources_near(region, from);
+        let deleted = self.candidates_for_source(region, from);
         let near = nearest(from.address(), deleted.iter().map(|(location, _)| location.address()));
         for (location, _) in &deleted {
-            // People also write the name of the construct, to which CDK adds a hash.
+            // Users also write the name of the construct, such as `Table` for the logical id `TableCD117FA1`.
             if near == Some(location.address()) || location.address().starts_with(from.address().as_str()) {
                 return Some(location.clone());
             }
@@ -405,7 +410,7 @@ impl Mover {
 
     /// Returns the resources other than snapshots that the deploy would delete from the stack of `from`, each with its
     /// type. If that stack is unknown, its name may be misspelled too, so all stacks of the region are searched.
-    fn deleted_resources_near(
+    fn candidates_for_source(
         &self,
         region: &Region,
         from: &ResourceLocation,
@@ -427,8 +432,8 @@ impl Mover {
 }
 
 impl MovingStack {
-    /// Whether the run creates a resource with this id, or with a similar id.
-    fn may_create(&self, address: &ResourceAddress) -> bool {
+    /// Whether the run creates a resource whose id begins with `address`, or is spelled nearly like it.
+    fn creates_similar_id(&self, address: &ResourceAddress) -> bool {
         let new_ids: Vec<&ResourceAddress> =
             self.template_types.keys().filter(|id| self.type_to_create(id).is_some()).collect();
         new_ids.iter().any(|id| id.starts_with(address.as_str())) || nearest(address, new_ids).is_some()

@@ -4,8 +4,8 @@
 //! stack then changes. For example, `Api` imports the name of a table of `Data`. If an update of `Data` may replace the
 //! table, an empty plan of `Api` is not certain.
 //!
-//! The step `prepare` skips a stack as unchanged only if its empty plan is certain (`add`). `RunPlanner` asks the
-//! narrower question whether a stack needs a deploy to get new values (`has_current_imports`).
+//! The step `prepare` skips a stack as unchanged only if its empty plan is certain (`add`). `RunPlanner` asks a
+//! narrower question: whether a stack needs a deploy to get new values from other stacks (`has_current_imports`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,8 +37,9 @@ impl Certainty {
         let is_certain = inputs_stay_valid && !awaits_unknown_imports(planned);
         if inputs_stay_valid {
             let rerouted = rerouted_exports(stack);
-            // There is a `part` for the stack and for each nested stack. `certain` has the names of the outputs and
-            // exports that none of the steps can change.
+            // There is a `part` for the stack and for each nested stack. `part.certain` has the names of the outputs
+            // and exports that none of the steps can change. If the inputs may change, no name is added, and so all
+            // values of the stack count as uncertain.
             for (path, part) in &planned.parts {
                 self.certain_names.insert(path.record_key(stack.key()), &part.certain - &rerouted);
             }
@@ -63,14 +64,15 @@ impl Certainty {
         self.stacks.retain(|other| other != key);
     }
 
-    /// Whether the inputs of a plan will still be the same after the earlier stacks are deployed.
+    /// Whether the lookups, imports and output reads of a plan will give the same values after the earlier stacks are
+    /// deployed.
     fn inputs_stay_valid(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
         let lookups = &stack.stack.lookups;
-        // An earlier stack may create an SSM parameter that is still missing, or change the result of any lookup but
-        // that of the Availability Zones.
-        let may_read_changed_values =
-            lookups.lacks_parameters() || (self.earlier_stack_may_change && lookups.has_changeable_results());
-        !may_read_changed_values && self.are_imports_certain(planned)
+        // An earlier stack may create an SSM parameter that the lookup has not found.
+        let awaits_parameter = lookups.lacks_parameters();
+        // An earlier stack may also change the value of an SSM parameter. Only the Availability Zones cannot change.
+        let lookup_may_change = self.earlier_stack_may_change && lookups.has_changeable_results();
+        !awaits_parameter && !lookup_may_change && self.are_imports_certain(planned)
     }
 
     /// Whether the values that a plan reads from other stacks will be the same when its stack is deployed.
@@ -88,11 +90,12 @@ impl Certainty {
     }
 }
 
-/// Returns the exports that may come from other resources after the deploy, even if their values stay the same. Their
-/// importers have to record that.
+/// Returns the exports that may come from other resources after the deploy, even if their values stay the same. The
+/// importers of these exports have to record the new origin, and so cannot be skipped.
 ///
-/// This happens if the record lists an import that the templates do not have. The deploy drops that import, which may
-/// affect each export that passes on an imported value.
+/// For example, `Api` exports a table name that it imports from `Data`. A deploy of `Api` has failed without a
+/// rollback, and has left an import on record that the templates do not have. The next deploy drops that import. So
+/// each export of `Api` that passes on an imported value is returned.
 fn rerouted_exports(stack: &UnplannedStack) -> BTreeSet<String> {
     if !stack.has_left_over_imports() {
         return BTreeSet::new();

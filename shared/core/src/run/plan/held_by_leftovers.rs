@@ -1,9 +1,11 @@
 //! Keeps the resources that a *leftover* of another stack still uses. A leftover is a resource that an earlier run
 //! failed to delete.
 //!
-//! If the run does not delete a leftover, the leftover keeps the values that it has imported: it *holds* the
-//! resources behind them. Planning marks these resources in their own stacks, which can then be deployed, but do not
-//! delete them. Resources are identified across stacks by their *fingerprints*.
+//! For example, AWS has refused to delete a database of the stack `Data`, and the database uses a subnet that it has
+//! imported from `Network`. If this run does not delete the database either, the database *holds* the subnet. Planning
+//! marks the subnet in `Network`. That stack can then be deployed, but does not delete the subnet.
+//!
+//! Resources are identified across stacks by their *fingerprints*.
 
 use std::collections::BTreeSet;
 
@@ -44,16 +46,17 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
 
     let mut held = Vec::new();
     for (path, record) in stack.records() {
-        // The detached address stands for leftovers elsewhere in the tree of nested stacks.
-        let is_leftover = |user: &String| {
+        // A user is the logical id of a resource in this stack or nested stack. The detached (empty) address stands
+        // for leftovers elsewhere in the tree of nested stacks.
+        let is_leftover_or_dependency = |user: &String| {
             user == ResourceAddress::detached().as_str()
                 || leftovers_and_dependencies.contains(&path.join(user))
         };
 
-        // Each imported value lists the fingerprints of the resources behind it, and the `users` in this stack. If the
-        // users are unknown (`None`), a leftover may be one.
+        // For each imported value, the record lists the fingerprints of the `resources` behind it, and the `users` of
+        // the value. If the users are unknown (`None`), a leftover may be among them, so the value counts as held.
         for value in holds::on_record(record).into_values().flatten() {
-            if value.users.is_none_or(|users| users.iter().any(is_leftover)) {
+            if value.users.is_none_or(|users| users.iter().any(is_leftover_or_dependency)) {
                 held.extend(value.resources.into_keys());
             }
         }
@@ -61,8 +64,8 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
     held
 }
 
-/// Returns the leftovers that stay because their delete needs a consent that the input does not give, and the
-/// resources on which they depend.
+/// Returns the leftovers that the run does not delete, together with their direct dependencies. The delete of such a
+/// leftover could lose data, and `--allow-data-loss` does not name it.
 fn remaining_leftovers(stack: &UnplannedStack) -> Vec<ResourceAddress> {
     let mut leftovers = Vec::new();
     for (address, state) in stack.record.resource_states().chain(stack.record.pending_resources()) {
