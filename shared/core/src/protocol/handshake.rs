@@ -30,7 +30,8 @@ use crate::timestamp::Timestamp;
 
 /// What a stack of the run is about to do that concerns other stacks.
 ///
-/// The field `export_loss` is about export names and their values. `deleted` is about the physical resources to which such values may refer.
+/// `export_loss` is about export names and their values, and `deleted` is about physical resources. For example, a
+/// deploy that replaces a queue lists the export of the queue's ARN in `export_loss`, and the old queue in `deleted`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackIntent {
     pub key: RecordKey,
@@ -46,7 +47,7 @@ pub struct StackIntent {
 
 impl StackIntent {
     /// Whether destroying the stack can affect other stacks. If not, their records need not be read (requirement E38).
-    /// This is meant for the intent of a destroy: it ignores the exports of `ExportLoss::Some`.
+    /// Call this only on the intent of a destroy, because it ignores the exports that a deploy loses or changes.
     pub fn takes_from_others(&self) -> bool {
         self.export_loss == ExportLoss::All || !self.deleted.is_empty()
     }
@@ -55,7 +56,7 @@ impl StackIntent {
         matches!(self.export_loss, ExportLoss::All | ExportLoss::Nothing)
     }
 
-    /// Whether an export of a stack that stays is lost or gets another value.
+    /// Whether the stack is deployed, and one of its exports is lost or gets another value.
     fn changes_exports(&self) -> bool {
         match &self.export_loss {
             ExportLoss::All | ExportLoss::Nothing => false,
@@ -68,13 +69,15 @@ impl StackIntent {
         let mut queries = Vec::new();
         match &self.export_loss {
             ExportLoss::All => {
-                queries.push((Query::All, Effect::Scan { producer: self.key.clone(), exports: None }));
+                let any_export = None;
+                queries.push((Query::All, Effect::Scan { producer: self.key.clone(), exports: any_export }));
             }
             ExportLoss::Nothing => {}
             ExportLoss::Some { lost, changed } => {
                 if !lost.is_empty() {
-                    // An export that stays, but refers to a deleted resource (`Why::RefersTo`), is left to
-                    // `Query::Dependents`, because it affects only the stacks that use the value of that resource.
+                    // An export that only refers to a deleted resource (`Why::RefersTo`), such as the ARN of a replaced
+                    // queue, can still be imported after the deploy. Only the stacks that use the old queue are
+                    // affected, and `Query::Dependents` finds them.
                     let affecting_all = lost.iter().filter(|withdrawal| withdrawal.affects_all_importers());
                     let names = affecting_all.map(|withdrawal| withdrawal.name.clone()).collect();
                     queries.push((Query::Lost, self.scan_for(names)));
@@ -85,7 +88,8 @@ impl StackIntent {
             }
         }
 
-        // A stack may also use a resource without importing its export, for example through a chain of other stacks.
+        // A stack may also use a resource without importing from this stack. For example, `Api` exports a table ARN
+        // that it has imported from this stack, and `Web` imports the ARN from `Api`.
         if self.changes_exports() || !self.deleted.is_empty() {
             let find =
                 Effect::FindDependents { producer: self.key.clone(), deleted: self.deleted.clone().into() };
@@ -104,14 +108,15 @@ impl StackIntent {
 pub enum ExportLoss {
     /// The stack is destroyed, so its consumers lose everything.
     All,
-    /// The stack is destroyed, and it has nothing that others could import (requirement E38).
+    /// The stack is destroyed, and its consumers lose nothing. Either it has nothing that others could import
+    /// (requirement E38), or it has been released to CloudFormation.
     Nothing,
     /// The stack stays, and is deployed. Both lists may be empty.
     Some {
         /// The exports that consumers lose. The run is refused if a stack outside of it imports a name that is removed.
         lost: Vec<Withdrawal>,
-        /// The exports that get another value, while whatever the old value names stays. Their consumers are
-        /// named in a warning (requirement E18).
+        /// The exports that get another value, although no resource behind the old value is deleted. An example is an
+        /// exported version number. Their consumers outside of the run are named in a warning (requirement E18).
         changed: Vec<ExportName>,
     },
 }
@@ -122,8 +127,9 @@ pub struct HandshakeResult {
     pub warnings: Vec<String>,
     /// The exports through which other stacks of the run still use a removed resource, until they are deployed themselves.
     pub exports_of_replaced: Vec<ExportName>,
-    /// The export values whose resources consumers have not recorded, so that the producer must remember them. `None` if the
-    /// handshake did not look for them.
+    /// The export values that a consumer has imported without recording all the resources behind them. The producer
+    /// keeps these values in its record, so that later runs can search their text for physical ids. This is `None` if
+    /// the handshake did not look for dependents, because the stack changes no export and deletes no resource.
     pub untraced: Option<Vec<UntracedValue>>,
 }
 
@@ -132,11 +138,12 @@ pub struct HandshakeResult {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Handshake {
     intents: Vec<StackIntent>,
-    /// The stacks of the run. They may import a removed export, because they are destroyed too or get the new values.
+    /// The stacks of the run. They may still use a deleted resource or a changed export, because the run destroys them
+    /// too or gives them the new values. `refuse_lost_exports` has the one exception.
     run_stacks: BTreeSet<RecordKey>,
     /// The exports whose names another stack of the run may take.
     dropped: DroppedExports,
-    /// The stacks whose records contain the intent.
+    /// The stacks whose intent has been saved. If the run is refused, their records are rolled back.
     stacks_with_intent: Vec<RecordKey>,
     state: State,
 }
@@ -241,10 +248,9 @@ impl Handshake {
         let mut effects = Vec::new();
         for (intent, reply) in self.intents.iter().zip(replies) {
             match reply {
-                Reply::Saved { changed, withdrawing } => {
+                Reply::Saved { changed: was_written, withdrawing: has_withdrawn_exports } => {
                     self.stacks_with_intent.push(intent.key.clone());
-                    // `changed` says that a record was written, and `withdrawing` that it has withdrawn exports.
-                    if *changed && *withdrawing {
+                    if *was_written && *has_withdrawn_exports {
                         effects.push(Effect::Index(intent.key.clone()));
                     }
                 }
@@ -264,8 +270,9 @@ impl Handshake {
         self.intents.iter().flat_map(|intent| &intent.sources)
     }
 
-    /// Reads the lock of each producer before its record. Other tools do not write their intent into the
-    /// record, so only the lock shows that one of them destroys the stack.
+    /// Reads the lock of each producer, before `check_records` reads its record. Other tools, such as the npm tool
+    /// `cdkd`, do not write their intent into the record. So only the lock shows that such a tool is destroying the
+    /// producer.
     fn check_locks(self, now: Timestamp) -> Next<Self> {
         let effects = self.sources().map(|source| Effect::ReadLock(root_stack_of(&source.key))).collect();
         self.enter_state(State::CheckingLocks, effects, now)
@@ -288,7 +295,8 @@ impl Handshake {
         Ok(())
     }
 
-    /// Reads the record of each producer again, unless it is still the one from which the plan has its values.
+    /// Reads the record of each producer again. The read is conditional on the `ETag` that the plan has seen, so S3
+    /// does not send an unchanged record a second time.
     fn check_records(self, now: Timestamp) -> Next<Self> {
         let read = |source: &ImportSource| Effect::ReadRecord {
             key: source.key.clone(),
@@ -392,8 +400,9 @@ impl Handshake {
         Ok(results)
     }
 
-    /// Takes the stacks of the run out of `dependents`, because only the others can refuse it. The result keeps the exports that
-    /// those stacks use, and the untraced values.
+    /// Takes the stacks of the run out of `dependents`, because only a stack outside of the run can block a delete.
+    /// Stores in `result` the exports through which the stacks of the run use a deleted resource, and the untraced
+    /// values.
     fn move_run_dependents_to_result(&self, dependents: &mut Dependents, result: &mut HandshakeResult) {
         let in_run = dependents.take(|dependent| self.is_in_run(&dependent.consumer));
         result.exports_of_replaced = in_run.into_iter().map(|dependent| dependent.consumer.export).collect();
@@ -416,9 +425,12 @@ impl Handshake {
 
     /// Refuses the run if a consumer loses an export.
     ///
-    /// A consumer outside of the run always blocks it. One in the run blocks it only if the name is no longer exported
-    /// (`Why::NotExported`). A removed export that the plan of the run keeps for such a consumer stays until the
-    /// clean-up, and so is not in `lost`.
+    /// A consumer outside of the run always blocks the run. A consumer in the run blocks it only if the template no
+    /// longer exports the name (`Why::NotExported`). If the name only moves to a nested stack, for example, that
+    /// consumer can still import it.
+    ///
+    /// The plan of the run may also keep a removed export until the clean-up, for a consumer that is deployed later.
+    /// Such a *held* export is not in `lost`.
     fn refuse_lost_exports(&self, key: &RecordKey, lost: &[Withdrawal], consumer_scan: Scan) -> Result<()> {
         let blocking = consumer_scan
             .without(|consumer| self.is_in_run(consumer) && !is_no_longer_exported(&consumer.export, lost));
@@ -430,14 +442,13 @@ impl Handshake {
         self.run_stacks.contains(&root_stack_of(&consumer.key))
     }
 
-    /// Puts every record that has the intent back as it was found. A destroy that failed with a retryable
-    /// error keeps its intent, because it is tried again as a whole.
+    /// Restores every record that has the intent, and then fails with `error`. A destroy that has failed with a
+    /// retryable error keeps its intent, because the whole handshake is tried again.
     fn roll_back(self, error: Error, now: Timestamp) -> Next<Self> {
         if error.kind() == Kind::Retryable && self.intents.iter().all(StackIntent::is_destroy) {
             return Next::failed(error);
         }
 
-        // `Draft::BeforeIntent` is the record as it was before the intent was written.
         let save = |key: &RecordKey| Effect::Save { key: key.clone(), draft: Draft::BeforeIntent };
         let effects = self.stacks_with_intent.iter().map(save).collect();
         self.enter_state(State::RollingBack(error), effects, now)
@@ -458,8 +469,8 @@ fn is_no_longer_exported(name: &ExportName, lost: &[Withdrawal]) -> bool {
     lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
 }
 
-/// Returns the first retryable failure, because the whole handshake is then tried again. If there is none,
-/// returns the first failure.
+/// Fails if one of the replies is a failure. A retryable failure takes precedence over an earlier one that is not
+/// retryable, so that the whole handshake is tried again.
 fn first_failure(replies: &[Reply]) -> Result<()> {
     let mut first = None;
 

@@ -53,8 +53,8 @@ pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<StackPath> 
 
 /// Returns the logical ids that the changes of a journal have removed and that the record no longer has.
 ///
-/// If one of them is a nested stack, the record of that stack may still exist. A run may have died after it wrote the parent's
-/// record, and before it deleted the nested one.
+/// The caller uses these ids to find the records of deleted nested stacks. Such a record still exists if a run has died
+/// after it wrote the parent's record, and before it deleted the nested stack's record.
 pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c ResourceAddress> {
     let mut removed = BTreeSet::new();
     for change in changes {
@@ -67,7 +67,7 @@ pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c R
     removed
 }
 
-/// An entry of the journal. Its first field names its kind, as in `{"end": "…"}`, and that of a [`Change`] does too.
+/// An entry of the journal. In JSON, the first field of an entry names its kind, as in `{"end": "…"}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Entry {
@@ -197,9 +197,9 @@ pub fn to_bytes(entries: &[Entry]) -> Vec<u8> {
 
 /// Reads the objects of a journal, in the order of their numbers.
 ///
-/// Entries before the first fence or checkpoint are ignored. Either the removal of an old journal died
-/// halfway and left them, or they arrived after their journal was removed. Their changes are in the record, and their
-/// open calls were never sent.
+/// Every journal begins with a fence, so entries before the first fence or checkpoint are the remains of an old
+/// journal. Either the removal of that journal has died halfway, or a slow write has arrived after the removal. These
+/// entries are ignored: their changes are in the record, and their open calls were never sent.
 ///
 /// # Errors
 /// Returns `InvalidState` or `UnsupportedStateVersion` if an entry cannot be read. Such a journal is never ignored.
@@ -228,8 +228,9 @@ pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
 }
 
 impl Journal {
-    /// Returns the entry that summarizes all entries before it. The writer must have saved the record and
-    /// waited until no earlier invocation can be running, because the checkpoint drops earlier changes and fences.
+    /// Returns the entry that summarizes all entries before it. The checkpoint drops the earlier changes, so its writer
+    /// must have saved them in the record. It also drops the earlier fences, so its writer must have waited until no
+    /// earlier invocation can be running.
     pub fn checkpoint(&self) -> Entry {
         Entry::Checkpoint(Checkpoint {
             open: self.open.clone(),
@@ -243,9 +244,9 @@ impl Journal {
     pub fn apply(&mut self, entry: Entry) {
         match entry {
             Entry::Fence { invocation, deadline, stack_id, .. } => {
-                // A fence without a stack id must not hide the id in a later one. Such a fence comes first if a commit
-                // died after it removed the journal and before it unlocked the stack, because the next invocation then
-                // begins a new journal, and only the step `begin` knows the id.
+                // The first fence may lack the stack id, and a later fence may have it. For example, a commit removes
+                // the journal and dies before it unlocks the stack. Its next try begins a new journal without knowing
+                // the id. The step `begin` of the next run knows the id, and writes it into its own fence.
                 if !stack_id.is_empty() {
                     self.stack_id.get_or_insert(stack_id);
                 }
@@ -315,11 +316,12 @@ pub(crate) enum RecoveryStep {
     /// The call may or may not have arrived. It is sent again: the same body under the same token takes
     /// effect only once.
     SendAgain,
-    /// A delete may or may not have arrived. It is never sent again, because the next plan may want to keep
-    /// the resource. But if it arrived, its outcome has to be known, so it is looked for among the requests
-    /// of Cloud Control.
+    /// A delete may or may not have arrived. It is not sent again, because the next plan may want to keep the resource.
+    /// But if the delete has arrived, cdkd has to know its outcome. So cdkd looks for the delete among the requests of
+    /// Cloud Control.
     FindRequest,
-    /// The call is too old to be repeated, so only the resource can tell what became of it.
+    /// The client token may have expired (see `TOKEN_LIFE`), so a repeated create could make a second resource. Only
+    /// the resource itself can tell what became of the call.
     Inspect,
 }
 
@@ -327,18 +329,22 @@ pub(crate) enum RecoveryStep {
 pub(crate) fn next_recovery_step(open: &Open, now: Timestamp) -> RecoveryStep {
     match &open.request_token {
         Some(request_token) => RecoveryStep::Poll { request_token: request_token.clone() },
-        // In the remaining cases, the journal does not say whether the call has arrived. Only the handler of a custom
-        // resource knows the outcome of its call, so it is asked again under the same id, unless it has answered.
+        // In the remaining cases, the journal does not say whether the call has arrived.
+        //
+        // For a custom resource, only the handler knows the outcome, even of a delete. So the request is sent again
+        // under the same id, unless the handler has answered by now.
         None if schema::is_custom(&open.intent.type_name) => RecoveryStep::SendAgain,
         None if open.intent.operation == Operation::Delete => RecoveryStep::FindRequest,
         None if now.since(open.intent.at) < TOKEN_LIFE => RecoveryStep::SendAgain,
-        None if is_repeated_by_name(&open.intent) => RecoveryStep::SendAgain,
+        None if is_create_by_name(&open.intent) => RecoveryStep::SendAgain,
         None => RecoveryStep::Inspect,
     }
 }
 
-/// Whether a create goes straight to its service, which finds an earlier try by its name and needs no token for that.
-fn is_repeated_by_name(intent: &Intent) -> bool {
+/// Whether the call is a create that can be repeated at any age. This holds if it goes to the service's own API, and
+/// the resource has a name. For example, SQS takes no client token, but a second `CreateQueue` with the same name makes
+/// no second queue.
+fn is_create_by_name(intent: &Intent) -> bool {
     if intent.operation != Operation::Create {
         return false;
     }

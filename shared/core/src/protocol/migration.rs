@@ -29,28 +29,32 @@ pub(crate) fn provider_of_open_call(
 
     let type_name = &intent.type_name;
     let identifier = intent.target();
-    let is_stack_name = single_resource_stack::is_name(identifier);
+    let targets_single_resource_stack = single_resource_stack::is_name(identifier);
 
     let provider = if schema::is_custom(type_name) {
         ProviderKind::Custom
     } else if is_direct_delete(intent) {
-        // Today, a delete goes to the service's own API if its body has an object in this field. An old intent may lack
-        // it.
+        // The current version sends a delete to the service's own API if the body has an object under `Options`. An old
+        // intent may lack that object. For example, the delete of an RDS cluster may have `"Snapshot": true` and
+        // `"Options": null`.
         if !intent.body[WITH_OPTIONS].is_object() {
             intent.body[WITH_OPTIONS] = json!({});
         }
         ProviderKind::Service
-    } else if is_stack_name || is_in_single_resource_stack(type_name, &intent.then) {
+    } else if targets_single_resource_stack || is_in_single_resource_stack(type_name, &intent.then) {
         ProviderKind::SingleResourceStack
     } else if open.request_token.is_none()
         && let Ok(body) = &Node::from_document(&intent.body)
         && !direct_calls::was_left_to_cloud_control(type_name)
     {
-        // Without a request token, nothing shows that Cloud Control has got the call. Old versions did not send all
-        // calls for this type to Cloud Control either, so the provider is chosen as for a new call.
+        // Old versions sent some calls for this type to the service's own API, such as the create of an SQS queue. A
+        // request token would show that Cloud Control has accepted the call, but there is none. So the provider is
+        // chosen as for a new call.
         let call = ProviderCall { operation: intent.operation, type_name, identifier, body, state };
         choose(Subject::Call(routing, call))
     } else {
+        // The call has a request token, or old versions sent all calls for this type to Cloud Control. A call whose
+        // body cannot be parsed ends up here too.
         ProviderKind::CloudControl
     };
 
@@ -70,10 +74,11 @@ fn is_direct_delete(intent: &Intent) -> bool {
         return true;
     }
 
-    // A resource with a stack of its own is deleted with that stack.
+    // A resource that has a CloudFormation stack of its own is deleted with that stack.
     if single_resource_stack::is_name(identifier) {
         return false;
     }
+    // Either the delete has further parameters, or Cloud Control does not support the type, as for `AWS::EMR::Cluster`.
     intent.body[WITH_OPTIONS].is_object() || is_made_by_cloudformation(&intent.type_name)
 }
 

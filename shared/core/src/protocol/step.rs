@@ -74,9 +74,9 @@ pub enum Effect {
     /// Reads the records of the stack and of its nested stacks, and applies the changes of a journal to them.
     /// The response is [`Reply::Done`].
     ReadRecords(Box<Journal>),
-    /// Writes the records that `ReadRecords` has read with `If-Match`, even if nothing has changed. A write that an
-    /// earlier owner of the lock has sent then fails, because the `ETag` is another one. The response is
-    /// [`Reply::Done`].
+    /// Writes the records that `ReadRecords` has read with `If-Match`, even if nothing has changed, to give them a new
+    /// `ETag`. An earlier owner of the lock may have sent a write that is still on its way. That write names the old
+    /// `ETag`, and so fails. The response is [`Reply::Done`].
     RewriteRecords,
     /// Changes the records of a stack of the run, and of its nested stacks, as the [`Draft`] says. Saves the changed records with
     /// `If-Match`. The response is [`Reply::Saved`].
@@ -88,12 +88,13 @@ pub enum Effect {
     /// [`Reply::Record`].
     ReadRecord { key: RecordKey, unless: Option<String> },
     /// Checks in all records of the region that no stack other than `own` owns one of the export `names`
-    /// ([`crate::references::export_state::conflicts`]). The names in `dropped` are free, because their stacks give
-    /// them up in this run. The response is [`Reply::Done`], or the refusal.
+    /// (`export_state::check_name_conflicts`). The names in `dropped` are free, because their stacks give them up in
+    /// this run. The response is [`Reply::Done`], or the refusal.
     CheckOwners { own: RecordKey, names: Vec<ExportName>, dropped: DroppedExports },
-    /// Looks for the stacks that import one of the `exports` of `producer`, or any of its exports if that is `None`.
-    /// The scan lists all records, then reads the locks, then the records. This does not happen at a single moment, but
-    /// it sees all that was written before it began. The response is [`Reply::Scanned`].
+    /// Looks for the stacks that import one of the `exports` of `producer`, or any of its exports if `exports` is
+    /// `None`. The scan lists all records, then reads the locks, then the records. So it may miss an import that is
+    /// recorded while it runs, but it sees every import that was recorded before it began. The response is
+    /// [`Reply::Scanned`].
     Scan { producer: RecordKey, exports: Option<Vec<ExportName>> },
     /// Looks in the same way for the stacks that use deleted resources. The response is [`Reply::Dependents`].
     FindDependents { producer: RecordKey, deleted: Box<DeletedResources> },
@@ -104,19 +105,21 @@ pub enum Effect {
     Send(Box<Intent>),
     /// Asks for the status of a request. The response is [`Reply::ProviderResult`].
     Poll { request_token: String },
-    /// Looks for the delete of a resource among the requests since a time. The
-    /// response is [`Reply::BeforeIntent`].
+    /// Looks for the delete of a resource among the requests that Cloud Control has got since a time. This is needed if
+    /// a function has died after it sent a delete, and before it stored the request token. The response is
+    /// [`Reply::Found`].
     FindDelete { type_name: ResourceType, identifier: PhysicalId, since: Timestamp },
-    /// Reads a resource. The response is [`Reply::Model`].
+    /// Reads the current properties of a resource from AWS. Cloud Control calls them the resource's *model*. The
+    /// response is [`Reply::Model`].
     ReadModel { type_name: ResourceType, identifier: PhysicalId },
-    /// Deletes what a failed create has left, if it is proven that the create has made it. The response is
-    /// [`Reply::Discarded`], and says whether the create may be tried again.
+    /// Deletes the resource that a failed create has left behind, if it is proven that this create has made the
+    /// resource. The response is [`Reply::Discarded`], and says whether the create may be tried again.
     Discard(PendingDelete),
     /// Waits for a time, but not past the end of the time budget. With `jitter` it waits for a random part of
     /// the time. The response is [`Reply::Done`].
     Pause { duration: Duration, jitter: bool },
-    /// Asks for the number of the next call (`Intent`), which is unique within the journal. The response is
-    /// [`Reply::Number`].
+    /// Asks for the number of the next create, update or delete. The number is unique within the journal, and the
+    /// client token of the call is made from it. The response is [`Reply::Number`].
     Number,
     /// Warns that AWS could not delete a resource. The response is [`Reply::Done`].
     Warn { address: ResourceAddress, identifier: PhysicalId, error: Error },
@@ -144,20 +147,24 @@ pub enum Reply {
     /// `Some` means that the conditional write has succeeded. It has the new `ETag`, which is empty after a delete.
     /// `None` means that the condition did not hold, because another writer was faster.
     Written(Option<String>),
+    /// Whether the Step Functions execution is still running.
     Execution(Liveness),
     Journal(Journal),
     /// The number of the last object of the journal, if there is one.
     LastJournalObject(Option<u64>),
-    /// `changed` says whether a record was written, and `withdrawing` whether it has withdrawn exports.
+    /// The response to [`Effect::Save`].
     Saved {
+        /// Whether a record was written.
         changed: bool,
+        /// Whether the stack has withdrawn exports, which have to leave the index. It is always false for
+        /// `Draft::BeforeIntent`.
         withdrawing: bool,
     },
     Record(Seen),
     Scanned(Scan),
     Dependents(Dependents),
     ProviderResult(ProviderResult<Progress>),
-    /// The delete request, if there is one.
+    /// The delete request that [`Effect::FindDelete`] has found, or `None` if Cloud Control has no such request.
     Found(ProviderResult<Option<Progress>>),
     /// The properties of the resource, or `None` if it does not exist.
     Model(ProviderResult<Option<Value>>),

@@ -8,8 +8,12 @@
 //! The *provenance* of a value, which the state records store, lists the resources that the value comes from. Without
 //! it, the text of the value is searched. If no record has even the text, the value may refer to any resource.
 //!
-//! A [`Provenance`] identifies its value by a digest, in the field `value`. It is *partial* if its list of resources may be
-//! incomplete. [`find`] is the entry point: it checks the imports and then the exports of every other stack.
+//! A [`Provenance`] identifies its value by a digest, in the field `value`. It is *partial* if its list of resources
+//! may be incomplete, for example because the value was imported from CloudFormation.
+//!
+//! [`find`] is the entry point: it checks the imports and then the exports of every other stack. The *exporter* is the
+//! stack from which a consumer has imported a value. For `Web` above, the exporter is `Api`, and the producer is
+//! `Data`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,8 +60,9 @@ pub enum How {
     Exports,
 }
 
-/// An imported value whose consumer does not know all the resources that it refers to. The producer has to keep such a
-/// value in its record after the export changes, so that later checks can search its text.
+/// An imported value whose provenance in the consumer's record is missing or partial. For example, an earlier version
+/// of cdkd has deployed the consumer with the ARN of a queue, and has not recorded which queue that is. The producer
+/// keeps the ARN in its record after the export changes, so that later checks can search the text of the ARN.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct UntracedValue {
     pub export: ExportName,
@@ -123,8 +128,8 @@ struct StackRecord<'r> {
 }
 
 impl StackRecord<'_> {
-    /// Returns the names that the stack imports in a region, each with the exporting stack. An import from
-    /// CloudFormation does not name that stack.
+    /// Returns the export names that the stack imports from `region`, each with the name of the exporting stack. That
+    /// name is `None` for an import from CloudFormation.
     fn imports<'s>(&'s self, region: &'s str) -> impl Iterator<Item = (&'s ExportName, Option<&'s str>)> {
         let from_cdkd =
             self.reads.imports.iter().filter(|import| import.source_region.eq_ignore_ascii_case(region));
@@ -149,7 +154,8 @@ impl StackRecord<'_> {
         self.record.exports.keys().chain(&self.record.withdrawing).chain(&self.record.superseded)
     }
 
-    /// Whether the record lacks a value of an export that a consumer may have imported.
+    /// Whether a consumer may have imported a value of `export` that this record no longer has. The text of that value
+    /// can then not be searched.
     fn lacks_imported_value(&self, export: &ExportName, imported_value: &Provenance) -> bool {
         let current = self.current_value(export);
         let earlier = self.earlier_values(export);
@@ -158,8 +164,9 @@ impl StackRecord<'_> {
             return !current.into_iter().chain(earlier).any(|value| may_be_value(imported_value, value));
         }
 
-        // The consumer has recorded no digest and may have any value, so all of them are needed. `superseded` and
-        // `withdrawing` list only names, and the cached extracts of earlier versions of cdkd lack the values for them.
+        // The consumer has recorded no digest, so it may have any value that the export has had. A value is missing if
+        // the export is listed in `superseded` or `withdrawing`, but the value is not stored. That happens in the
+        // extracts of records that earlier versions of cdkd have cached.
         let lacks_earlier_values = self.record.superseded.contains(export) && earlier.is_empty();
         let lacks_withdrawn_value = self.record.withdrawing.contains(export) && current.is_none();
         lacks_earlier_values || lacks_withdrawn_value
@@ -190,14 +197,15 @@ fn may_be_value(imported_value: &Provenance, value: &Value) -> bool {
     imported_value.value.as_ref().is_none_or(|imported_digest| *imported_digest == digest(value))
 }
 
-/// One search for the stacks that hold what `producer` removes.
+/// One search for the stacks that hold a resource which `producer` deletes or replaces.
 struct Search<'s> {
     producer: &'s RecordKey,
     deleted: &'s DeletedResources,
     /// For each export name, this has the stacks of the region that export it or did so earlier.
     exporters: BTreeMap<&'s ExportName, Vec<&'s StackRecord<'s>>>,
-    /// The root stacks whose exports may pass on a value of the deleted resources. The text of a current export value
-    /// is searched only in these stacks.
+    /// The root stacks whose exports may pass on a value of the deleted resources: mainly the producer, and the stacks
+    /// that import from it, directly or through others. The text of a current export value is searched only in these
+    /// stacks. So an unrelated stack that happens to export the same text does not block a delete.
     downstream: BTreeSet<RecordKey>,
 }
 
@@ -229,12 +237,14 @@ impl<'s> Search<'s> {
             start_stacks.push(RecordKey::new(name.clone(), self.producer.region.clone()));
         }
 
-        // A retired export, which has left the template and stays for its consumers, may pass on an import that the
-        // record no longer lists. So its stack is treated as downstream, unless the producer itself imports from that
-        // stack.
+        // A retired export has left the template, and stays for its consumers. It may pass on a value that its stack no
+        // longer imports. For example, `Api` has stopped importing the table of `Data`, but its retired export still
+        // has the table's ARN. So a stack with a retired export counts as downstream, unless the producer itself
+        // imports from that stack, directly or through others.
         for stack in stacks_in_region.iter().filter(|stack| !stack.record.retired.is_empty()) {
             let root = root_stack_of(stack.key);
-            if !downstream_of(vec![root.clone()]).contains(self.producer) {
+            let is_upstream_of_producer = downstream_of(vec![root.clone()]).contains(self.producer);
+            if !is_upstream_of_producer {
                 start_stacks.push(root);
             }
         }
@@ -263,9 +273,11 @@ impl<'s> Search<'s> {
         root_stack_of(stack.key) == *self.producer
     }
 
-    /// Returns the exports that an import may refer to, each with its stack. `source` is the stack from which the
-    /// consumer has read the value. It is `None` for an import from CloudFormation, which matches any stack. Another
-    /// tool may have masked a stack name or an export name that contains a secret, and such a name matches any name.
+    /// Returns the exports that an import may refer to, each with its stack.
+    ///
+    /// `source` is the stack from which the consumer has read the value. It is `None` for an import from
+    /// CloudFormation, and then any stack with the export matches. The npm tool `cdkd` masks a stack name or an export
+    /// name that contains a secret. A masked name matches any name.
     fn possible_exporters(
         &self,
         export: &ExportName,
@@ -274,46 +286,49 @@ impl<'s> Search<'s> {
         let is_source = |stack: &StackRecord<'_>| {
             source.is_none_or(|source| source == stack.key.stack.as_str() || scan::is_redacted(source))
         };
-        let mut sources = Vec::new();
+        let mut exporters = Vec::new();
 
         if scan::is_redacted(export) {
             for (&name, stacks) in &self.exporters {
                 for &stack in stacks {
                     if is_source(stack) {
-                        sources.push((name, stack));
+                        exporters.push((name, stack));
                     }
                 }
             }
-            return sources;
+            return exporters;
         }
 
         // An export name can move to another stack after it was imported. So if `source` no longer exports the name,
         // the other stacks that have it match too. While the name is moving, both stacks export it, and only `source`
         // matches.
-        let Some((&name, stacks)) = self.exporters.get_key_value(export) else { return sources };
+        let Some((&name, stacks)) = self.exporters.get_key_value(export) else { return exporters };
         let source_still_exports =
             stacks.iter().any(|stack| is_source(stack) && stack.record.exports.contains_key(export));
         for &stack in stacks {
             // `says_exports` is false for a record below version 9, which owns no names and so cannot take one over.
             let has_taken_name_over = stack.record.says_exports && !source_still_exports;
             if is_source(stack) || has_taken_name_over {
-                sources.push((name, stack));
+                exporters.push((name, stack));
             }
         }
-        sources
+        exporters
     }
 
-    /// Adds to `found` the deleted resources that a stack holds through its imports.
+    /// Adds to `found` the deleted resources that a stack holds through its imports. Also adds the untraced values that
+    /// the stack has imported from the producer.
     fn find_through_imports(&self, stack: &StackRecord<'_>, found: &mut Dependents) {
         // If the record does not say which value was imported, it may be any that the export has had.
-        let any_value = [Provenance::unknown(None)];
+        let no_digest = None;
+        let any_value = [Provenance::unknown(no_digest)];
         for (imported_name, source) in stack.imports(self.producer.region.as_str()) {
-            let sources = self.possible_exporters(imported_name, source);
+            let exporters = self.possible_exporters(imported_name, source);
+            let imported_values = stack.reads.holds.get(imported_name).map_or(&any_value[..], Vec::as_slice);
 
-            for imported_value in stack.reads.holds.get(imported_name).map_or(&any_value[..], Vec::as_slice) {
+            for imported_value in imported_values {
                 // The consumer's own record may say from which resources the value comes.
                 if let Some(resource) = self.deleted_in_provenance(imported_value) {
-                    let is_current = sources.iter().any(|(name, exporter)| {
+                    let is_current = exporters.iter().any(|(name, exporter)| {
                         exporter.current_value(name).map(digest) == imported_value.value
                     });
                     let how = if is_current { How::Imports } else { How::ImportedEarlier };
@@ -322,7 +337,7 @@ impl<'s> Search<'s> {
 
                 // The exporter's record may know more, because it has the text of the value and its own provenance for
                 // it.
-                for &(export, exporter) in &sources {
+                for &(export, exporter) in &exporters {
                     if imported_value.is_partial && self.belongs_to_producer(exporter) {
                         let export = export.to_owned();
                         let value = imported_value.value.clone();
@@ -346,7 +361,9 @@ impl<'s> Search<'s> {
         export: &ExportName,
         imported_value: &Provenance,
     ) -> Option<(How, HeldResource)> {
-        // The consumer may have the current value, which may come from other resources than when it was imported.
+        // The consumer may have the current value. The resources behind an unchanged value can change: a table that is
+        // deleted and created again under the same name has the same ARN. So the exporter's record is checked even if
+        // the consumer's own provenance is complete.
         if let Some(value) = exporter.current_value(export)
             && may_be_value(imported_value, value)
             && let Some(resource) = self.deleted_in_current_value(exporter, export, value)
@@ -354,7 +371,7 @@ impl<'s> Search<'s> {
             return Some((How::Imports, resource));
         }
 
-        // A complete provenance lists all resources of the value, and the caller has checked those.
+        // A complete provenance lists all resources of the value, and `find_through_imports` has checked that list.
         if !imported_value.is_partial {
             return None;
         }
@@ -421,9 +438,9 @@ impl<'s> Search<'s> {
             }
         }
 
-        // The provenance is missing or incomplete, so only the text of the value can tell. The current value of a stack
-        // that is not downstream cannot have come from the producer. An earlier value can, because it may have passed
-        // on an import that the exporter no longer has.
+        // The provenance is missing or partial, so only the text of the value can tell. If the exporter is not
+        // downstream, its current value cannot have come from the producer. An earlier value can: the exporter may have
+        // imported from the producer back then, and dropped that import since.
         let may_come_from_producer =
             self.is_downstream(exporter) || exporter.earlier_values(export).contains(value);
         if !may_come_from_producer {
@@ -432,8 +449,8 @@ impl<'s> Search<'s> {
         self.deleted.found_in(value).next().map(HeldResource::without_chain)
     }
 
-    /// Like [`Self::deleted_in_value`], but for the current value of an export. The producer's plan may know more about
-    /// that value than its record does.
+    /// Like [`Self::deleted_in_value`], but for the current value of an export. For the producer's own exports, it
+    /// first asks the plan (`DeletedResources::exports`), which may know of references that the record does not have.
     fn deleted_in_current_value(
         &self,
         exporter: &StackRecord<'_>,

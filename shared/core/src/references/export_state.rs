@@ -6,9 +6,13 @@
 //! (`docs/contributing/decisions/references.md#record-the-intent-then-read`). The
 //! [handshake](crate::protocol::handshake) calls these functions in that order.
 //!
-//! In a record, `outputs` has the values of both outputs and exports, and `exportNames` says which keys are exports. A record
-//! below version 9 lacks that list (see [`Record::lists_exports`]). `withdrawing` has the withdrawn exports, and `superseded` has
-//! earlier values that consumers may still use.
+//! These fields of a record are involved:
+//!
+//! - `outputs` has the values of both outputs and exports.
+//! - `exportNames` says which keys of `outputs` are exports. A record below version 9 lacks this list (see
+//!   [`Record::lists_exports`]).
+//! - `withdrawing` has the withdrawn exports with their values. They cannot be imported.
+//! - `superseded` has earlier values of exports, such as the ARN of a replaced queue, that consumers may still use.
 
 #[cfg(test)]
 mod interleaving_tests;
@@ -79,8 +83,9 @@ pub fn republish(record: &mut Record) -> Vec<ExportName> {
 
 /// Publishes the withdrawn exports again, except those in `staying_withdrawn`, and returns their names.
 ///
-/// A run that was refused, or rolled back before any delete, passes the exports that an earlier run has withdrawn. That
-/// run may have deleted their resources, so they stay withdrawn until a deploy publishes new values (requirement E26).
+/// For example, a run withdraws the export of a queue's ARN, deletes the queue, and fails. The next run is refused, or
+/// is rolled back before any delete. It republishes what it has withdrawn itself, but passes the queue's export in
+/// `staying_withdrawn`. That export stays withdrawn until a deploy publishes a new value (requirement E26).
 pub fn republish_except(record: &mut Record, staying_withdrawn: &[ExportName]) -> Vec<ExportName> {
     let (still_withdrawn, to_republish): (Map<String, Value>, Map<String, Value>) = record
         .withdrawing()
@@ -118,8 +123,9 @@ pub fn roll_back_intent(
     unclaim(record);
     let Some(at_start) = at_start else { return };
 
-    // Republishing has moved the exports to the end. Both comparisons ignore the order, so this only restores the
-    // original order of unchanged exports and outputs (requirement E28).
+    // Republishing has moved the exports to the end of `exportNames` and `outputs`. If these fields differ from the
+    // start of the run only in their order, the original order is restored (requirement E28). `==` on two maps ignores
+    // the order.
     if are_same_names(&record.exported_names(), &at_start.exported_names()) {
         record.set_export_names(&at_start.exported_names());
     }
@@ -133,10 +139,11 @@ fn are_same_names(left: &[ExportName], right: &[ExportName]) -> bool {
     left.iter().collect::<BTreeSet<_>>() == right.iter().collect::<BTreeSet<_>>()
 }
 
-/// Keeps the export values that a deploy changes or removes in the field `superseded`, if they are `untraced`: a
-/// consumer has imported the value, and does not know which resources it refers to (requirement E48). Later checks then
-/// search the text of the value for the resources that are to be deleted. This has to run before `publish`, which
-/// overwrites the old values.
+/// Copies the old values of the exports that a deploy changes or removes to the field `superseded`, if they are
+/// `untraced`. This has to run before `publish`, which overwrites the old values.
+///
+/// A value is untraced if a consumer has imported it without recording all the resources behind it (requirement E48).
+/// Before a later run deletes a queue, for example, it searches the text of these values for the queue's ARN.
 pub(crate) fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
@@ -149,6 +156,7 @@ pub(crate) fn remember_old_values(record: &mut Record, published: &Published, un
     record.set_superseded(superseded);
 }
 
+/// Adds `value` to the earlier values of the export `name`, unless it is there already.
 fn add_superseded(superseded: &mut Map<String, Value>, name: &ExportName, value: &Value) {
     let list = superseded.entry(name.to_owned()).or_insert_with(|| Value::Array(Vec::new()));
     if let Value::Array(list) = list
@@ -158,8 +166,8 @@ fn add_superseded(superseded: &mut Map<String, Value>, name: &ExportName, value:
     }
 }
 
-/// Removes the earlier values of exports from the record, except those that are still `untraced`: a consumer has imported the value,
-/// and does not know which resources it refers to.
+/// Removes the earlier values of exports from the field `superseded`, except the values that are still `untraced` (see
+/// `remember_old_values`). An earlier value that the export has again by now is always removed.
 pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
     let mut still_needed = Map::new();
     let importable = record.importable();
@@ -167,8 +175,8 @@ pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
     for (name, earlier_values) in record.superseded() {
         let export = ExportName::borrowed(&name);
         for value in earlier_values.as_array().into_iter().flatten() {
-            let is_earlier = importable.get(&name) != Some(value);
-            if is_earlier && untraced.iter().any(|imported| imported.is(export, value)) {
+            let is_current_value = importable.get(&name) == Some(value);
+            if !is_current_value && untraced.iter().any(|imported| imported.is(export, value)) {
                 add_superseded(&mut still_needed, export, value);
             }
         }
@@ -178,10 +186,14 @@ pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
 
 /// Makes the outputs and exports of a deploy visible to other stacks, and clears what was claimed or withdrawn.
 ///
-/// `held_exports` have left the template, but stay published because other stacks still import them. Some are removed
-/// in the clean-up, after their consumers are deployed, and *retired* ones stay longer. There are two exceptions: a new
-/// output has the same key, or an earlier run has withdrawn the export. Then only the old value is kept, in
-/// `superseded`.
+/// `held_exports` have left the template, but stay published because other stacks still import them. The clean-up
+/// removes them after their consumers are deployed, except for *retired* exports, which stay after the run.
+///
+/// In two cases a held export cannot stay published, and its value is only kept in `superseded`:
+///
+/// - The template now has an output whose logical id is the name of the export. Both would need the same key in
+///   `outputs`.
+/// - An earlier run has withdrawn the export, and may have deleted its resource.
 pub fn publish<'n>(
     record: &mut Record,
     published: &Published,
@@ -216,10 +228,11 @@ pub fn publish<'n>(
         record.set_export_names(&export_names);
     }
 
-    // `output_texts` says, by key, where a value has secrets. Held exports keep their entries, because they keep their
-    // values, and all other entries are replaced.
+    // For each output or export, `output_texts` notes which pieces of the value are secrets. A held export keeps its
+    // note, because it keeps its value. All other notes are replaced with the notes of this deploy.
     let mut secret_notes = record.output_texts();
-    secret_notes.retain(|name, _| outputs.contains_key(name) && !published.outputs.contains_key(name));
+    let is_held_export = |name: &str| outputs.contains_key(name) && !published.outputs.contains_key(name);
+    secret_notes.retain(|name, _| is_held_export(name));
     secret_notes.extend(published.texts.clone());
 
     record.set_published(outputs);
