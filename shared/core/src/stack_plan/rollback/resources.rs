@@ -38,8 +38,9 @@ pub type ResourceIdentities = BTreeMap<ResourceAddress, String>;
 /// Returns a text that identifies a resource in its region, and that stays the same through updates and moves.
 pub(crate) fn identity_of(state: &ResourceState) -> String {
     match state.origin() {
-        // The mark is the value of the tag by which a create recognizes its resource. It tells apart two resources that
-        // have had the same name. The fingerprint cannot, because it is a digest of the type and the physical id.
+        // The mark is the value of the tag by which a create recognizes its resource. For example, a table `orders` is
+        // deleted, and a later deploy creates another table `orders`. The two tables have the same fingerprint, but
+        // different marks.
         Some(Origin::Create { mark: Some(mark), .. }) => mark.clone(),
         _ => fingerprint(state),
     }
@@ -72,8 +73,9 @@ pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities>
     Some(published)
 }
 
-/// Takes the current resources for those of the last successful deploy, which an earlier version of cdkd has made. `left_over` has
-/// the addresses that this deploy still had to delete.
+/// Infers the resources of the last successful deploy from the current record. That is needed if an earlier version of
+/// cdkd has made the deploy, and has not listed them. `left_over` has the addresses that this deploy still had to
+/// delete.
 fn infer_published_resources(record: &Record, left_over: &[String]) -> Option<ResourceIdentities> {
     // If a failed deploy has changed the resources since, it has left pending deletes or unfinished moves.
     if record.pending_resources().next().is_some() || record.has_unfinished_moves() {
@@ -97,13 +99,14 @@ pub struct RollbackResources {
     pub point: RollbackPoint,
     /// The resources that the stack had at that moment.
     pub resources: ResourceIdentities,
-    /// By id, the resources of the earlier deploy that have left the records and stayed in AWS.
+    /// By address, the resources of the earlier deploy that have since left the records and stayed in AWS.
     #[serde(skip_serializing_if = "is_default")]
     pub retained: BTreeMap<ResourceAddress, ResourceState>,
     /// The names of the runs that the rollback reverses.
     #[serde(rename = "undoneRuns", skip_serializing_if = "is_default")]
     pub rolled_back_runs: BTreeSet<String>,
-    /// The identities of the resources that a rolled-back run has created, where the record does not say which run created them.
+    /// The identities of resources that the rolled-back runs have created, according to the history. `may_delete` needs
+    /// them for a resource whose state has no origin, and so does not name the run that created it.
     #[serde(skip_serializing_if = "is_default")]
     pub created: BTreeSet<String>,
     /// Whether resources of the rollback may have to move between its stacks.
@@ -127,21 +130,22 @@ impl<'e> Earlier<'e> {
         }
     }
 
-    /// Whether the properties of the resource are known. If a retained resource comes from the input of the run, or
-    /// from a history entry of an earlier version of cdkd, only its id is known. Such a state is recognized by its
-    /// missing `provisioned_by`.
+    /// Whether the properties of the resource are known. They are always known for a pending delete.
+    ///
+    /// Of a retained resource, cdkd may know only the physical id. That happens if the id comes from the input of the
+    /// run, or from a history entry of an earlier version of cdkd. Such a state has no `provisioned_by`.
     pub fn has_properties(self) -> bool {
         matches!(self, Self::Pending(..)) || self.state().provisioned_by().is_some()
     }
 
-    /// Whether cdkd can reuse the resource.
+    /// Whether cdkd can reuse the resource instead of creating a new one.
     ///
-    /// That normally needs `can_be_read`, which rules out a snapshot such as a Lambda version: it is recreated from its
-    /// function instead.
-    ///
-    /// An attachment, such as an inline policy, is normally written anew. But a retained attachment still exists and
-    /// would block that, so it is reused if its properties are known. The same holds for an *expanded* type, which cdkd
-    /// deploys as one attachment for each role, queue or topic.
+    /// - An ordinary resource, such as a table, is reused if it `can_be_read`.
+    /// - A snapshot, such as a Lambda version, is never reused. It is created again from its function.
+    /// - An attachment, such as a bucket policy, is normally written anew. But a retained attachment still exists and
+    ///   would block that write, so it is reused if its properties are known.
+    /// - An *expanded* type, such as `AWS::IAM::Policy`, is deployed as one attachment for each role. So it too is
+    ///   reused only if it is retained and its properties are known.
     pub fn can_return(self) -> bool {
         let is_known_and_retained = matches!(self, Self::Retained(_)) && self.has_properties();
         if schema::is_expanded(self.state().type_name()) {
@@ -153,8 +157,8 @@ impl<'e> Earlier<'e> {
         self.can_be_read() && !is_written_anew
     }
 
-    /// Whether the rollback may go on without the resource if it no longer fits the template: the app does not need its data, and
-    /// it stays in AWS.
+    /// Whether the rollback may create a new resource if this one no longer fits the template. The app must not need
+    /// its data, and it must stay in AWS. A retained log group is dispensable, and a table never is.
     pub fn is_dispensable(self) -> bool {
         if holds_data_of_app(self.state().type_name()) {
             return false;
@@ -211,11 +215,11 @@ impl RollbackResources {
     pub fn may_delete(&self, state: &ResourceState, is_pending: bool) -> bool {
         let type_name = state.type_name();
 
-        // Nothing is lost with the entry of a nested stack, or with a Lambda version or the like.
+        // A nested stack has no data of its own, and neither has a snapshot such as a Lambda version.
         if type_name == NESTED || snapshot(type_name).is_some() {
             return true;
         }
-        // Nor is anything lost with what a failed create has left.
+        // A tainted resource, such as a database whose create has failed, was never in use.
         if is_pending && Taint::from_state(state).is_some() {
             return true;
         }
@@ -229,7 +233,9 @@ impl RollbackResources {
             // A resource with data may be deleted only if one of the runs that are rolled back has created it.
             Some(Origin::Create { run, .. }) => !holds_data(type_name) || self.rolled_back_runs.contains(run),
             Some(Origin::Import { .. }) => false,
-            // An earlier version of cdkd or another tool has recorded the resource.
+            // An earlier version of cdkd or another tool has recorded the resource, so its state does not name the run
+            // that created it. A pending delete without data, such as a replaced role, may go anyway. For any other
+            // resource, the history must show that a rolled-back run has created it.
             None => {
                 let is_pending_without_data = is_pending && !holds_data(type_name);
                 is_pending_without_data || self.created.contains(&identity_of(state))
@@ -237,8 +243,11 @@ impl RollbackResources {
         }
     }
 
-    /// Whether a resource is left over from before the earlier deploy: cdkd has created it, its delete has failed, the
-    /// earlier deploy did not have it, and the rollback may not delete it. The rollback postpones such a delete.
+    /// Whether a resource is left over from before the earlier deploy. The rollback postpones its delete.
+    ///
+    /// For example, deploy 1 creates a bucket, and deploy 2 removes it but fails to delete it. A rollback from deploy 3
+    /// to deploy 2 does not bring that bucket back. It may not delete the bucket either, because no rolled-back run has
+    /// created it.
     pub(crate) fn is_older_leftover(&self, state: &ResourceState) -> bool {
         let is_created_by_cdkd = matches!(state.origin(), Some(Origin::Create { .. }));
         if state.failed_delete().is_none() || !is_created_by_cdkd {
@@ -277,9 +286,9 @@ impl RollbackResources {
         warnings
     }
 
-    /// Returns a warning for each resource with data that a rolled-back run has added, and that its policy leaves in
-    /// AWS. Call it before `retain_undeletable`, which sets that policy on further steps and has its own warnings for
-    /// them.
+    /// Returns a warning for each resource with data that a rolled-back run has added, and that its own policy leaves
+    /// in AWS. Call it before `retain_undeletable`. That method sets `Retain` on further steps, and warns of them
+    /// itself.
     pub(crate) fn warnings_of_retained<'s>(&self, steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in steps {
@@ -321,8 +330,9 @@ impl RollbackResources {
         )
     }
 
-    /// Returns a warning for each resource with data that the rollback keeps, because the resource that its logical id had in the
-    /// earlier deploy is gone.
+    /// Returns a warning for each resource with data that has succeeded the resource of the earlier deploy, and that
+    /// the rollback keeps. For example, a later deploy has replaced a table and deleted the old one. The old table
+    /// cannot return, so the app goes on with the new table and its data.
     pub(crate) fn warnings_of_successors(&self, applies: &[Step], record: &Record) -> Vec<String> {
         let mut warnings = Vec::new();
         for (address, state) in record.resource_states() {

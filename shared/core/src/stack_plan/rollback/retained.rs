@@ -10,13 +10,17 @@
 //! orders`, the app gets the old table back. Without a `TableName`, it gets an empty table, and the old one is *left
 //! behind*.
 //!
-//! The callers use this module in three stages. First, [`Plan::names_possibly_retained`], [`Plan::new_stores`] and
-//! [`Plan::stores_from_failed_deploys`] tell what to look for in the history of the stack. Then [`reusable_under_names`] and
-//! [`predecessors`] pick the candidates among the [`Retained`] resources that the history lists. Those that still exist become a
-//! [`RetainedInAws`], and `Plan::reuse` and `Plan::leave_behind` write them into the plan.
+//! The callers use this module in three stages:
 //!
-//! The module is part of `rollback` because a retained resource returns in the same way as in a rollback. [`Earlier`] says
-//! whether it can.
+//! - [`Plan::names_possibly_retained`], [`Plan::new_stores`] and [`Plan::stores_from_failed_deploys`] tell what to look
+//!   for in the history of the stack.
+//! - [`reusable_under_names`] and [`predecessors`] pick the candidates among the [`Retained`] resources that the
+//!   history lists. `functions/resolve/src/read/retained.rs` drops the candidates that are gone from AWS, and collects
+//!   the rest in a [`RetainedInAws`].
+//! - `Plan::reuse` and `Plan::leave_behind` write the result into the plan.
+//!
+//! The module is part of `rollback` because a retained resource returns in the same way as in a rollback. [`Earlier`]
+//! says whether it can.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +40,7 @@ use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::text::quoted;
 
-/// The states of retained resources, by the addresses of the plan's resources that they concern.
+/// The states of retained resources. Each key is the address in the plan that reuses the resource or leaves it behind.
 pub type RetainedResources = BTreeMap<ResourceAddress, ResourceState>;
 
 /// The resources that a stack has retained, that still exist, and that concern its plan.
@@ -46,8 +50,8 @@ pub struct RetainedInAws {
     pub to_reuse: RetainedResources,
     /// The retained resources with data, whose logical ids get new, empty resources.
     pub left_behind: RetainedResources,
-    /// The stores that a failed deploy has created, and that their policy has kept through its rollback. Unlike the others, they
-    /// are still in the record. The app has never used them, so they are empty.
+    /// The stores that a failed deploy has created, and that `Retain` has kept through its rollback. These stores are
+    /// still in the record. The app has never used them, so they are empty.
     pub unused: RetainedResources,
 }
 
@@ -65,7 +69,7 @@ pub struct WantedName<'p> {
 }
 
 enum Name {
-    /// The properties with the name, and with the parents within which it is unique.
+    /// The properties that together make the name unique, such as `Name` and `EventBusName` of an EventBridge rule.
     Properties(BTreeSet<String>),
     /// The attachments that the step creates. Their identities may contain values that are not known yet.
     Attachments(BTreeSet<ResourceIdentity>),
@@ -86,7 +90,8 @@ impl Plan {
 
         for step in self.creating_steps().filter(|step| is_retained_when_it_leaves(step)) {
             let properties = naming_properties(step);
-            // If a name includes a name that this run generates, no earlier resource can have it.
+            // For example, a log group is named `/aws/lambda/${Function}`, and this run generates the name of that
+            // function. No earlier log group can have such a name.
             let has_generated_part =
                 properties.iter().any(|name| self.generates_part_of(&step.desired[name].to_string()));
             if !properties.is_empty() && !has_generated_part {
@@ -101,8 +106,8 @@ impl Plan {
         self.applies.iter().filter(|step| makes_new_resource(step))
     }
 
-    /// Whether a name refers to a resource that gets a generated name in this run. `preview` is the name with its unknown parts,
-    /// each of which mentions the id of its resource in backticks.
+    /// Whether a name depends on a resource of the plan whose own name is generated. `preview` is the text of the name.
+    /// Each of its unknown parts mentions, in backticks, the id of the resource from which the part comes.
     fn generates_part_of(&self, preview: &str) -> bool {
         // The text may be the identity of an IAM attachment, which is in lower case. So `mentions` compares in lower
         // case.
@@ -123,7 +128,8 @@ impl Plan {
             return Vec::new();
         }
 
-        // An attachment that is still in the record is shared with another logical id, and was not retained.
+        // For example, two logical ids describe the policy of the same bucket, and one of them is deployed. That policy
+        // is still in the record, so it does not count as retained.
         for (id, state) in record.resource_states().chain(record.pending_resources()) {
             for recorded in identity::identities(id, state) {
                 possibly_retained.remove(&recorded);
@@ -179,9 +185,11 @@ impl Plan {
             || has_unknown_part(&attachments(&step.type_name, &step.desired))
     }
 
-    /// Marks the step at `address` as giving the app an empty resource although the `retained` one still exists, and
-    /// warns of it. `unused` is that empty resource if a failed deploy has created it already. The plan may have no
-    /// step for it, because it is unchanged. It then gets a `Note` step to carry the mark.
+    /// Marks the step at `address` as giving the app an empty resource although the `retained` resource still exists,
+    /// and adds a warning.
+    ///
+    /// `unused` is the empty resource if a failed deploy has created it already. If that resource is unchanged, the
+    /// plan has no step for it. A `Note` step is then added to carry the mark.
     pub(crate) fn leave_behind(
         &mut self,
         address: &ResourceAddress,
@@ -204,9 +212,11 @@ impl Plan {
         ));
     }
 
-    /// Lets the step at `address` reuse the retained resource `state`, instead of creating one. The resource is always
-    /// entered in `Plan::reused`, where the deploy looks for it. `Step::restores` says that the resource does return,
-    /// so it is set only if the step's name is known. Otherwise the plan warns that the deploy decides.
+    /// Lets the step at `address` reuse the retained resource `state`, instead of creating one. The resource is entered
+    /// in `Plan::reused`, where the deploy looks for it.
+    ///
+    /// The name that the step wants may still be unknown, for example a `TableName` from an output of another stack.
+    /// The plan then only warns that the deploy decides. Otherwise the reuse is certain, and `Step::restores` is set.
     pub(crate) fn reuse(&mut self, address: &ResourceAddress, state: ResourceState) {
         let is_uncertain = self.has_unknown_name(address);
         let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
@@ -237,7 +247,7 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
         return BTreeSet::new();
     }
 
-    let mut left_addresses = BTreeSet::new();
+    let mut kept_addresses = BTreeSet::new();
     for (address, state) in record.resource_states() {
         // A resource with an arrival was moved here from another logical id or stack.
         let is_created_here =
@@ -246,13 +256,13 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
             continue;
         }
 
-        let stays = has_retain_policy(record, address)
+        let is_kept_by_policy = has_retain_policy(record, address)
             || address.ancestors().any(|stack| has_retain_policy(record, &stack));
-        if stays && Earlier::Retained(state).can_be_read() {
-            left_addresses.insert(address.clone());
+        if is_kept_by_policy && Earlier::Retained(state).can_be_read() {
+            kept_addresses.insert(address.clone());
         }
     }
-    left_addresses
+    kept_addresses
 }
 
 fn has_retain_policy(record: &Record, address: &ResourceAddress) -> bool {
@@ -292,8 +302,8 @@ pub(crate) fn adoption_hint(key: &RecordKey, step: &Step, retained: &PhysicalId)
     format!("to use the retained resource, {adopt_hint}")
 }
 
-/// Returns the resource that each logical id of `stores` has retained last, if it is of the same kind. `retained` is ordered from
-/// oldest to newest.
+/// Returns the resource that each logical id of `stores` has retained last. Only resources of the same kind count: a
+/// table may precede a global table, but a bucket may not. `retained` is ordered from oldest to newest.
 pub fn predecessors(
     stores: &[(&ResourceAddress, &ResourceType)],
     retained: &[Retained<'_>],
@@ -317,8 +327,8 @@ fn makes_new_resource(step: &Step) -> bool {
     matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none()
 }
 
-/// Whether the policy of a step keeps the resource in AWS when it leaves the stack. That is the `DeletionPolicy` for a create, and
-/// the policy for the old resource in a replacement.
+/// Whether the policy of a step keeps the resource in AWS when it leaves the stack. For a create, `Step::policy` is the
+/// `DeletionPolicy`. For a replacement, it is the policy for the old resource.
 pub(crate) fn is_retained_when_it_leaves(step: &Step) -> bool {
     matches!(step.policy, Some(DeletionPolicy::Retain | DeletionPolicy::RetainExceptOnCreate))
 }
@@ -333,8 +343,8 @@ fn has_unknown_part(identities: &BTreeSet<ResourceIdentity>) -> bool {
     identities.iter().any(|identity| !Preview::parse(&identity.name).is_known())
 }
 
-/// Whether a record still has a resource that the history lists as retained. Callers have to check that, because the
-/// history entry of a failed run also lists resources as retained that have not left the record.
+/// Whether a record still has a resource that the history lists as retained. The history entry of a failed run may list
+/// a resource as retained although it has not left the record. So callers have to check each listed resource.
 pub fn is_on_record(record: &Record, retained: &ResourceState) -> bool {
     let mut recorded = record.resource_states().chain(record.pending_resources());
 
@@ -362,8 +372,9 @@ fn has_generated_name(step: &Step) -> bool {
     step.desired[naming.property.as_str()].is_null()
 }
 
-/// Returns the properties that give a resource a fixed name: the name itself, and the parents within which it is unique. There are
-/// none if its name is generated, or if it is an attachment.
+/// Returns the properties that give a resource a fixed name: the name itself, and the parents within which it is
+/// unique. For an EventBridge rule, these are `Name` and `EventBusName`. There are none if the name is generated, or if
+/// the resource is an attachment.
 fn naming_properties(step: &Step) -> BTreeSet<String> {
     let Some(schema) = schema::lookup(&step.type_name) else { return BTreeSet::new() };
     let Some(Naming { name_property, scope }) = Naming::from_schema(&schema) else { return BTreeSet::new() };
@@ -433,8 +444,9 @@ pub fn reusable_under_names(names: &[WantedName<'_>], retained: &[Retained<'_>])
     reusable
 }
 
-/// Finds the first retained resource whose naming `properties` equal those of the step. Returns `None` if it is known to differ
-/// in a create-only property, because an update could then not make it fit.
+/// Finds the first retained resource whose naming `properties` equal those of the step. Returns `None` if that resource
+/// differs in a create-only property, because no update could make it fit. A property whose desired value is still
+/// unknown does not count as a difference.
 fn find_by_name<'r>(
     step: &Step,
     properties: &BTreeSet<String>,
@@ -460,8 +472,11 @@ fn has_same_value(earlier: &Retained<'_>, step: &Step, property: &str) -> bool {
     }
 }
 
-/// Finds a retained resource with one of the `wanted` attachments. Its other parts are left out of the returned state, because
-/// the update that follows would delete them.
+/// Finds a retained resource with one of the `wanted` attachments. If an attachment is not fully known yet, the logical
+/// id has to match instead, and the whole state is returned.
+///
+/// Otherwise the returned state has only the wanted parts. For example, a retained policy is on two roles, and the step
+/// wants it on only one. If the state had both parts, the update that follows would take the policy off the other role.
 fn find_attachments<'r>(
     step: &Step,
     wanted: &BTreeSet<ResourceIdentity>,

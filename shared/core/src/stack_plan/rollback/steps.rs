@@ -90,15 +90,19 @@ fn step_for_existing(
     Some(RollbackStep::RestoreRecordOnly { address, before })
 }
 
-/// Whether a resource uses a secret from one of the `outdated` responses. The record has only a mask for such a secret,
-/// so the recorded properties may be the same although the value in AWS differs.
+/// Whether a resource uses a secret from one of the `outdated` responses. For example, a custom resource returns a
+/// password, and the run changes it. The record has only a mask for the password, so the properties of the consumer
+/// still look equal. The consumer has to be updated anyway.
 fn uses_outdated_response(state: &ResourceState, outdated: &BTreeSet<String>) -> bool {
     !outdated.is_empty() && !state.used_responses().is_disjoint(outdated)
 }
 
-/// Returns the responses that the handlers of custom resources had given before the run, and that are no longer the
-/// last ones. Either the run has got a newer response, or it has changed the custom resource, so that the rollback will
-/// get one. A response is identified by the client token of its call.
+/// Returns the ids of the responses of custom resources that were valid before the run, but will not be after the
+/// rollback. A response is outdated in two cases:
+///
+/// - The run has called the handler again, and has recorded a newer response.
+/// - The run may have changed the custom resource, for example by an update that failed. The rollback then calls the
+///   handler again.
 fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
     let mut outdated = BTreeSet::new();
 
@@ -114,41 +118,58 @@ fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
 
 /// Whether the run may have changed a resource in AWS, so that restoring its entry in the record is not enough.
 pub fn may_have_changed_in_aws(before: &ResourceState, now: &ResourceState) -> bool {
-    // Two secrets have the same mask, so the properties alone do not show that one has changed.
-    if before.properties() != now.properties() || before.generated_secrets() != now.generated_secrets() {
-        return true;
-    }
+    has_other_properties(before, now)
+        || has_written_shared_resource(before, now)
+        || has_failed_in_this_run(before, now)
+        || has_other_parts(before, now)
+        || has_stopped_halfway(before, now)
+        || has_found_manual_change(before, now)
+}
 
-    // Several entries of a record may share a physical resource, and the one that has written it last has the highest
-    // rank. So a new rank shows a write. A failed update may have changed a part of the resource.
-    if before.rank() != now.rank() || has_failed_in_this_run(before, now) {
-        return true;
-    }
+/// Whether the properties differ, or the sources of their secrets. For example, a property may now have the secret of
+/// another access key. Both secrets are recorded as the same mask, so the properties alone do not show that.
+fn has_other_properties(before: &ResourceState, now: &ResourceState) -> bool {
+    before.properties() != now.properties() || before.generated_secrets() != now.generated_secrets()
+}
 
-    // cdkd deploys some resources in parts, such as a policy with one part for each role, and the run may have written
-    // only some of them. The address does not matter for this comparison, so both sides get an empty one.
+/// Whether the run has written a physical resource that several logical ids share, such as the policy of one bucket.
+/// The entry that has written last gets the highest rank. So a new rank shows a write, even with equal properties.
+fn has_written_shared_resource(before: &ResourceState, now: &ResourceState) -> bool {
+    before.rank() != now.rank()
+}
+
+/// Whether the run has added or removed a part of a resource that cdkd deploys in parts. For example, an
+/// `AWS::IAM::Policy` has one part for each role, and the run has put it on one more role before it failed.
+fn has_other_parts(before: &ResourceState, now: &ResourceState) -> bool {
+    // The address does not matter for this comparison, so both sides get an empty one.
     let identities_of_parts = |state| identities(ResourceAddress::detached(), state);
-    if is_expanded(now.type_name()) && identities_of_parts(before) != identities_of_parts(now) {
-        return true;
-    }
-    // The last write of an incomplete resource may have stopped halfway, so any difference counts.
-    if now.is_incomplete() && before != now {
-        return true;
-    }
+    is_expanded(now.type_name()) && identities_of_parts(before) != identities_of_parts(now)
+}
 
-    // The run has found a property that somebody has changed by hand.
+/// Whether the run may have written only some of a resource, such as a new policy document on the first of two roles.
+/// An incomplete state does not tell what AWS has, so any difference from the earlier state counts.
+fn has_stopped_halfway(before: &ResourceState, now: &ResourceState) -> bool {
+    now.is_incomplete() && before != now
+}
+
+/// Whether the run has newly marked a property as changed by hand, which means that AWS may not have the recorded value.
+fn has_found_manual_change(before: &ResourceState, now: &ResourceState) -> bool {
     now.changed_by_hand().any(|name| before.changed_by_hand().all(|name_before| name_before != name))
 }
 
-/// Whether the last update of a resource in this run has failed. A failed call stays on record until an update
-/// succeeds, so one that `before` has too is from an earlier run.
+/// Whether the last update of a resource in this run has failed. Such an update may have changed some properties.
+///
+/// A failed call stays on record until an update succeeds. So if `before` has the same call, it is from an earlier run.
 fn has_failed_in_this_run(before: &ResourceState, now: &ResourceState) -> bool {
     let call = now.failed_call();
     call.is_some() && call != before.failed_call()
 }
 
-/// Returns the steps that each step waits for. They follow from the dependencies that its resource had before the run, including
-/// those through unchanged resources. `before` has only the resources of the plan.
+/// Returns, for the address of each step, the addresses of the steps that it waits for. `before` has only the resources
+/// of the plan.
+///
+/// The order follows the dependencies from before the run, also through unchanged resources. For example, a function
+/// uses an unchanged role, which uses a queue. The function is then restored after the queue.
 pub fn needs(
     steps: &[RollbackStep],
     before: &Record,
@@ -207,8 +228,9 @@ fn awaited_steps(
     for dependency in dependencies {
         let Some(its_dependencies) = all_dependencies.get(dependency) else { continue };
 
-        // A half-deployed record mixes the dependencies of two templates, and so may have a cycle. Steps in a cycle do
-        // not wait for each other. `dependencies` includes `address` itself, which this test drops too.
+        // A half-deployed record mixes the dependencies of two templates. For example, `A` depends on `B` in the old
+        // template, and `B` on `A` in the new one. Steps in such a cycle do not wait for each other. The same test
+        // keeps a step from waiting for itself, because `dependencies` includes `address`.
         let is_in_cycle = its_dependencies.contains(address);
         if !is_in_cycle {
             awaited.push(dependency.clone());
@@ -217,7 +239,8 @@ fn awaited_steps(
     awaited
 }
 
-/// Returns the entry with which a replaced resource waits for its delete. The rollback uses the same value to remove that entry.
+/// Returns the pending delete for a resource, such as the old resource of a replacement. A rollback builds an equal
+/// value to remove that pending delete from the record.
 pub fn pending(address: &ResourceAddress, state: &ResourceState) -> PendingDelete {
     PendingDelete::new(address, state.clone())
 }

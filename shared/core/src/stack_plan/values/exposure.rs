@@ -23,23 +23,25 @@ use crate::state::{Record, ResourceState};
 /// The exposed resources of a stack and its nested stacks (requirement E38).
 #[derive(Clone, Debug, Default)]
 pub struct Exposure {
-    /// Whether a record does not say which resources its exports come from. Every resource is then treated as exposed.
+    /// Whether a record has an export without a provenance, so that any resource may be its source. Every resource is
+    /// then treated as exposed.
     is_unknown: bool,
     fingerprints: BTreeSet<String>,
 }
 
 impl Exposure {
-    /// `records` are those of a stack and of its nested stacks.
+    /// Collects the exposed resources from the `records` of a stack and of its nested stacks.
     pub fn from_records<'r>(records: impl IntoIterator<Item = &'r Record>) -> Self {
         let mut exposure = Self::default();
         for record in records {
-            // The origins of a record say from which resources each of its exports comes.
+            // The origins of a record are the provenances of its exports: the resources from which each value comes.
             exposure.is_unknown |= origins::has_value_without_provenance(record);
-            // These are the resources that any export has ever referred to, also one that is gone by now.
+            // The record remembers each resource that an export has ever referred to, even if that export is gone.
             exposure.fingerprints.extend(record.exposed());
 
-            // An export may pass on an imported value. Its resource then belongs to another stack, and `via_stacks`
-            // lists the stacks through which the value has come. The list is empty for this stack's own resources.
+            // Of the sources of the current exports, only the stack's own resources count. For example, `Api` exports
+            // the ARN of a table that it has imported from `Data`. That table is not a resource of `Api`. `via_stacks`
+            // lists the stacks through which a value has come, and is empty for an own resource.
             let sources = record.origins().values().flatten().flat_map(|provenance| &provenance.resources);
             for (fingerprint, via_stacks) in sources {
                 if via_stacks.is_empty() {
@@ -50,7 +52,8 @@ impl Exposure {
         exposure
     }
 
-    /// Whether a resource is exposed. One that has moved here may still be used through the exports of its former stack.
+    /// Whether a resource is exposed. A resource that has moved here from another stack always counts as exposed,
+    /// because consumers may still use it through the exports of its former stack.
     pub fn covers(&self, state: &ResourceState) -> bool {
         if self.is_unknown {
             return true;
@@ -71,8 +74,8 @@ impl Exposure {
         }
     }
 
-    /// Returns the fingerprints to store in the record of the root stack. If the exposure is unknown, these are all of its
-    /// resources.
+    /// Returns the fingerprints to store in the record of the root stack. If the exposure is unknown, the fingerprints
+    /// of all resources in `record` are added.
     pub(crate) fn into_fingerprints(mut self, record: &Record) -> BTreeSet<String> {
         if self.is_unknown {
             self.fingerprints.extend(fingerprints(record));
@@ -131,15 +134,15 @@ impl DeletedResources {
     /// Collects the existing resource of each step, whatever its operation and policy are. Unlike with `from_certain_deletes`,
     /// the caller decides which steps count as deletes, and so can include possible replacements.
     pub fn from_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
-        // These addresses lose the resource that they have now.
+        // `losing_addresses` gets each address whose current resource is deleted.
         let mut losing_addresses = BTreeSet::new();
         let mut deleted_types = BTreeSet::new();
         let mut deleted = Vec::new();
         for step in steps {
             let Some(state) = &step.before else { continue };
 
-            // The address loses its resource if the step is about the resource that it has now. Otherwise the step
-            // deletes the old resource of an earlier replacement, and the newer resource at the address stays.
+            // A step may delete the old table of an earlier replacement, while the address already has the new table.
+            // Such an address loses nothing.
             if let Some(current) = record.view(&step.address)
                 && !state.is_replaced_by(current)
             {
@@ -149,7 +152,8 @@ impl DeletedResources {
             deleted.push((&step.address, fingerprint(state), state));
         }
 
-        // If another entry of the record stands for the same physical resource, that resource is not deleted.
+        // Two logical ids may stand for one physical resource, such as the policy of one bucket. If one of them stays
+        // in the record, the resource is not deleted.
         let staying = staying_fingerprints(record, &losing_addresses, &deleted_types);
         deleted.retain(|(_, fingerprint, _)| !staying.contains(fingerprint));
         Self::new(record, losing_addresses, &deleted)
@@ -165,9 +169,12 @@ impl DeletedResources {
         Self::new(record, record.addresses().cloned().collect(), &all_resources)
     }
 
-    /// Returns the exports on record that would be lost if a step turned out to be a replacement. There are none unless
-    /// the step has `may_replace` and would delete the old resource. `references` says which resources the expression
-    /// of each export names in the template.
+    /// Returns the recorded exports that would name a deleted resource if a step turned out to be a replacement. For
+    /// example, the handler of a custom resource may answer an update with a new physical id, and an export has the old
+    /// id.
+    ///
+    /// There are none unless the step has `may_replace` and would delete the old resource. `references` says which
+    /// resources the expression of each export names in the template.
     pub fn exports_at_risk(step: &Step, record: &Record, references: &References) -> Vec<ExportName> {
         let Some(state) = step.before.as_ref() else {
             return Vec::new();

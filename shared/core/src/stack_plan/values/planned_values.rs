@@ -6,10 +6,15 @@
 //! `likelihood_of_used_values`. The planner (`stack_plan/build.rs`) sees that, and gives the function a `Check` step
 //! although its properties look unchanged.
 //!
-//! [`PlannedResources::with_unknown_up_to`] evaluates the worst case instead, in which such values are unknown.
-//! [`ChangeLikelihood`] is ordered from the most to the least likely change: `OnUpdate`, `OnReplacement`, `Unexpected`.
-//! So `with_unknown_up_to(Unexpected, …)` makes every value unknown that may change at all, and `min` picks the more
-//! likely of two changes.
+//! [`PlannedResources::with_unknown_up_to`] evaluates the worst case instead, in which such values are unknown. Its
+//! argument is a [`ChangeLikelihood`]. These are the variants, from the most to the least likely change:
+//!
+//! - `OnUpdate`: an update in place may change the value, such as the response of a custom resource.
+//! - `OnReplacement`: the value changes only if an update turns out to be a replacement.
+//! - `Unexpected`: the value should stay, such as the address of a database.
+//!
+//! The variants sort in this order, so `min` picks the more likely of two changes. `with_unknown_up_to(Unexpected, …)`
+//! makes every value unknown that may change at all.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -46,8 +51,12 @@ pub(crate) struct PlannedResources<'a> {
     record: &'a Record,
     /// The generated names of resources that were deleted by hand, by logical id and type.
     former_names: Map<String, Value>,
+    /// The effect of each step that `add_step` has added. The planner adds steps between evaluations, which only have a
+    /// shared reference. So this field and the next ones are cells.
     planned_changes: RefCell<HashMap<ResourceAddress, PlannedChange>>,
+    /// The updates in place, which predict the attributes of their resources.
     updates: RefCell<HashMap<ResourceAddress, Update>>,
+    /// The new resources, with the attributes that are known before they exist.
     creations: RefCell<HashMap<ResourceAddress, Creation>>,
     /// The most likely change among the values that evaluations have used, or `None` if none of them can change. The
     /// planner resets it to `None` before it evaluates a resource, and reads it afterwards.
@@ -79,8 +88,8 @@ impl<'a> PlannedResources<'a> {
         planned_resources
     }
 
-    /// Makes later evaluations take a step into account. `likelihood` says how likely the step's least stable input is
-    /// to change, and is `None` if all its inputs are certain.
+    /// Makes later evaluations take a step into account. The step's properties may use values of other resources that
+    /// can still change. `likelihood` is the most likely of these changes, or `None` if all the values are certain.
     pub(crate) fn add_step(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
         if let Some(creation) = Creation::from_step(step, likelihood) {
             self.creations.borrow_mut().insert(step.address.clone(), creation);
@@ -123,8 +132,9 @@ impl<'a> PlannedResources<'a> {
         PlannedImports { resources: self, imports }
     }
 
-    /// Returns an attribute of a new resource that repeats one of its properties, unless that property has to be treated as
-    /// unknown.
+    /// Returns an attribute of a new resource that only repeats a property, and so is known before the resource exists.
+    /// Returns `None` for any other attribute. Also returns `None` if the properties use a value that
+    /// `with_unknown_up_to` makes unknown.
     fn attribute_from_properties(&self, address: &ResourceAddress, name: &str) -> Option<Node> {
         let creations = self.creations.borrow();
         let creation = creations.get(address)?;
@@ -134,8 +144,10 @@ impl<'a> PlannedResources<'a> {
     }
 
     /// Returns the `Ref` of a resource that somebody has deleted by hand, and that the plan recreates under its former
-    /// name. Returns `None` for any other resource, or if the name has to be treated as unknown. The name counts as a
-    /// value that may change, so that each resource which uses it gets a step that checks it.
+    /// name. Returns `None` for any other resource, or if the name has to be treated as unknown.
+    ///
+    /// For example, a function has the name of a deleted table in a variable. The table gets that name again, so the
+    /// function looks unchanged. The name still counts as a value that may change, so the function gets a `Check` step.
     fn former_reference(&self, address: &ResourceAddress) -> Option<Node> {
         let former_names = self.former_names.get(address.as_str())?;
         let name = self.creations.borrow().get(address)?.former_reference(former_names)?;
@@ -153,6 +165,7 @@ impl<'a> PlannedResources<'a> {
         let updates = self.updates.borrow();
         let update = updates.get(address)?;
 
+        // For example, the `Ref` of a Batch job definition has its revision, and each update makes a new revision.
         let is_reference_a_version = facts(type_name).attributes.versions.contains(&"Ref");
         if is_reference_a_version {
             return Some(update.renewal_likelihood());
@@ -182,8 +195,8 @@ impl<'a> PlannedResources<'a> {
             }
         }
 
-        let outlook = self.updates.borrow().get(address).map(|update| update.attribute(state, name));
-        let (expected_value, likelihood_in_place) = match outlook {
+        let prediction = self.updates.borrow().get(address).map(|update| update.attribute(state, name));
+        let (expected_value, likelihood_in_place) = match prediction {
             Some(AttributePrediction::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
             Some(AttributePrediction::MayChange(likelihood)) => (recorded_value, Some(likelihood)),
             Some(AttributePrediction::Stays) | None => (recorded_value, None),
@@ -212,12 +225,12 @@ impl<'a> PlannedResources<'a> {
 }
 
 impl PlannedChange {
-    /// Returns how likely a value of the resource is to change, either by an update (`in_place`) or by a replacement.
+    /// Returns how likely a value of the resource is to change. `in_place` is the likelihood that an update in place
+    /// changes the value. If the resource may be replaced, the result is at least as likely as `OnReplacement`.
     fn likelihood_of_new_value(self, in_place: Option<ChangeLikelihood>) -> Option<ChangeLikelihood> {
         if self != Self::MayBeReplaced {
             return in_place;
         }
-        // The more likely of the two counts.
         let by_replacement = ChangeLikelihood::OnReplacement;
         Some(in_place.unwrap_or(by_replacement).min(by_replacement))
     }
@@ -252,6 +265,7 @@ impl Resources for PlannedResources<'_> {
     }
 }
 
+/// Gives the values of other stacks, and tracks the use of each value that an earlier stack of the run may change.
 struct PlannedImports<'a> {
     resources: &'a PlannedResources<'a>,
     imports: &'a dyn Imports,
@@ -278,8 +292,8 @@ impl Imports for PlannedImports<'_> {
     }
 }
 
-/// Whether a resource has to be read after an update. Some types have attributes that name a version, which each update
-/// changes, and their handlers may return the version from before the update.
+/// Whether a resource has to be read after an update. Some attributes name a version, such as `LatestVersionNumber` of
+/// a launch template. Each update changes them, but its handler may return the version from before the update.
 pub(crate) fn needs_read_after_update(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
     !facts.attributes.update_returns_version && !facts.attributes.versions.is_empty()
@@ -300,8 +314,8 @@ fn may_come_with_update(address: &ResourceAddress, state: &ResourceState, name: 
         return true;
     }
 
-    // A name such as `Endpoint.Port` may come with a listed `Endpoint`. But if the resource has `Endpoint` already, the rest of
-    // the name is probably misspelt.
+    // The schema may list only `Endpoint`, while the template asks for `Endpoint.Port`. If the resource has no
+    // `Endpoint` yet, the update may add it. If it has an `Endpoint` without `Port`, the name is probably misspelt.
     let top_level_name = name.split('.').next().unwrap_or_default();
     let is_top_level_listed = schema.read_only.iter().any(|path| path.top() == top_level_name);
     is_top_level_listed && attribute(address, state, top_level_name).is_err()

@@ -95,22 +95,24 @@ impl Tracer<'_> {
 
     /// Returns the values of resources and imports on which the result of an expression depends.
     fn values_used_by(self, evaluate: impl Fn(ValueSources<'_>) -> Result<Node>) -> Vec<UsedValue> {
-        let Evaluation { mut used_values, result } = self.evaluate_watching(None, &evaluate);
+        let Evaluation { mut used_values, result } = self.evaluate_watching(&evaluate);
 
-        // A nested stack evaluates all of its parameters, even those that the expression does not use. So a value is kept only
-        // if hiding its source changes the result.
+        // For example, an export passes on one output of a nested stack. To evaluate that output, cdkd evaluates all
+        // parameters of the nested stack, even the unrelated ones. So a value is kept only if hiding its source changes
+        // the result.
         let has_nested_stacks = self.tree.stacks().nth(1).is_some();
         if has_nested_stacks {
             used_values.retain(|used| {
-                let without_source = self.evaluate_watching(Some(&used.source), &evaluate);
+                let without_source = self.evaluate_hiding(Some(&used.source), &evaluate);
                 without_source.result != result
             });
         }
         used_values
     }
 
-    /// Adds the source of a value to a provenance. If an attribute repeats an input of its resource, the source of that input is
-    /// added too.
+    /// Adds the source of a value to a provenance. If an attribute repeats an input of its resource, the source of that
+    /// input is added too. For example, an export has the `Value` of an SSM parameter, and that value is the ARN of a
+    /// table. The provenance then has both the parameter and the table.
     fn add_to_provenance(self, used: &UsedValue, provenance: &mut Provenance) {
         match &used.source {
             // Only tests switch a safeguard off.
@@ -126,12 +128,13 @@ impl Tracer<'_> {
             ValueOrigin::Resource(id) => {
                 let Some(state) = self.record.view(id) else { return };
 
-                // The list has the stacks through which the value has come. It is empty for a resource of this stack.
-                provenance.resources.insert(fingerprint(state), Vec::new());
+                // The value comes from a resource of this stack, so it has passed through no other stack.
+                let via_stacks = Vec::new();
+                provenance.resources.insert(fingerprint(state), via_stacks);
 
                 // The recursion ends, because resources do not depend on each other in a cycle.
                 let properties =
-                    self.evaluate_watching(None, |value_sources| self.tree.properties(id, value_sources));
+                    self.evaluate_watching(|value_sources| self.tree.properties(id, value_sources));
                 for input in &properties.used_values {
                     if repeats_input(state, &used.value, &input.value) {
                         self.add_to_provenance(input, provenance);
@@ -141,8 +144,14 @@ impl Tracer<'_> {
         }
     }
 
-    /// Runs `evaluate`, and notes which values it asks for. The values of the `hidden` source, if any, are given as unknown.
-    fn evaluate_watching(
+    /// Runs `evaluate` with all recorded values, and notes which values it asks for.
+    fn evaluate_watching(self, evaluate: impl FnOnce(ValueSources<'_>) -> Result<Node>) -> Evaluation {
+        let hidden = None;
+        self.evaluate_hiding(hidden, evaluate)
+    }
+
+    /// Does the same as `evaluate_watching`, but gives the values of the `hidden` source as unknown.
+    fn evaluate_hiding(
         self,
         hidden: Option<&ValueOrigin>,
         evaluate: impl FnOnce(ValueSources<'_>) -> Result<Node>,
@@ -153,9 +162,12 @@ impl Tracer<'_> {
     }
 }
 
-/// Whether `attribute`, a value that a resource returns, contains `input`, a value that its properties use. An input
-/// that is part of the physical id counts as the resource's own name, and is ignored. That does not hold for a custom
-/// resource, whose handler may return any text as the id.
+/// Whether a resource passes on one of its inputs. `input` is a value that its properties use, and `attribute` is a
+/// value that it returns.
+///
+/// An input that is part of the physical id is ignored. For example, a log group is named after a function. Its ARN
+/// contains the function's name, but stands only for the log group. This exception does not apply to a custom resource,
+/// whose handler may return any text as the id.
 fn repeats_input(state: &ResourceState, attribute: &Value, input: &Value) -> bool {
     for input_text in texts(input) {
         let is_own_name = !schema::is_custom(state.type_name()) && state.id().contains(input_text);

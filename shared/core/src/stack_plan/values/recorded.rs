@@ -69,7 +69,8 @@ pub(crate) fn reference(state: &ResourceState) -> Node {
     if state.is_by_cloud_control() {
         return Node::text(schema::reference(type_name, state.id(), &model_for_reference(state)));
     }
-    // Otherwise the physical id on record is the `Ref` already, unless the command line tool has recorded it in another form.
+    // Cloud Control has not created the resource, so its physical id is normally the `Ref` already. But for some types,
+    // the command line tool records the id in another form, which has to be converted.
     match tool_identifier(state) {
         Some(identifier) => {
             Node::text(schema::reference(type_name, &identifier, &model_for_reference(state)))
@@ -78,8 +79,8 @@ pub(crate) fn reference(state: &ResourceState) -> Node {
     }
 }
 
-/// For some types, `Ref` returns an attribute that is a secret which AWS has generated (minted). Returns that attribute, so that
-/// it stays a secret.
+/// Returns the `Ref` as a secret if it is an attribute that AWS has generated (minted) as a secret. For example, the
+/// `Ref` of an AppSync API key is its ARN, which contains the key. Returns `None` for other types.
 fn secret_reference(state: &ResourceState) -> Option<Node> {
     let type_name = state.type_name();
     let name = facts(type_name).attributes.reference?;
@@ -96,8 +97,9 @@ fn model_for_reference(state: &ResourceState) -> Value {
         return Value::Null;
     }
 
-    // For some types, `Ref` returns another property if the template leaves out the property `name`. The model also has
-    // the attributes, where AWS may have returned a value for `name`, so that value is removed.
+    // The `Ref` of a security group is its `GroupName` if the template has no `VpcId`. `name` is such a deciding
+    // property. The model also has the attributes, where AWS may have returned a `VpcId` anyway. So that value is
+    // removed.
     let mut model = state.model();
     if let Some((name, _)) = facts(type_name).attributes.reference_without
         && state.properties().get(name).is_none()
@@ -126,8 +128,9 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     // A custom resource has only the attributes that its handler returned.
     let sent = if is_custom { None } else { schema::attribute(type_name, state.properties(), name) };
 
-    // A returned value wins only if it differs from the sent one. If AWS has only repeated a property, the property is
-    // used below, because its dynamic references then count as secrets.
+    // For example, a property is a reference to Secrets Manager, and the recorded attribute has the same text. As a
+    // returned value, that reference would be plain text. So a returned value is used only if it differs from the sent
+    // value.
     if let Some(returned) = returned
         && sent != Some(returned)
     {
@@ -194,10 +197,10 @@ fn missing_attribute_hint(address: &ResourceAddress, state: &ResourceState, name
     Some(format!("did you mean `{similar_name}`?"))
 }
 
-/// Whether an adoption has recorded only the attributes that were in use. Cloud Control cannot tell the attributes of a
-/// custom resource, or of a resource that CloudFormation manages. `state.stack()` is the CloudFormation stack that
-/// manages the resource, if any does.
+/// Whether an adoption has recorded only the attributes that were in use. That happens where Cloud Control cannot tell
+/// the attributes: for a custom resource, and for a resource that CloudFormation manages.
 fn has_only_used_attributes(state: &ResourceState) -> bool {
+    // `state.stack()` is the CloudFormation stack that manages the resource, if any does.
     let is_in_cloudformation = state.stack().is_some();
     if schema::is_custom(state.type_name()) {
         state.is_imported() || is_in_cloudformation
@@ -207,12 +210,16 @@ fn has_only_used_attributes(state: &ResourceState) -> bool {
 }
 
 /// Whether an attribute that is missing from the record can be read through Cloud Control. A valid attribute may be
-/// missing for three reasons. cdkd records the `more_attributes` of a schema, most of which are also properties, only
-/// when a template asks for them. The command line tool does not record all attributes. And `ATTRIBUTE_ADDED_AFTER_CREATE` gets its
-/// value after the resource is recorded.
+/// missing for three reasons:
+///
+/// - cdkd records the `more_attributes` of a schema, such as the `Port` of an `AWS::DocDB::DBCluster`, only when a
+///   template asks for them.
+/// - The command line tool does not record all attributes.
+/// - Another resource adds the attribute later. That is the case for `Ipv6CidrBlocks` of a VPC
+///   (`ATTRIBUTE_ADDED_AFTER_CREATE`).
 pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
-    // CloudFormation manages the resource, or its create has not ended.
-    if state.stack().is_some() || state.is_unfinished() {
+    let is_in_cloudformation = state.stack().is_some();
+    if is_in_cloudformation || state.is_unfinished() {
         return false;
     }
     let Some(schema) = schema::lookup(state.type_name()) else { return false };
@@ -227,17 +234,16 @@ pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
         return true;
     }
 
-    // `ATTRIBUTE_ADDED_AFTER_CREATE` is the attribute `Ipv6CidrBlocks` of a VPC, which another resource adds after the VPC is recorded.
     let may_be_missing = !state.is_by_cloud_control() || name == ATTRIBUTE_ADDED_AFTER_CREATE;
     may_be_missing && names_of_attributes(&schema).any(|attribute_name| attribute_name == top_level_name)
 }
 
 /// Returns the attributes that `error` reports as missing and that can be read from AWS, each with the address of its resource.
 pub(crate) fn readable_missing_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
-    error.each().iter().filter_map(|single_error| unread_attribute(record, single_error)).collect()
+    error.each().iter().filter_map(|single_error| readable_missing_attribute(record, single_error)).collect()
 }
 
-fn unread_attribute(record: &Record, error: &Error) -> Option<(ResourceAddress, String)> {
+fn readable_missing_attribute(record: &Record, error: &Error) -> Option<(ResourceAddress, String)> {
     if error.code() != Code::UnresolvedReference {
         return None;
     }
@@ -251,7 +257,8 @@ fn unread_attribute(record: &Record, error: &Error) -> Option<(ResourceAddress, 
     Some((address.into(), name.to_owned()))
 }
 
-/// Converts a value that AWS returned. A masked text becomes a secret that is read from its resource.
+/// Converts a value that AWS or a handler has returned. A masked text becomes a secret that is read from its resource.
+/// A reference to the attribute store becomes a secret that is read from that store. Any other text is plain.
 fn returned_value_to_node(
     value: &Value,
     type_name: &ResourceType,
