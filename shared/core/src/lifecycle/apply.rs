@@ -53,12 +53,12 @@ pub(super) struct Deploy<'d> {
     pub plan: &'d Plan,
     /// For each resource, by its id, the resources of the same stack on which it depends.
     pub needs: IndexMap<ResourceAddress, Vec<ResourceAddress>>,
-    /// The resources that use a role or policy which this run changes.
+    /// The roles and policies that this run may create or change, and the resources that depend on them.
     pub new_permissions: BTreeSet<ResourceAddress>,
-    /// The resources that use another one which this run creates.
+    /// The resources that this run creates or replaces, and the resources that depend on them.
     pub new_dependencies: BTreeSet<ResourceAddress>,
-    /// The new resources for which the run does not wait until AWS has finished them. `new` leaves this empty, and
-    /// `phases` fills it.
+    /// The slow new resources, such as a `CloudFront` distribution, that AWS may finish after the run has ended. `new`
+    /// leaves this empty, and `phases` fills it.
     pub stabilize_later: BTreeSet<ResourceAddress>,
     /// Set if the run takes the stack over from CloudFormation.
     pub adoption: Option<Adoption<'d>>,
@@ -79,9 +79,10 @@ impl<'d> Deploy<'d> {
         options: &DeployOptions<'d>,
     ) -> Result<Self> {
         let needs = tree.dependencies()?;
-        let repeats_last_deploy = tree
-            .stacks()
-            .all(|(path, _)| plan.stored_templates.iter().any(|stored| stored == path))
+        // `stored_templates` lists the templates that are the same as in the stack's stored revision.
+        let has_same_templates =
+            tree.stacks().all(|(path, _)| plan.stored_templates.iter().any(|stored| stored == path));
+        let repeats_last_deploy = has_same_templates
             && engine.record().deploy().is_some_and(|deploy| deploy.parameters == plan.parameters.stored());
 
         Ok(Self {
@@ -117,8 +118,8 @@ impl<'d> Deploy<'d> {
             Ok(End::Done) => None,
             Err(error) if has_begun_early && self.can_try_again(step, &error) => {
                 // The create was sent early, before the stack's dependencies were deployed, and gets a second try.
-                // Other steps may have used the unfinished resource. The next invocation repeats all steps, so they get
-                // the new values.
+                // Other steps may already have used the id of the failed resource. So this invocation ends, and the
+                // next invocation repeats all steps with the id of the new resource.
                 engine.warn_of_early_failure(address, &error);
                 engine.interrupt();
                 return Ok(StepEnd::Unfinished);
@@ -139,8 +140,10 @@ impl<'d> Deploy<'d> {
             };
         }
 
-        // Two kinds of failure of the earlier call can lead to a replacement: the provider needed one that cdkd had not allowed yet
-        // (`ReplacementDenied`), or AWS cannot make the change in place (`NotUpdatable`). Any other kind ends the step.
+        // Two kinds of failure of the earlier call can lead to a replacement:
+        // - `ReplacementDenied`: CloudFormation needed to replace the resource, and cdkd had not allowed that yet.
+        // - `NotUpdatable`: AWS cannot make the change in place.
+        // Any other failure ends the step.
         let target = self.target(step, resource).await;
         let mut replacement_was_denied = false;
         let mut refused_update = None;
@@ -158,8 +161,8 @@ impl<'d> Deploy<'d> {
         }
 
         let Some(mut target) = target? else { return Ok(StepEnd::TooEarly) };
-        // The record may have a masked value where the target has the same value in another form. This corrects the
-        // record, so that `converge` does not see a change there.
+        // The record may have the mask `***` where the target has a dynamic reference to the same password. This
+        // corrects the record, so that `converge` does not see a change there.
         Box::pin(self.compare_masked_values(step, &target)).await?;
         if replacement_was_denied {
             target = self.with_replacement_allowed(step, &target).await?;
@@ -189,12 +192,13 @@ impl<'d> Deploy<'d> {
         self.check_unannounced_replacement(step, end).await
     }
 
-    /// Returns the identities (type and name) of the desired and the current resource. Two logical ids can stand for one
-    /// physical resource, and the locks on these identities keep their steps from running at the same time.
+    /// Returns the identities (type and name) of the desired and the current resource. The locks on these identities
+    /// keep two steps from changing one physical resource at the same time. For example, two `AWS::S3::BucketPolicy`
+    /// resources for the same bucket both write the single policy of that bucket.
     fn identities_to_lock(&self, target: &Target<'_>) -> BTreeSet<ResourceIdentity> {
         let mut desired_resources = identity::described(target.type_name(), &target.desired);
         if let Some(state) = self.engine.resource(target.address) {
-            // Another resource could write some list items too, such as the `Policies` of a role.
+            // An item in the `Policies` of a role is an inline policy, which an `AWS::IAM::Policy` could write too.
             desired_resources.extend(identity::embedded_attachments(&state, &target.desired));
         }
 
@@ -234,7 +238,8 @@ impl<'d> Deploy<'d> {
     }
 
     /// Compares the recorded resource with its target, and creates, updates or replaces it. This may do less than the
-    /// plan has shown, but not more.
+    /// plan has shown, but not more. For example, a planned update is skipped if a value that the plan did not know
+    /// turns out to be unchanged.
     async fn converge(&self, step: &Step, target: &Target<'_>, resource: &Resource) -> Result<StepEnd> {
         let engine = self.engine;
         if step.operation == Operation::Adopt {
@@ -246,15 +251,16 @@ impl<'d> Deploy<'d> {
         return_if_unfinished!(engine.discard_unfinished(target.address).await?);
         let work_if_new = if step.before.is_some() { Work::Replace } else { Work::Create };
 
-        // The plan may reuse a resource of an earlier deploy.
+        // The plan may reuse a resource of an earlier deploy instead of creating one, such as a retained table.
         if let Some(earlier) = Box::pin(self.planned_reuse(step, target)).await? {
             let current = engine.resource(target.address);
             let end = Box::pin(engine.reuse(target, earlier, current.as_ref())).await?;
             return Ok(end.did(work_if_new));
         }
 
+        let no_old_resource = None;
         let Some(state) = engine.resource(target.address) else {
-            return Ok(self.create(step, target, None).await?.did(work_if_new));
+            return Ok(self.create(step, target, no_old_resource).await?.did(work_if_new));
         };
         if state.type_name() != target.type_name() {
             return Ok(self.create(step, target, Some(&state)).await?.did(work_if_new));
@@ -262,8 +268,8 @@ impl<'d> Deploy<'d> {
 
         // An earlier invocation of this run could not undo a failed update, and has warned of that (see
         // `handle_failed_update`). Only the next run tries again.
-        if state.failed_rollback() == Some(engine.nonce_of_run()) && only_undoes_failed_update(&state, target)
-        {
+        let has_undo_failed_in_this_run = state.failed_rollback() == Some(engine.nonce_of_run());
+        if has_undo_failed_in_this_run && only_undoes_failed_update(&state, target) {
             return Ok(StepEnd::Unchanged);
         }
 
@@ -271,15 +277,15 @@ impl<'d> Deploy<'d> {
         // it is missing.
         let Some(state) = engine.recheck_if_doubtful(&RecordedResource::live(target.address, &state)).await?
         else {
-            return Ok(self.create(step, target, None).await?.did(work_if_new));
+            return Ok(self.create(step, target, no_old_resource).await?.did(work_if_new));
         };
         // A *snapshot*, such as a Lambda version, may have to be renewed because what it captures has changed.
         if let Some(end) = Box::pin(self.renew_snapshot(step, target, &state)).await? {
             return Ok(end);
         }
 
-        // A forced replacement applies only to the planned resource, so that a repeated invocation does not replace the
-        // new one too.
+        // A *forced* step replaces its resource although no property asks for that. It replaces only the resource that
+        // the plan has seen. Otherwise a repeated invocation would replace the new resource too.
         if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&state)) {
             return self.replace(step, target, &state).await;
         }
@@ -291,8 +297,9 @@ impl<'d> Deploy<'d> {
                 Ok(engine.change_record(vec![put(target.address, new_state)]).await?.did(Work::Note))
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
-            // The update removes list items that were added by hand and that a drift revert has put on record.
-            // `with_planned_lists` spares those that another resource has declared since, such as a policy of a role.
+            // For example, a drift revert has recorded a policy that was added to a role by hand, so that this update
+            // removes the policy. If an `AWS::IAM::Policy` has declared the same policy since, the policy has to stay.
+            // `with_planned_lists` takes such lists from the plan, which has left the policy out.
             RequiredChange::Update { .. } => {
                 self.update(step, target, &with_planned_lists(state, step)).await
             }
@@ -303,15 +310,19 @@ impl<'d> Deploy<'d> {
         }
     }
 
-    /// Updates a resource. Some providers, such as CloudFormation, replace a resource within an update. If other stacks
-    /// may use the resource through an export, or if its data is protected, the target has `replacement_needs_consent`.
-    /// The consent is that [`Self::allow_replacement`] succeeds; the user is not asked.
+    /// Updates a resource. If AWS cannot make the change in place, this may replace the resource instead.
+    ///
+    /// Some providers, such as CloudFormation, replace a resource within an update. That needs *consent*
+    /// (`replacement_needs_consent`) if other stacks may use the resource through an export, or if its data is
+    /// protected. The consent is that [`Self::allow_replacement`] succeeds; the user is not asked.
     async fn update(&self, step: &Step, target: &Target<'_>, state: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
         let provider = engine.host.provider(engine.provider_for_patch(target, state, &target.patch(state)));
 
-        // Custom resources are exempt: only the handler's response shows a replacement, and the old resource stays
-        // until the clean-up. The recursion ends, because `with_replacement_allowed` clears `replacement_needs_consent`.
+        // A custom resource gets no consent beforehand, because only its handler's response shows a replacement.
+        // `check_unannounced_replacement` checks it afterwards, while the old resource still exists.
+        //
+        // The recursion ends, because `with_replacement_allowed` clears `replacement_needs_consent`.
         if target.replacement_needs_consent
             && !schema::is_custom(target.type_name())
             && engine.read_with_retries(|| provider.replaces_in_place(state, &target.desired)).await?
@@ -325,7 +336,7 @@ impl<'d> Deploy<'d> {
             Err(error) => error,
         };
 
-        // Only the refusal has shown that the provider needs a replacement.
+        // `replaces_in_place` has foreseen no replacement, but CloudFormation has needed one and was denied it.
         if target.replacement_needs_consent && Fault::from_error(&error) == Fault::ReplacementDenied {
             let state = engine.resource(target.address).unwrap_or_else(|| state.clone());
             let target = self.with_replacement_allowed(step, target).await?;
@@ -346,9 +357,11 @@ impl<'d> Deploy<'d> {
             return self.handle_failed_update(target, state, error).await;
         }
 
-        // If a fixed name prevents the replacement, the refusal of the update is the error to report. AWS has not said
-        // which properties need the replacement, so that list is empty.
-        stack_plan::check_identity(&target.schema, state, &target.desired, &[]).map_err(|_| error)?;
+        // AWS has not said which properties need the replacement.
+        let replacing_properties: &[String] = &[];
+        // If a fixed name, such as a `TableName`, prevents the replacement, the step reports the refusal of the update.
+        stack_plan::check_identity(&target.schema, state, &target.desired, replacing_properties)
+            .map_err(|_| error)?;
 
         // An earlier try of the update may have changed something.
         let latest_state = self.engine.resource(target.address);
@@ -361,8 +374,10 @@ impl<'d> Deploy<'d> {
         Ok(Target { replacement_needs_consent: false, ..target.clone() })
     }
 
-    /// Fails if the plan has not shown the replacement, if it would lose protected data, or if a stack outside of the
-    /// run imports an export that names the resource. This is more than a check: it withdraws the step's exports.
+    /// Prepares a replacement by withdrawing the exports that name the resource.
+    ///
+    /// Fails if the plan has not shown the replacement, or if the replacement would lose protected data. Also fails if
+    /// a stack outside of the run imports one of the exports, or if a cross-region export of CDK names the resource.
     async fn allow_replacement(&self, step: &Step) -> Result<()> {
         if !self.is_replacement_planned(step) && Safeguard::ReplaceAsPlanned.is_on() {
             let message = format!(
@@ -389,8 +404,7 @@ impl<'d> Deploy<'d> {
         }
 
         stack_plan::values::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
-        // Another stack can use the resource only if `may_be_held` is true. In that case the exports are withdrawn
-        // below, which fails while a stack outside of the run imports one.
+        // Nothing has to be withdrawn if no other stack can use a value of the resource (`may_be_held` is false).
         if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
         }
@@ -403,16 +417,18 @@ impl<'d> Deploy<'d> {
             return true;
         }
 
-        // A planned create can also become a replacement. `turn_started_at` is set if the stack has begun before the
-        // stacks that it depends on were deployed. If one of those early creates has failed and is repeated, the
-        // resources that were built on it may have to be replaced.
+        // A planned create can also become a replacement, if the stack has early creates (`turn_started_at` is set).
+        // For example, a listener is built on a load balancer whose early create then fails and is repeated. A resource
+        // that holds data is never replaced for this reason.
         step.operation == Operation::Create
             && self.plan.coordination.turn_started_at.is_some()
             && !holds_data(&step.type_name)
     }
 
-    /// Replaces a resource. The clean-up deletes the old one, unless the two cannot exist side by side. Then the old one is
-    /// deleted first, if its policy allows that. If not, AWS may refuse the new one.
+    /// Replaces a resource. Normally the new resource is created now, and the clean-up deletes the old resource.
+    ///
+    /// For some types, such as a route table association, the two resources cannot exist side by side. Then the old
+    /// resource is deleted first. If its `UpdateReplacePolicy` retains it, it stays, and AWS may refuse the create.
     pub(super) async fn replace(
         &self,
         step: &Step,
@@ -433,9 +449,11 @@ impl<'d> Deploy<'d> {
         Ok(self.create(step, target, remaining_old).await?.did(Work::Replace))
     }
 
-    /// Handles a failed update, normally by returning its error. The exception is an update that was only to undo a
-    /// failed update of an earlier deploy. Then the deploy continues with a warning, unless AWS shows that the resource
-    /// differs from the template.
+    /// Handles a failed update, normally by returning its error.
+    ///
+    /// The exception is an update that was only to undo a failed update of an earlier deploy (see
+    /// `only_undoes_failed_update`). The template then asks for no change, and the resource may never have changed. So
+    /// the deploy continues with a warning, unless a read fails or shows a trace of the earlier update.
     async fn handle_failed_update(
         &self,
         target: &Target<'_>,
@@ -549,6 +567,7 @@ impl<'d> Deploy<'d> {
         let dependencies = self.needs.get(address).cloned().unwrap_or_default();
         let is_unfinished =
             |id: &ResourceAddress| self.engine.resource(id).is_some_and(|state| state.is_unfinished());
+        // `substitute` puts placeholders where the secrets are, and fails if a value is still unknown.
         let (body, placeholders) = match SecretPlaceholders::substitute(&evaluated_properties) {
             Ok(substituted) => substituted,
             Err(_) if dependencies.iter().any(is_unfinished) => return Ok(None),
@@ -565,7 +584,7 @@ impl<'d> Deploy<'d> {
             desired: placeholders.stored(&body),
             body,
             placeholders,
-            new_ids: dependencies.iter().filter_map(|id| self.new_id(id)).collect(),
+            new_ids: dependencies.iter().filter_map(|id| self.generated_id_if_new(id)).collect(),
             dependencies,
             deletion_policy: resource.deletion_policy,
             update_replace_policy: resource.update_replace_policy,
@@ -594,7 +613,9 @@ impl<'d> Deploy<'d> {
         was_left_unadopted && step.operation != Operation::Replace
     }
 
-    /// Returns how many steps of the same type as this one may wait for new permissions.
+    /// Returns how many steps of the same type as `step` may wait for new permissions, or 0 if `step` does not. The
+    /// more Lambda functions wait for a new role, the longer each pauses between its tries, so that Lambda does not
+    /// throttle them.
     fn count_with_new_permissions(&self, step: &Step) -> usize {
         if !self.new_permissions.contains(&step.address) {
             return 0;
@@ -603,8 +624,10 @@ impl<'d> Deploy<'d> {
         same_type.filter(|other| self.new_permissions.contains(&other.address)).count()
     }
 
-    /// Returns the physical id of a resource if this run has created the resource, and the id was generated for it.
-    fn new_id(&self, address: &ResourceAddress) -> Option<PhysicalId> {
+    /// Returns the physical id of a resource if this run has created the resource, and cdkd or AWS has generated the
+    /// id. Nothing that is named after such an id can have existed before, such as the log group of a new Lambda
+    /// function.
+    fn generated_id_if_new(&self, address: &ResourceAddress) -> Option<PhysicalId> {
         // The id counts as new only if a create is the only step of the plan for this address.
         let mut steps = self.plan.steps().filter(|step| step.address == address);
         let first_step = steps.next()?;
@@ -616,11 +639,13 @@ impl<'d> Deploy<'d> {
         if has_generated_id(&state) { Some(state.id().to_owned()) } else { None }
     }
 
-    /// Evaluates something with the resource states on record. It looks up dynamic references to `ssm` that the plan
-    /// could not know, and reads the attributes that the resource states lack.
+    /// Runs `evaluation`, which evaluates a part of the template, with the resource states on record. If the evaluation
+    /// lacks the value of a dynamic reference to `ssm`, or an attribute that a state does not have, this fetches the
+    /// value from AWS and evaluates again.
     pub async fn evaluate<T>(&self, evaluation: impl Fn(ValueSources<'_>) -> Result<T>) -> Result<T> {
         loop {
-            // An evaluation collects the lookups that it lacks. It is repeated once the host has resolved them.
+            // The evaluation notes the missing SSM parameters in `lookups`. `look_up` returns whether it has fetched
+            // any.
             let evaluated = {
                 let record = self.engine.record();
                 evaluation(ValueSources { resources: &Recorded(&record), imports: &self.plan.imports })
@@ -641,7 +666,7 @@ impl<'d> Deploy<'d> {
     async fn read_missing_attributes(&self, error: &Error) -> Result<bool> {
         let engine = self.engine;
         let missing_attributes = stack_plan::readable_missing_attributes(&engine.record(), error);
-        let mut has_found = false;
+        let mut has_found_attribute = false;
         for (logical_id, name) in missing_attributes {
             let Some(state) = engine.resource(&logical_id) else { continue };
             let live = engine.live_model(&state, &engine.identifier(&state)).await?;
@@ -652,17 +677,17 @@ impl<'d> Deploy<'d> {
             // The state is fetched again, because other steps may have changed it during the read.
             let Some(mut state) = engine.resource(&logical_id) else { continue };
             values.extend(state.attributes());
-            has_found |=
+            has_found_attribute |=
                 schema::attribute(state.type_name(), &Value::Object(values.clone()), &name).is_some();
             state.set_attributes(values);
             engine.change_record(vec![put(&logical_id, state)]).await?;
         }
-        Ok(has_found)
+        Ok(has_found_attribute)
     }
 }
 
-/// Whether a step has to wait until IAM knows the new permissions of its resource. An EC2 instance that boots before
-/// that does not try again.
+/// Whether a step that starts EC2 instances has to wait until EC2 knows their new role. An instance that boots before
+/// that gets no credentials.
 fn must_wait_for_permissions(step: &Step, target: &Target<'_>) -> bool {
     let changes_resource =
         matches!(step.operation, Operation::Create | Operation::Replace | Operation::Update);
@@ -683,8 +708,11 @@ fn calls_for_replacement(error: &Error, target: &Target<'_>, state: &ResourceSta
     !only_undoes_failed_update(state, target)
 }
 
-/// Copies the attribute `name` from the `live` model if it is an empty list, which by now is its real value, or if
-/// `values` lacks it. An attribute that is also a property is stored only here, when a template needs it.
+/// Copies the attribute `name` from the `live` model to `values`, in two cases that `attributes` leaves out:
+///
+/// - The attribute is also a property. Such an attribute is stored only here, when a template needs it.
+/// - The attribute is an empty list, such as the `Ipv6CidrBlocks` of a VPC. Right after the create, another resource
+///   may still fill that list. Now that a template reads it, the empty list is the real value.
 fn add_requested_attribute(values: &mut Map<String, Value>, live: &Value, name: &str) {
     let top_level_name = name.split('.').next().unwrap_or_default();
     let Some(value) = live.get(top_level_name) else { return };
@@ -703,6 +731,7 @@ fn only_undoes_failed_update(state: &ResourceState, target: &Target<'_>) -> bool
         return false;
     }
 
+    // The update has more to do if it reverts drift, or completes a resource that is only partly written.
     let has_other_deviations = state.changed_by_hand().next().is_some() || state.is_incomplete();
     if has_other_deviations {
         return false;
@@ -731,7 +760,8 @@ fn has_traces_of_failed_update(target: &Target<'_>, state: &ResourceState, live:
     false
 }
 
-/// Whether a property has in AWS what only a failed update has wanted: its whole value, or an item of a list.
+/// Whether the `live` value of a property comes from a failed update: it equals the `attempted` value and not the
+/// `desired` value. In a list, one item is enough, such as a security group that only the failed update has added.
 fn has_attempted_value(live: &Value, attempted: &Value, desired: &Value) -> bool {
     if schema::loosely_equal(live, attempted) && !schema::loosely_equal(live, desired) {
         return true;

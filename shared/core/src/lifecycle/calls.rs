@@ -53,7 +53,7 @@ struct RunningCall {
     diagnosis: Vec<String>,
     /// Whether the provider has been asked to cancel the call, or nobody follows it any more.
     is_cancelled: bool,
-    /// The lock on the resource's parent, such as its API or policy. It is held until AWS has answered the call.
+    /// The lock on the resource's parent, such as the API of a method. It is held until AWS has answered the call.
     parent_lock: Locked,
 }
 
@@ -75,7 +75,8 @@ impl RunningCall {
         self.journal.open.first().map(|open| &open.intent)
     }
 
-    /// Whether another invocation could poll the call without sending it again, because AWS has accepted it.
+    /// Whether the next invocation could go on without sending a request again: AWS has accepted the call and returned
+    /// a request token to poll, or the call is not open.
     fn can_be_handed_over(&self) -> bool {
         self.journal.open.iter().all(|open| open.request_token.is_some())
     }
@@ -86,15 +87,18 @@ impl RunningCall {
             && self.open_intent().is_some_and(|intent| intent.operation == Operation::Delete)
     }
 
-    /// Whether these entries may be stored together with the next ones, and so be lost if the invocation dies first.
-    /// That is usually so for `Entry::Accepted`, which has the request token. If it is lost, the call is sent again
-    /// with the same client token, and gets the same response.
+    /// Whether these entries may be stored together with the next entries, and so be lost if the invocation dies first.
+    ///
+    /// Only `Entry::Accepted` may be lost. It has the request token, which the next invocation gets again by repeating
+    /// the call with the same client token. That does not work for a custom resource or a temporary stack
+    /// (`needs_stored_tokens`).
     fn may_store_later(&self, entries: &[Entry]) -> bool {
         if !matches!(entries, [Entry::Accepted { .. }]) || self.provider.needs_stored_tokens() {
             return false;
         }
 
-        // Some direct calls go on to remove the mark by which a repetition would recognize the resource.
+        // A repeated direct call finds its resource by a mark. The create of an API Gateway deployment, for example,
+        // removes the mark at its first poll. So the journal must have the resource's id by then.
         match (self.provider, &self.state) {
             (ProviderKind::Service, Some(state)) => !direct_calls::children::removes_mark(state.type_name()),
             _ => true,
@@ -153,9 +157,9 @@ impl Engine<'_> {
         state: Option<&'a ResourceState>,
     ) -> Pending<'a, Result<End>> {
         Box::pin(async move {
-            // A resource is `stabilizing` if it was recorded while AWS still worked on it. AWS refuses calls until it
-            // has finished. `No` means that it still works, and the time is up. After `Yes`, `Failed` and `Unknown`,
-            // the call is sent, and reports any problem.
+            // A slow resource, such as a CloudFront distribution, is recorded as `stabilizing` while AWS still creates
+            // it. AWS refuses calls until it has finished. `No` means that AWS still works, and the time is up. After
+            // any other result, the call is sent, and reports any problem.
             if let Some(request_token) = state.and_then(ResourceState::stabilizing)
                 && self.wait_for_stabilization(request_token).await? == Stabilization::No
             {
@@ -164,8 +168,8 @@ impl Engine<'_> {
 
             if let Some(state) = state {
                 return_if_unfinished!(self.wait_for_given_up_request(&request.address, state).await?);
-                // The call retries a conflict until `busy_until`, because the service may still work on a request that
-                // cdkd has stopped waiting for.
+                // A cancelled run may have left an update that the service still carries out, as RDS does. So the call
+                // retries a conflict until `busy_until`.
                 request.busy_until = state.busy_until();
             }
 
@@ -177,6 +181,7 @@ impl Engine<'_> {
             let running = RunningCall::new(provider, state.cloned());
             let end = self.drive(Call::new(self.budget(), request), running).await;
 
+            // A step that starts EC2 instances waits for some time after the last change of a role or policy.
             if gives_permissions {
                 self.permissions_changed.set(self.host.now());
             }
@@ -189,7 +194,8 @@ impl Engine<'_> {
         Ok(stabilization_of(&self.host.provider(ProviderKind::CloudControl).poll(request_token).await?))
     }
 
-    /// Polls until AWS has finished such a resource. Returns [`Stabilization::No`] if the time budget is spent first.
+    /// Polls until AWS has ended the Cloud Control request with this token, or refuses to tell its status. Returns
+    /// [`Stabilization::No`] if the time budget is spent first.
     pub(super) async fn wait_for_stabilization(&self, request_token: &str) -> Result<Stabilization> {
         loop {
             let stabilization = self.stabilization(request_token).await?;
@@ -200,10 +206,11 @@ impl Engine<'_> {
         }
     }
 
-    /// Finds out the outcome of the open calls for an address, and records it. A permanent failure is also returned as
-    /// an error if `may_fail` is set. Set it for a call of this run, as `recover_calls_of_this_run` does, because the step would
-    /// otherwise repeat the call forever. Do not set it for a call of an earlier run, whose failure must not fail this
-    /// one.
+    /// Finds out the outcome of the open calls for an address, and records it.
+    ///
+    /// With `may_fail`, a permanent failure is also returned as an error. Set it for a call of this run, because the
+    /// step would otherwise repeat the call forever. Do not set it for a call of an earlier run, whose failure must not
+    /// fail this run.
     pub(super) async fn recover_calls(&self, address: &ResourceAddress, may_fail: bool) -> Result<End> {
         let is_for_address = |intent: &Intent| intent.address == address;
 
@@ -236,7 +243,8 @@ impl Engine<'_> {
         while !identities.is_empty() {
             locked = self.lock(&identities).await;
 
-            // An open call may also change other physical resources, and its recovery needs the locks on all of them.
+            // An open call may also change other physical resources. For example, the create of a replacement concerns
+            // the old and the new resource. The recovery of the call needs the locks on all of them.
             let needed_identities = self.extend_by_open_calls(&identities);
             if needed_identities.len() == identities.len() {
                 break;
@@ -250,6 +258,7 @@ impl Engine<'_> {
         let affects_locked_resources = |intent: &Intent| {
             !identities.is_empty() && !self.identities_changed_by(intent).is_disjoint(&identities)
         };
+        // The failure of such a call does not fail the step that only needs the lock.
         let may_fail = false;
         let end = self.recover_calls_where(&affects_locked_resources, may_fail).await?;
         Ok(if end == End::Done { Some(locked) } else { None })
@@ -326,8 +335,9 @@ impl Engine<'_> {
     /// Returns the resource state that an open call changes. Returns `None` for a call that changes only one part of a
     /// resource, such as one inline policy of an `AWS::IAM::Policy`.
     fn state_of_call(&self, intent: &Intent) -> Option<ResourceState> {
-        // `then` has the changes of the record after a success. The state of a new resource (`Put`) or of a pending delete
-        // (`Forget`) is only found there.
+        // `then` lists the changes to make in the record if the call succeeds. A create has the state of its new
+        // resource there (`Put`), and a pending delete has the state of its old resource (`Forget`). Any other call
+        // changes the state that the record has under the address.
         let state_in_intent = intent.then.iter().find_map(|change| match change {
             Change::Put { state, .. } if intent.operation == Operation::Create => Some(state.clone()),
             Change::Forget(pending) => Some(pending.state.clone()),
@@ -341,7 +351,8 @@ impl Engine<'_> {
 
     /// Runs the machine of a call: carries out each effect that it asks for, and gives it the replies.
     async fn drive(&self, machine: impl Machine<Output = End>, mut running: RunningCall) -> Result<End> {
-        let mut next = machine.step(self.host.now(), Vec::new());
+        let no_replies_yet = Vec::new();
+        let mut next = machine.step(self.host.now(), no_replies_yet);
         loop {
             let (machine, effects) = match next {
                 Next::Go(machine, effects) => (machine, effects),
@@ -405,9 +416,10 @@ impl Engine<'_> {
             Effect::Send(intent) => {
                 // The call is a repetition if this intent was also the last one that was sent.
                 let previous_id = running.last_sent_id.replace(intent.id.clone());
-                let again = previous_id.as_ref() == Some(&intent.id);
-                let call = Sent { intent: &intent, state, is_repeat: again };
+                let is_repeat = previous_id.as_ref() == Some(&intent.id);
+                let call = Sent { intent: &intent, state, is_repeat };
                 let response = self.send(running.provider, call).await;
+                // AWS has answered, so the next call may change the parent. `WaitForTurn` has taken this lock.
                 running.parent_lock.clear();
                 return response.map(Reply::ProviderResult);
             }
@@ -420,13 +432,16 @@ impl Engine<'_> {
                 let call = running.open_intent();
                 return Ok(Reply::Model(provider.read(Address { type_name, identifier, state, call }).await));
             }
-            // The remains of a cancelled create stay in the record for the clean-up, so that the rollback does not wait
-            // for their delete. The flag of `Discarded` says whether the create may be tried again.
-            Effect::Discard(_) if running.is_cancelled => return Ok(Reply::Discarded(true)),
+            // `Discard` deletes the tainted resource that a failed create has left. After a cancelled create, the
+            // resource stays in the record for the clean-up instead, so that the rollback does not wait for its delete.
+            Effect::Discard(_) if running.is_cancelled => {
+                let may_try_again = true;
+                return Ok(Reply::Discarded(may_try_again));
+            }
             Effect::Discard(remains) => {
                 let tainted = RecordedResource::pending(remains.address(), &remains.state);
-                let is_discarded = Box::pin(self.delete_tainted_or_warn(&tainted)).await?.is_some();
-                return Ok(Reply::Discarded(is_discarded));
+                let may_try_again = Box::pin(self.delete_tainted_or_warn(&tainted)).await?.is_some();
+                return Ok(Reply::Discarded(may_try_again));
             }
             Effect::Append(entries) => self.write_entries(entries, running).await?,
             Effect::Pause { duration, jitter } => self.sleep_within_budget(duration, jitter).await,
@@ -440,8 +455,8 @@ impl Engine<'_> {
         Ok(Reply::Done)
     }
 
-    /// Asks the provider for the status of a call that AWS has accepted. Gives the call up if the run no longer waits
-    /// for it.
+    /// Asks the provider for the status of a call that AWS has accepted. If the run no longer waits for the call, as
+    /// after a cancellation, `give_up_call` may cancel the call and report another status.
     async fn poll_call(&self, request_token: &str, running: &mut RunningCall) -> Result<Reply> {
         let provider = self.host.provider(running.provider);
         let state = running.state.as_ref();
@@ -464,8 +479,10 @@ impl Engine<'_> {
         Ok(Reply::ProviderResult(status))
     }
 
-    /// Waits until no other direct call changes the parent of a resource, such as its API or policy. A call waits here
-    /// before its intent is stored, so that a stopped run sends none of the waiting calls.
+    /// Locks the parent of a resource for a direct call, such as the API of a method or the function of a Lambda
+    /// permission. Locks nothing for other calls.
+    ///
+    /// A call waits here before its intent is stored, so that a stopped run sends none of the waiting calls.
     async fn lock_parent(&self, provider: ProviderKind, state: Option<&ResourceState>) -> Locked {
         let parent =
             state.and_then(|state| direct_calls::children::parent(state.type_name(), state.properties()));
@@ -477,9 +494,10 @@ impl Engine<'_> {
 
     /// Sends a call. The inner result is the answer of AWS, which may be a refusal.
     ///
-    /// A create may be repeated because its response was lost, and the identifier with it. If the service refuses that
-    /// repetition, this looks for the resource that the first try has created. It then returns the refusal as a failed
-    /// `Progress`, which can carry the identifier of that resource.
+    /// A create may be repeated because its response was lost, and the identifier with it. If the service refuses the
+    /// repetition, the first try may still have created a resource. If the type has an existence check, as an S3 bucket
+    /// does, this looks for that resource. It returns the refusal as a failed `Progress`, which can carry the
+    /// resource's identifier. For any other type, this only warns of a possible copy.
     async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<ProviderResult<Progress>> {
         let type_name = &call.intent.type_name;
         let refused = match self.host.provider(provider).send(call).await? {
@@ -527,8 +545,8 @@ impl Engine<'_> {
             entries.retain(|entry| !matches!(entry, Entry::Change(Change::FailedUpdate { .. })));
         }
 
-        // The secret attributes of a deleted resource are deleted before the outcome is written, because no record
-        // leads to them afterwards.
+        // A Secrets Manager secret (the *attribute store*) keeps the secret attributes of a resource. It is deleted
+        // before the outcome of the resource's delete is written, because no record leads to it afterwards.
         if running.is_delete_completed_by(&entries)
             && let Some(state) = &running.state
         {
@@ -549,6 +567,7 @@ impl Engine<'_> {
             self.host.provider(running.provider).forget(intent).await;
         }
 
+        // The call's copy only has to tell whether the call is open, so it needs no changes of the record.
         for entry in entries.into_iter().filter(|entry| !matches!(entry, Entry::Change(_))) {
             running.journal.apply(entry);
         }

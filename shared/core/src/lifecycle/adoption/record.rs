@@ -5,8 +5,9 @@
 //! template. In an *import*, the user names a single resource, which may differ from the template. The next deploy
 //! corrects the differences.
 //!
-//! An adoption also records the *unadopted* resources, which stay in their CloudFormation stack and are changed through it. Their
-//! state has an `Address`: the name of that stack and their logical id in it.
+//! An adoption also records the *unadopted* resources, such as a wait condition. They stay in their CloudFormation
+//! stack, and cdkd changes them through that stack. Their state has an `Address`: the name of the stack and their
+//! logical id in it.
 
 use serde_json::{Map, Value, json};
 
@@ -51,7 +52,7 @@ pub struct Adoption<'a> {
 
 impl<'a> Adoption<'a> {
     /// Returns what is needed to read the probed attributes of a resource, or `None` if no attribute was probed.
-    fn probed(self, address: &ResourceAddress, state: &ResourceState) -> Option<ProbedResource<'a>> {
+    fn probed_resource(self, address: &ResourceAddress, state: &ResourceState) -> Option<ProbedResource<'a>> {
         let (path, logical_id) = address.parts();
         let stack_id = self.stack.stack_id_at(&path);
         let probes_of_stack = self.probed?.stacks.get(stack_id)?;
@@ -63,13 +64,14 @@ impl<'a> Adoption<'a> {
         // These texts are public anyway, so an attribute that only repeats one of them is no secret.
         let mut visible = KnownTexts::default();
         visible.add_all(&json!([stack_id, self.stack.resources, state.properties(), true, false]));
+        // The outputs of the resource's own stack, which may be nested, or of the root stack may show the values.
         let stacks = [stack_id, self.stack.stack_id.as_str()].into();
         Some(ProbedResource { secret: &probes_of_stack.secret, attributes, stacks, visible })
     }
 
     /// Returns the name of the CloudFormation stack and the logical id of a resource, in the form that the record
     /// stores.
-    fn address(self, resource: &ResourceAddress) -> String {
+    fn address_in_cloudformation(self, resource: &ResourceAddress) -> String {
         let (path, logical_id) = resource.parts();
         // A stack id ends in `stack/<name>/<uuid>`.
         let stack = self.stack.stack_id_at(&path).split('/').nth(1).unwrap_or_default();
@@ -100,8 +102,9 @@ impl Engine<'_> {
         }
 
         state.set_origin(Some(Origin::Import { run: run.to_owned() }));
-        // `can_import` is true for Cloud Control and for direct calls, and only their resources are read here. One with
-        // parts is checked below. The others, such as custom resources, are recorded without a read.
+        // Only Cloud Control and direct calls can read a whole resource (`can_import`). A resource with parts, such as
+        // an `AWS::IAM::Policy`, is read part by part below. Any other resource, such as a custom resource, is recorded
+        // without a read.
         if step.provisioner.can_import() {
             match self.read_existing_resource(target, &state).await? {
                 Some(model) => {
@@ -110,8 +113,8 @@ impl Engine<'_> {
                         self.record_differences_from_template(target, &mut state, &model)?;
                     }
                 }
-                // The resource is gone, but others refer to it. It is recorded as doubtful, so the next deploy looks
-                // again.
+                // The CloudFormation stack lists the resource, but somebody has deleted it in AWS. Other resources may
+                // still refer to it. It is recorded as doubtful, so the next deploy looks again.
                 None if adoption.is_some() => state.set_doubtful(true),
                 None => return Err(not_found(target, physical_id)),
             }
@@ -136,7 +139,8 @@ impl Engine<'_> {
     ) -> Result<()> {
         let address = target.address;
         let template_properties = deployed(state);
-        // A difference in the billing mode concerns two properties: the mode and the capacity.
+        // For example, a DynamoDB table is billed on demand in AWS, but the template gives it a capacity. That
+        // difference concerns two properties: `BillingMode` and `ProvisionedThroughput`.
         let on_demand = OnDemand::find(target.type_name(), &template_properties, model);
 
         let mut differing_properties = unconfirmed_properties(&target.schema, &template_properties, model);
@@ -149,6 +153,7 @@ impl Engine<'_> {
             return Ok(());
         }
 
+        // For example, an imported DynamoDB table with another primary key would be replaced.
         if let Some(find_replacing_property) = facts(target.type_name()).update.replaced_because
             && let Some(replacing_property) = find_replacing_property(model, &template_properties)
             && differing_properties.iter().any(|name| name == replacing_property)
@@ -167,7 +172,7 @@ impl Engine<'_> {
             on_demand.record_in(&mut properties);
         }
 
-        // `set_marked` stores properties that have placeholders for their secrets.
+        // `properties` has placeholders in the place of secrets. `set_marked` stores their dynamic references.
         state.set_marked(&properties, &target.placeholders);
         // The next deploy sets each property that counts as changed by hand.
         state.add_changed_by_hand(differing_properties.iter().map(String::as_str));
@@ -243,10 +248,12 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Whether a custom resource stays in its CloudFormation stack. If it does, a release (the return of the stack to
-    /// CloudFormation) need not create it a second time. This warns if only a secret in its properties keeps it from
-    /// staying.
-    fn can_custom_resource_remain(
+    /// Whether this is a custom resource that stays in its CloudFormation stack.
+    ///
+    /// CloudFormation cannot import a custom resource. So if the resource leaves, a later release (the return of the
+    /// stack to CloudFormation) sends its handler a second `Create`. The resource stays if that could do harm (see
+    /// `keeps_custom_resource`), unless a secret in its properties prevents it. In the last case, this warns.
+    fn does_custom_resource_stay(
         &self,
         address: &ResourceAddress,
         resource: &Resource,
@@ -257,16 +264,17 @@ impl Engine<'_> {
             return false;
         }
 
-        // `parsed_properties` has the properties with their secrets parsed. `handler_properties` is `None` if a template of that
-        // stack could not pass one of these secrets to the handler.
+        // Later updates go through the CloudFormation stack, so its template must be able to pass each secret to the
+        // handler. It cannot pass a secret attribute of a resource outside of that stack, for example.
+        // `handler_properties` is then `None`.
         let properties = state.parsed_properties();
-        let stack_address = adoption.address(address);
+        let stack_address = adoption.address_in_cloudformation(address);
         let record = self.record();
-        let can_remain = are_secrets_written_in_template(resource, &properties)
+        let can_stay = are_secrets_written_in_template(resource, &properties)
             && Address::parse(&stack_address).is_some_and(|stack_address| {
                 handler_properties(&properties, stack_address.stack, &record).is_some()
             });
-        if !can_remain {
+        if !can_stay {
             let warning = format!(
                 "the custom resource `{address}` has a secret in its properties, so the adoption takes it \
                  out of CloudFormation, and cdkd calls its provider directly. No action is needed. If you \
@@ -274,11 +282,11 @@ impl Engine<'_> {
             );
             self.log.warn(address, warning);
         }
-        can_remain
+        can_stay
     }
 
-    /// Completes the state of an adopted resource with its protection, its CloudFormation stack if it stays there, and
-    /// its attributes.
+    /// Adds to the state of an adopted resource whether it is protected, its CloudFormation stack if it stays there,
+    /// and its attributes.
     async fn add_what_cloudformation_knows(
         &self,
         address: &ResourceAddress,
@@ -290,14 +298,15 @@ impl Engine<'_> {
         // `handles` are the handles of wait conditions. They stay, because CloudFormation cannot give a condition another handle.
         let is_unadopted = is_unadoptable(state.type_name(), state.id(), state.properties())
             || adoption.stack.handles.contains(address)
-            || self.can_custom_resource_remain(address, resource, state, adoption);
+            || self.does_custom_resource_stay(address, resource, state, adoption);
 
-        // `Engine::adopt` has set one of these flags if the resource or one of its parts is missing in AWS. Such a
-        // resource does not count as staying in the stack.
-        if state.is_doubtful() || state.is_incomplete() {
+        // `Engine::adopt` has marked the state as doubtful if the resource is missing in AWS, and as incomplete if one
+        // of its parts is. Such a resource does not count as staying in the stack.
+        let is_missing_in_aws = state.is_doubtful() || state.is_incomplete();
+        if is_missing_in_aws {
             self.log.warn(address, warning_of_missing(address, state.type_name(), state.id()));
         } else if is_unadopted {
-            state.set_stack(&adoption.address(address));
+            state.set_stack(&adoption.address_in_cloudformation(address));
         }
 
         self.add_probed_attributes(address, state, adoption).await?;
@@ -312,14 +321,15 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Adds the attributes that CloudFormation has returned to a state. Those that the state has already take precedence.
+    /// Adds the attributes that CloudFormation has returned to a state, and warns of each attribute that it could not
+    /// return. An attribute that the state has already keeps its value.
     async fn add_probed_attributes(
         &self,
         address: &ResourceAddress,
         state: &mut ResourceState,
         adoption: Adoption<'_>,
     ) -> Result<()> {
-        let mut attributes = match adoption.probed(address, state) {
+        let mut attributes = match adoption.probed_resource(address, state) {
             Some(probed) => self.read_new_secret(|| self.host.read_probes(address, probed.clone())).await?,
             None => Map::new(),
         };
@@ -344,8 +354,9 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Replaces the JSON keys in the attributes that were hidden as possible secrets by their plain texts. AWS shows
-    /// keys to everybody.
+    /// Puts back the JSON keys in the attributes of a custom resource that were hidden as possible secrets. For
+    /// example, `CfnJson` builds the condition of an IAM trust policy, whose key has the issuer of an OIDC provider.
+    /// AWS shows such keys to everybody.
     pub(in crate::lifecycle) async fn reveal_attribute_keys(&self, state: &mut ResourceState) -> Result<()> {
         for hidden_key in hidden_keys(state) {
             let text = pieces(&hidden_key);
@@ -362,7 +373,11 @@ impl Engine<'_> {
 }
 
 /// Whether each secret in the evaluated `properties` of a custom resource is written in its template as a dynamic
-/// reference. CloudFormation passes such a reference to the handler unresolved, but resolves one in a parameter.
+/// reference.
+///
+/// CloudFormation passes such a reference to the handler unresolved. But if the reference comes in through a parameter,
+/// CloudFormation resolves it, and the handler gets the plaintext. The template then has fewer references than the
+/// properties have secrets.
 fn are_secrets_written_in_template(resource: &Resource, properties: &Node) -> bool {
     let Some(expressions) = resource.properties.as_object() else { return true };
 

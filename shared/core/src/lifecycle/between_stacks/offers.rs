@@ -26,19 +26,20 @@ use crate::template::OutputValue;
 pub(crate) struct Offers<'d> {
     deploy: &'d Deploy<'d>,
     /// The outputs that later stacks want and that this invocation has not offered yet, by name.
-    waiting: RefCell<BTreeMap<String, WantedOutput>>,
+    wanted_outputs: RefCell<BTreeMap<String, WantedOutput>>,
 }
 
 struct WantedOutput {
     export_name: Option<ExportName>,
-    /// The resources to which the output refers, and whose steps have not ended.
-    needs: BTreeSet<ResourceAddress>,
+    /// The resources whose steps have to end before the output is offered. At first, these are the resources to which
+    /// the output refers. `after_step` may add unfinished early creates.
+    waits_for: BTreeSet<ResourceAddress>,
 }
 
 impl<'d> Offers<'d> {
     /// Finds the outputs that later stacks want, and offers the ones that refer to no resource.
     pub async fn begin(deploy: &'d Deploy<'d>) -> Result<Self> {
-        let offers = Self { deploy, waiting: RefCell::default() };
+        let offers = Self { deploy, wanted_outputs: RefCell::default() };
         let Some(wanted_keys) = deploy.plan.coordination.offers.as_ref() else { return Ok(offers) };
         if wanted_keys.is_empty() {
             return Ok(offers);
@@ -46,16 +47,18 @@ impl<'d> Offers<'d> {
 
         let root = deploy.tree.stack(&StackPath::ROOT)?;
         let references = root.template.output_references(&root.conditions);
-        // `key` is the name of an output or of an export, so an exported output has two entries.
+        // A later stack asks for an output by its name (`Fn::GetStackOutput`) or by its export name
+        // (`Fn::ImportValue`). So an exported output has two entries, and `key` is either name.
         for (key, entry) in outputs_without_values(deploy.tree, &StackPath::ROOT)?.entries {
             if !wanted_keys.contains(&key) {
                 continue;
             }
 
             let referenced_ids = references.get(entry.output.as_str()).into_iter().flatten();
-            let needs = referenced_ids.map(|logical_id| ResourceAddress::from(*logical_id)).collect();
-            let mut waiting = offers.waiting.borrow_mut();
-            let output = waiting.entry(entry.output).or_insert(WantedOutput { export_name: None, needs });
+            let waits_for = referenced_ids.map(|logical_id| ResourceAddress::from(*logical_id)).collect();
+            let mut wanted_outputs = offers.wanted_outputs.borrow_mut();
+            let output =
+                wanted_outputs.entry(entry.output).or_insert(WantedOutput { export_name: None, waits_for });
             if entry.is_export {
                 output.export_name = Some(key.into());
             }
@@ -68,24 +71,27 @@ impl<'d> Offers<'d> {
     /// Offers the outputs that were waiting only for this step.
     pub async fn after_step(&self, step: &Step, end: StepEnd) -> Result<()> {
         let has_ended = matches!(end, StepEnd::Did(_) | StepEnd::Unchanged);
-        // The step of a slow resource, such as a CloudFront distribution, can end while its create may still fail. The
-        // outputs that refer to it, or to a nested stack that contains it, keep waiting and are not offered.
-        let may_fail = self.deploy.stabilize_later.iter().any(|id| *id == step.id || id.is_inside(&step.id));
-        if !has_ended || may_fail {
+        // The step of a slow resource, such as a CloudFront distribution, can end while its create may still fail. An
+        // output is not offered if it refers to that resource, or to a nested stack that contains the resource.
+        let may_still_fail =
+            self.deploy.stabilize_later.iter().any(|id| *id == step.id || id.is_inside(&step.id));
+        if !has_ended || may_still_fail {
             return Ok(());
         }
 
-        for output in self.waiting.borrow_mut().values_mut() {
+        for output in self.wanted_outputs.borrow_mut().values_mut() {
             // The output no longer waits for this step, but for the unfinished creates on which the step has built.
-            if output.needs.remove(&step.id) {
-                output.needs.extend(self.unfinished_early_creates(step));
+            if output.waits_for.remove(&step.id) {
+                output.waits_for.extend(self.unfinished_early_creates(step));
             }
         }
         self.offer_ready_outputs().await
     }
 
-    /// Returns the unfinished early creates on which a step depends. If one of them fails and is repeated, the step's
-    /// resource may be replaced.
+    /// Returns the unfinished early creates on which a step depends, directly or through other steps.
+    ///
+    /// For example, a listener is built on a load balancer that AWS still creates. If that create fails and is
+    /// repeated, the listener is replaced, and an offer of its ARN would be wrong.
     fn unfinished_early_creates(&self, step: &Step) -> impl Iterator<Item = ResourceAddress> {
         let needs_of = |address: &ResourceAddress| {
             self.deploy.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
@@ -95,19 +101,19 @@ impl<'d> Offers<'d> {
         };
 
         // There are early creates only if the stack has begun before its dependencies were deployed.
-        let needs = if self.deploy.plan.coordination.turn_started_at.is_some() {
-            step.needs.clone()
-        } else {
-            Vec::new()
-        };
-        reachable(needs, needs_of).into_iter().filter(is_unfinished)
+        let has_begun_early = self.deploy.plan.coordination.turn_started_at.is_some();
+        let steps_to_search = if has_begun_early { step.needs.clone() } else { Vec::new() };
+        reachable(steps_to_search, needs_of).into_iter().filter(is_unfinished)
     }
 
     /// Evaluates and offers the outputs that wait for no resource any more.
     async fn offer_ready_outputs(&self) -> Result<()> {
         let Deploy { engine, tree, plan, .. } = self.deploy;
-        let ready_outputs: Vec<_> =
-            self.waiting.borrow_mut().extract_if(.., |_, output| output.needs.is_empty()).collect();
+        let ready_outputs: Vec<_> = self
+            .wanted_outputs
+            .borrow_mut()
+            .extract_if(.., |_, output| output.waits_for.is_empty())
+            .collect();
 
         let mut outputs = IndexMap::new();
         for (name, WantedOutput { export_name, .. }) in ready_outputs {
@@ -125,6 +131,7 @@ impl<'d> Offers<'d> {
             return Ok(());
         }
 
+        // The offer also names the resources from which each value comes, because a consumer has to record them.
         let listing = exports::listing(&outputs);
         let origins = Tracer { tree, record: &engine.record(), imports: &plan.imports }
             .origins(&StackPath::ROOT, &listing);
