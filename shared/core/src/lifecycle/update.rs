@@ -44,8 +44,8 @@ impl Target<'_> {
         let mut patch = stack_plan::patch(&self.schema, &self.comparable_properties(state), &self.desired);
         // Unchanged properties with secrets are sent too, as by CloudFormation, because the secrets may have been rotated.
         stack_plan::refresh_secrets(&self.schema, &self.desired_node(), &mut patch);
-        // The patch was computed from the stored form. The values to send come from `body`, which has the
-        // placeholders.
+        // The patch was computed from the stored form, which has dynamic references. A request needs placeholders in
+        // their place, so each value is taken from `body`.
         for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
             let name = schema::patched_property(operation).unwrap_or_default();
             if let Some(value) = self.body.get(&name) {
@@ -53,15 +53,16 @@ impl Target<'_> {
             }
         }
 
-        self.drop_unknown_secrets(state, &mut patch);
+        self.drop_repeated_handler_secrets(state, &mut patch);
         restore_found_values(self, state, &mut patch);
         patch
     }
 
-    /// Drops the operations that only repeat an unchanged property, if its value has a secret that the handler of a
-    /// custom resource has generated. cdkd may be unable to read that secret again, and the resource has it already
-    /// (requirement S18).
-    fn drop_unknown_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
+    /// Drops the operations that would send the secret of a custom resource again, although the property is unchanged.
+    ///
+    /// For example, a handler has generated the password of a database. The password is write-only, so a patch would
+    /// repeat it. But cdkd may be unable to read the password again, and the database has it already (requirement S18).
+    fn drop_repeated_handler_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
         let changed = schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired);
         patch.retain(|operation| {
             let name = schema::patched_property(operation).unwrap_or_default();
@@ -83,14 +84,18 @@ impl Target<'_> {
     }
 }
 
-/// Whether a patch for Cloud Control has to be fitted to the *model*, the properties that the resource has in AWS. A *refused echo* is a
-/// value that a service returns in a read, but refuses when Cloud Control sends it back in an update.
+/// Whether `fit_to_model` may have to change a patch for Cloud Control. The *model* is the properties that the resource
+/// has in AWS, and reading it costs a call.
 fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
     if patch.is_empty() {
         return false;
     }
 
-    // Cloud Control sets a list or the tags as a whole, so the patch has to include what others have added in AWS.
+    // The model is needed in these cases:
+    // - The patch sets a shared list or the tags as a whole, and has to keep what others have added in AWS.
+    // - The service refuses some values that it returns itself, and Cloud Control would send them back (echoes).
+    // - The patch sets a value that AWS can only raise, and the value in AWS may be higher already.
+    // - `complete_patch` has work to do, such as dropping the removal of a property that AWS does not have.
     stack_plan::changes_shared_list(target.type_name(), patch)
         || stack_plan::changes_tags(&target.schema, patch)
         || stack_plan::has_refused_echoes(target.type_name())
@@ -102,8 +107,8 @@ fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
 fn needs_handler(target: &Target<'_>, state: &ResourceState) -> bool {
     let changed = schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
 
-    // If the resource has stayed in a CloudFormation stack, that stack's template gets every change. Otherwise
-    // CloudFormation would call the handler when the stack is released to it.
+    // If an adoption has left the resource in a CloudFormation stack, the template of that stack gets every change.
+    // With an outdated template, CloudFormation would call the handler when `cdkdctl release` returns the stack.
     if state.stack().is_some() {
         return !changed.is_empty();
     }
@@ -117,30 +122,36 @@ impl Engine<'_> {
     /// Brings a resource on record to the desired state.
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         return_if_unfinished!(Box::pin(self.wait_for_earlier_changes(target, state)).await?);
-        // A resource that has stayed in an adopted CloudFormation stack leaves it if CloudFormation cannot make the update. If that
-        // stack no longer has the resource, the record gets a state without the stack.
+        // An adoption may have left the resource in its CloudFormation stack. A custom resource is taken out of that
+        // stack if CloudFormation cannot make the update, as when its `ServiceToken` changes.
         return_if_unfinished!(Box::pin(self.take_out_for_update(target, state)).await?);
+        // If the stack turns out not to have the resource any more, cdkd manages the resource directly from now on.
         let state_without_stack = Box::pin(self.state_if_stack_has_lost_it(state, Operation::Update)).await?;
         if let Some(state) = &state_without_stack {
             return_if_unfinished!(self.change_record(vec![put(target.address, state.clone())]).await?);
         }
 
         let state = state_without_stack.as_ref().unwrap_or(state);
+        // An update passes no further changes of the record, such as the delete of a replaced resource.
+        let no_further_changes = Vec::new();
+
         // The four cases are a resource of several parts (`AWS::IAM::Policy`), a custom resource, a setting that
         // several logical ids share (a bucket policy), and any other resource.
         if target.provider_of_type.has_parts() {
-            Box::pin(self.write_parts(target, state, Vec::new())).await
+            Box::pin(self.write_parts(target, state, no_further_changes)).await
         } else if target.provider_of_type.takes_all_properties() {
             self.update_custom(target, state).await
         } else if let Some(shared_attachment) = self.shared_attachment(target, state) {
-            Box::pin(self.write_shared_attachment(target, state, &shared_attachment, Vec::new())).await
+            Box::pin(self.write_shared_attachment(target, state, &shared_attachment, no_further_changes))
+                .await
         } else {
             Box::pin(self.send_patches(target, state)).await
         }
     }
 
-    /// Sends one patch, or several if AWS makes only some of the changes at once. Each goes on record, so that a rollback or the next
-    /// run goes on from there.
+    /// Sends one patch, or several if AWS accepts only a part of the change at once. For example, DynamoDB creates one
+    /// index of a table at a time. Each intermediate state goes on record, so that a rollback or the next run goes on
+    /// from there.
     async fn send_patches(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         // If the update sets a property for the first time, its present value in AWS is recorded for a rollback.
         let mut state = self.record_found_values(target, state).await?;
@@ -169,7 +180,8 @@ impl Engine<'_> {
         End::Done
     }
 
-    /// Returns the next intermediate state on the way to `target`, or `None` if one more update is enough.
+    /// Returns the next intermediate state on the way to `target`. Returns `None` if one more update is enough, if the
+    /// resource cannot be found, or if the intermediate state would change nothing.
     async fn intermediate_target<'a>(
         &self,
         target: &Target<'a>,
@@ -193,8 +205,10 @@ impl Engine<'_> {
         patch: &[Value],
         then: &[Change],
     ) -> Request {
-        // CloudFormation must not replace a resource that other stacks may import. But a rollback may undo a
-        // replacement with another one, because the importing stacks were checked before the first.
+        // An update that goes through CloudFormation may replace the resource. The request denies that if the
+        // replacement needs consent, as when other stacks may import the id of the resource. But if the failed run has
+        // replaced the resource, its rollback may replace it again. The importing stacks were checked before the first
+        // replacement.
         let undoes_replacement = target.state_to_restore.is_some_and(|before| !before.has_same_id(state));
 
         Request {
@@ -211,13 +225,15 @@ impl Engine<'_> {
         state: &ResourceState,
         patch: &[Value],
     ) -> ProviderKind {
-        self.provider_for(&self.patch_request(target, state, patch, &[]), Some(state))
+        // This request is never sent, so it needs no changes of the record.
+        let no_changes = &[];
+        self.provider_for(&self.patch_request(target, state, patch, no_changes), Some(state))
     }
 
     /// Brings a resource to the target with a single update.
     async fn update_once(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
-        // What is sent differs from the target if a list has items that other logical ids share, as the policies of a
-        // role.
+        // Other logical ids may share items of a list, such as the policies of a role. `merge_shared_items` then
+        // adjusts all three copies, so the properties that are sent can differ from the target.
         let mut sent = target.clone();
         let mut after = target.state_after(state);
         let mut state = state.clone();
@@ -269,7 +285,7 @@ impl Engine<'_> {
     ) -> Result<()> {
         self.drop_irreversible(target, state, live, patch);
         stack_plan::complete_patch(&target.schema, live, &target.body, patch);
-        target.drop_unknown_secrets(state, patch);
+        target.drop_repeated_handler_secrets(state, patch);
         if patch.is_empty() {
             return Ok(());
         }
@@ -292,8 +308,10 @@ impl Engine<'_> {
         stack_plan::keep_items_of_others(state, live, patch).map_err(add_resource_to_message)
     }
 
-    /// Drops the operations that would lower a value which AWS can only raise. They stay if a new template explicitly
-    /// asks for the lower value.
+    /// Drops each operation that would lower a value which AWS can only raise, and warns of it.
+    ///
+    /// For example, a deploy has enlarged the storage of an RDS database, and the rollback cannot shrink it again. But
+    /// if a new template changes the value to a lower one, the operation stays in the patch, and AWS decides.
     pub(super) fn drop_irreversible(
         &self,
         target: &Target<'_>,
@@ -348,6 +366,7 @@ impl Engine<'_> {
             &target.patch(state),
             &[put(target.address, after), delete_of_old],
         );
+        // Only the handler decides whether it returns another physical id, so the request cannot deny a replacement.
         self.call(Request { denies_replacement: false, ..request }, Some(state)).await
     }
 

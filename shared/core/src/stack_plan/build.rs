@@ -58,7 +58,8 @@ pub fn build(
     recreate: &[ResourceAddress],
 ) -> Result<Plan> {
     let is_adoption = false;
-    build_with_options(tree, record, imports, recreate, None, is_adoption)
+    let rollback_resources = None;
+    build_with_options(tree, record, imports, recreate, rollback_resources, is_adoption)
 }
 
 /// Like [`build`], but also plans a rollback or an adoption.
@@ -108,8 +109,8 @@ pub(crate) fn build_with_options(
 
     let mut deletes = deletes_in(tree, record)?;
 
-    // A rollback keeps the resources that return, and those that it may not delete. The warnings about retaining policies come
-    // first, because `retain_undeletable` changes the policies.
+    // A rollback does not delete an earlier resource that it reuses, or a resource that it is not allowed to delete.
+    // `warnings_of_retained` reads the deletion policies, so it has to run before `retain_undeletable` changes them.
     if let Some(rollback_resources) = rollback_resources {
         cancel_deletes(&applies, &mut deletes);
         warnings.extend(rollback_resources.warnings_of_retained(applies.iter().chain(&deletes)));
@@ -145,7 +146,8 @@ fn wait_only_for_steps(steps: &mut [Step], graph: &IndexMap<ResourceAddress, Vec
     let ids_of_steps: HashSet<ResourceAddress> = steps.iter().map(|step| step.id.clone()).collect();
 
     for step in steps {
-        // The handler of a custom resource may call another function whose code changes, so it waits for indirect dependencies too.
+        // The handler of a custom resource may invoke a second function. If only the code of the second function
+        // changes, the handler has no step to wait for. So the custom resource waits for its indirect dependencies too.
         if step.provisioner.has_hidden_dependencies() {
             let transitive_needs =
                 reachable(step.needs.clone(), |need| graph.get(need).cloned().unwrap_or_default());
@@ -184,9 +186,11 @@ struct PlannedApplies {
 struct ComparableProperties<'r> {
     /// The recorded properties, or null for a new resource.
     before: Cow<'r, Value>,
-    /// The record has a mask (`***`) in place of some secrets, so a plan cannot tell whether `user:***` differs from
-    /// `user:abc`. This is `before` with the desired values in such places, or `None` if there are no such places. The
-    /// plan assumes that these values are the same, and has an update that compares them during the deploy.
+    /// A copy of `before` in which each masked value is assumed to equal the desired one, or `None` if no mask matters.
+    ///
+    /// For example, the record has `user:***` and the template has `user:abc`. The plan cannot tell whether they
+    /// differ, so this copy has `user:abc`. The resource still gets an update, in which the deploy compares the real
+    /// values.
     assumed_before: Option<Value>,
     desired: Value,
 }
@@ -198,13 +202,14 @@ pub(super) struct Action {
     pub why: Vec<String>,
 }
 
-/// Whether the resource with this id stays on record, also in a nested stack (see [`is_wanted`]).
+/// Like [`is_wanted`], but for a resource of any stack in the tree.
 pub(crate) fn is_wanted_in(tree: &StackTree<'_>, address: &ResourceAddress) -> bool {
     tree.resource(address)
         .is_some_and(|(stack, _)| is_wanted(&stack.template, &stack.conditions, &address.logical_id()))
 }
 
-/// Whether a resource stays on record: the template has it, and its condition is true (requirement T6).
+/// Whether the template asks cdkd to deploy a resource: the template has the resource, cdkd does not skip it, and its
+/// condition is true (requirement T6).
 pub fn is_wanted(template: &Template, conditions: &IndexMap<String, bool>, logical_id: &LogicalId) -> bool {
     let Some(resource) = template.resources.get(logical_id) else { return false };
     if is_passed_over(resource) {
@@ -307,8 +312,9 @@ impl Planner<'_> {
 
     /// Adds the step that was just planned, with its warnings. Later resources are evaluated with its result.
     fn add_step(&self, step: Step, planned: &mut PlannedApplies) {
-        // The evaluation of this resource has just set the cell. It says how likely the least stable value that the
-        // resource uses is to change, and is `None` if none of them can change.
+        // While the properties of this resource were evaluated, `planned_values` has noted which of the used values is
+        // the most likely to change. The likelihood is `None` if the resource uses no value that can change in this
+        // run.
         let likelihood = self.planned_values.likelihood_of_used_values.get();
         self.planned_values.add_step(&step, likelihood);
         if let Some(likelihood) = likelihood {
@@ -335,19 +341,21 @@ impl Planner<'_> {
         let schema = &*schema_of(type_name)?;
         let state_of_same_type = self.record.view(address).filter(|state| state.type_name() == type_name);
         let provider = choose(Subject::Planned { type_name, properties, state: state_of_same_type });
-        // The likelihood is reset here. The evaluation of the properties sets it if they use a value that an earlier step may change,
-        // and `add_step` reads it after this function has returned.
+        // The evaluation of the properties sets this cell if they use a value that an earlier step may change, such as
+        // the response of a custom resource. So the likelihood of the previous resource has to be cleared first.
+        // `add_step` reads the cell after this function has returned.
         self.planned_values.likelihood_of_used_values.set(None);
         let desired = self.desired_properties(address, schema)?;
 
-        // `check_service_only` refuses properties that cdkd could not set on a type which Cloud Control does not
-        // provision. Other rules apply to a resource that an adoption leaves in its CloudFormation stack, which is one
-        // with an `Address`. Its replacement would not be in that stack, so the check runs a second time for a new
-        // resource. That result counts only if the step turns out to be a replacement.
+        // cdkd deploys a type that Cloud Control lacks by direct calls, which support only the properties that cdkd
+        // knows. `check_service_only` refuses other properties, unless an adoption leaves the resource in its
+        // CloudFormation stack. Such a resource has an `Address` in that stack.
         let stays_in_cloudformation =
             self.is_adoption || state_of_same_type.is_some_and(|state| Address::from_state(state).is_some());
         check_service_only(type_name, &desired, stays_in_cloudformation)?;
-        let result_for_new_resource = check_service_only(type_name, &desired, self.is_adoption);
+        // A replacement would be created outside of the CloudFormation stack. So the check runs again for a new
+        // resource, and its error is returned below if the step turns out to be a replacement.
+        let check_of_replacement = check_service_only(type_name, &desired, self.is_adoption);
         let uses_changing_value = self.planned_values.likelihood_of_used_values.get().is_some();
 
         let tags = self.tree.tags(&address.stack(), self.value_sources())?;
@@ -359,7 +367,8 @@ impl Planner<'_> {
         let ComparableProperties { before, assumed_before, desired } =
             self.comparable_properties(schema, compared_state, desired, &tags);
 
-        // `as_stored` compares with the record as it is, and `change` treats the masked values as unchanged.
+        // The two comparisons differ only if the record has masked values. `as_stored` counts `user:***` and `user:abc`
+        // as different, and `change` counts them as equal.
         let as_stored = PropertyChange { provider, schema, before: &before, desired: &desired };
         let change = PropertyChange { before: assumed_before.as_ref().unwrap_or(&before), ..as_stored };
 
@@ -373,9 +382,10 @@ impl Planner<'_> {
         // A resource is replaced although its properties are the same if `--recreate` names it, or if it is an outdated
         // snapshot, such as a Lambda version whose function changes.
         let is_forced = self.recreate.iter().any(|forced| forced == address);
-        let is_replaced = || is_forced || matches!(change.required(), RequiredChange::Replace { .. });
-        let freshness = state_of_same_type
-            .and_then(|state| self.freshness(address, state, dependencies, planned_steps, &is_replaced));
+        let is_replaced_anyway = || is_forced || matches!(change.required(), RequiredChange::Replace { .. });
+        let freshness = state_of_same_type.and_then(|state| {
+            self.freshness(address, state, dependencies, planned_steps, &is_replaced_anyway)
+        });
         let may_be_outdated = matches!(freshness, Some(Freshness::Doubtful(_)));
         let outdated_by = if let Some(Freshness::Outdated(source)) = freshness { Some(source) } else { None };
 
@@ -400,7 +410,7 @@ impl Planner<'_> {
         };
 
         if operation == Operation::Replace {
-            result_for_new_resource?;
+            check_of_replacement?;
         }
         if matches!(operation, Operation::Create | Operation::Update | Operation::Replace) {
             check_parts(type_name, &desired)?;
@@ -415,17 +425,18 @@ impl Planner<'_> {
                 let may_replace_by_masked_value =
                     assumed_before.is_some() && !holds_data(type_name) && as_stored.may_replace(state);
 
-                if may_be_outdated || may_replace_by_masked_value || change.may_replace(state) {
-                    true
-                } else {
-                    uses_changing_value && self.may_replace_if_inputs_change(address, state, change, &tags)
-                }
+                may_be_outdated
+                    || may_replace_by_masked_value
+                    || change.may_replace(state)
+                    || (uses_changing_value
+                        && self.may_replace_if_inputs_change(address, state, change, &tags))
             }
             _ => false,
         };
 
         let action = Action { provider, operation, why };
         let mut step = self.new_step(address, resource, action, desired, self.record.resource(address))?;
+        // If the update becomes a replacement, the step needs the policy that says what happens to the old resource.
         if may_replace && let Some(old) = &step.before {
             let policy_in_template = resource.update_replace_policy;
             step.policy = Some(replacement_policy(policy_in_template, old, &resource.type_name));
@@ -435,9 +446,10 @@ impl Planner<'_> {
 
     /// Returns the state with which a rollback compares the template, if that is not the recorded one.
     ///
-    /// The record may keep the properties of an update to which the handler of a custom resource has not responded, so that they are
-    /// set back. A rollback ignores them: it often follows a cancellation at once, while the handler is still working. The next deploy
-    /// sets them back instead.
+    /// When the update of a custom resource times out, its handler may still apply the update later. The record then
+    /// keeps the attempted properties, so that the right values are sent again. A rollback often follows a cancellation
+    /// at once, while the handler is still working. So a rollback compares without the attempted properties, and leaves
+    /// them to the next deploy.
     fn state_for_rollback(&self, recorded: Option<&ResourceState>) -> Option<ResourceState> {
         let is_rollback = self.rollback_resources.is_some();
         if is_rollback { recorded?.without_unanswered_update() } else { None }
@@ -451,7 +463,7 @@ impl Planner<'_> {
         evaluated: Node,
         tags: &Map<String, Value>,
     ) -> ComparableProperties<'r> {
-        let with_unrecorded_attributes = self.properties_with_unrecorded_attributes(&evaluated);
+        let names_with_unrecorded_attributes = self.properties_with_unrecorded_attributes(&evaluated);
         let before = match state {
             Some(state) => comparable(state, &evaluated),
             None => Cow::Owned(Value::Null),
@@ -462,9 +474,10 @@ impl Planner<'_> {
         let with_unknowns = if has_unknowns { Some(evaluated.clone()) } else { None };
         let mut desired = in_recorded_form(schema, evaluated, tags);
 
-        // The record may lack an attribute of an existing resource that cdkd can still read from AWS. Its value is
-        // unknown for now, but that is no sign of a change. So a property that uses it keeps its recorded value.
-        for name in with_unrecorded_attributes {
+        // The record may lack an attribute of an existing resource, such as `Ipv6CidrBlocks` of a VPC. The attribute is
+        // unknown until cdkd reads it from AWS, but that is no sign of a change. So a property that uses the attribute
+        // keeps its recorded value.
+        for name in names_with_unrecorded_attributes {
             if let Some(value) = before.get(&name) {
                 desired[name.as_str()] = value.clone();
             }
@@ -492,7 +505,9 @@ impl Planner<'_> {
         remaining_change.required() == RequiredChange::Same
     }
 
-    /// Whether a resource may need a replacement if every value changes that earlier steps or stacks could change.
+    /// Whether a resource may need a replacement in the worst case, in which every value that can change in this run
+    /// does change. For example, a create-only property uses the response of a custom resource that is updated. An
+    /// error in the evaluation also counts as a possible replacement.
     fn may_replace_if_inputs_change(
         &self,
         address: &ResourceAddress,
@@ -512,9 +527,10 @@ impl Planner<'_> {
 
     /// Evaluates the properties of a resource.
     ///
-    /// An attribute of a custom resource may be stored as a secret, and then can neither be split nor become part of a name. If
-    /// the handler runs again in this deploy, it returns the attribute anew. So after such an error, the properties are evaluated
-    /// again with the attribute as an unknown value.
+    /// cdkd may store an attribute of a custom resource as a secret. A secret can neither be split by `Fn::Split` nor
+    /// be part of a name, so the evaluation fails. But if the handler runs again in this deploy, it returns the
+    /// attribute anew. So after such an error, the properties are evaluated once more, with every value that may change
+    /// as unknown.
     fn desired_properties(&self, address: &ResourceAddress, schema: &TypeSchema) -> Result<Node> {
         let evaluate = || self.tree.properties(address, self.value_sources());
         let mut desired = evaluate();
@@ -533,8 +549,12 @@ impl Planner<'_> {
         Ok(desired)
     }
 
-    /// In a rollback, returns the earlier resource that the logical id gets back, if that resource exists and fits the template.
-    /// `are_all_values_known` says that all desired values are known.
+    /// In a rollback, returns the earlier resource that the logical id gets back. For example, a deploy has replaced a
+    /// table and retained the old one, and the rollback reuses the old table. Returns `None` if the resource needs an
+    /// ordinary step.
+    ///
+    /// # Errors
+    /// Fails if an earlier resource with data cannot be reused, unless the rollback may go on without it.
     fn earlier_resource_to_restore(
         &self,
         address: &ResourceAddress,
@@ -551,8 +571,8 @@ impl Planner<'_> {
 
         let earlier = rollback_resources.find_earlier(address, self.record);
         let Some(earlier) = earlier else {
-            // The logical id may still have the resource of the earlier deploy. Then there is nothing to get back, but the
-            // rollback must not replace that resource.
+            // There is nothing to get back if the logical id still has the resource of the earlier deploy. But if that
+            // resource holds data, the rollback must not replace it.
             if let Some(current) = self.record.view(address)
                 && rollback_resources.had_at(address, current)
                 && are_all_values_known
@@ -633,16 +653,18 @@ impl Planner<'_> {
     /// Says whether a snapshot has to be recreated after `planned_steps`. A snapshot is a resource that captures others, its
     /// sources, as a version captures its Lambda function.
     ///
-    /// Returns `None` if the resource is no snapshot with sources on record. It also returns `None` instead of
-    /// `Outdated` or `Doubtful` for a pinned snapshot, whose earlier state the app keeps on purpose. A pinned snapshot
-    /// that is outdated gets a warning, unless it `is_replaced` for another reason.
+    /// Returns `None` if the resource is no snapshot with sources on record.
+    ///
+    /// It also returns `None` instead of `Outdated` or `Doubtful` for a pinned snapshot. For example, the app keeps
+    /// version 1 live on purpose, while the function has newer code. An outdated pinned snapshot gets a warning, unless
+    /// `--recreate` or its own properties replace it anyway.
     fn freshness(
         &self,
         address: &ResourceAddress,
         state: &ResourceState,
         dependencies: &[ResourceAddress],
         planned_steps: &[Step],
-        is_replaced: &dyn Fn() -> bool,
+        is_replaced_anyway: &dyn Fn() -> bool,
     ) -> Option<Freshness> {
         let freshness =
             Capture::for_snapshot(state, dependencies)?.freshness(state, self.record, planned_steps)?;
@@ -653,7 +675,7 @@ impl Planner<'_> {
 
         let Some(pin) = self.pins.pin_for(address, state, planned_steps) else { return Some(freshness) };
         if let Freshness::Outdated(source) = freshness
-            && !is_replaced()
+            && !is_replaced_anyway()
         {
             self.warnings.borrow_mut().push(pin.warning(address, &source));
         }
@@ -675,7 +697,8 @@ impl Planner<'_> {
         affected.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Creates a step. The caller sets `needs` and `weight`, which come from the dependency graph.
+    /// Checks that the deploy can carry out an action, and creates the step for it. `state` is the resource on record.
+    /// The caller sets `needs` and `weight`, which come from the dependency graph.
     pub(crate) fn new_step(
         &self,
         address: &ResourceAddress,

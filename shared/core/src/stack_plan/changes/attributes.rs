@@ -3,8 +3,10 @@
 //! The planner needs this to plan the resources that use the attribute. For example, an update keeps the ARN of a role, so users
 //! of the ARN need no step. The version of a launch template changes with each update, so its users have to be updated too.
 //!
-//! [`Update`] and [`Creation`] each describe one step. A [`ChangeLikelihood`] says when a value may change: with any update,
-//! only with a replacement, or unexpectedly.
+//! [`Update`] and [`Creation`] each describe one step, and `values/planned_values.rs` asks them for predictions. A
+//! [`ChangeLikelihood`] says when a value may change: with any update, only with a replacement, or unexpectedly.
+//!
+//! The *inputs* of a step are the values that its properties get from other resources, as by `Ref` or `Fn::GetAtt`.
 
 use serde_json::Value;
 
@@ -49,8 +51,7 @@ pub(crate) struct Update {
     desired: Value,
     /// The properties that get another value. The list is empty for a check.
     changed: Vec<String>,
-    /// How likely the least stable value that the properties use is to change in this run. `None` means that none of
-    /// them can change.
+    /// The highest likelihood with which an input changes in this run, or `None` if no input can change.
     likelihood: Option<ChangeLikelihood>,
     /// Whether the update gives the resource another ARN.
     pub changes_arn: bool,
@@ -59,18 +60,19 @@ pub(crate) struct Update {
 /// What is known of an attribute after an update.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum AttributePrediction {
-    /// The attribute is part of the identity of the resource, or repeats a property that is certain to stay.
+    /// The attribute keeps its value. It is part of the identity of the resource, as the `Arn` of a role is, or it
+    /// repeats a property that cannot change in this run.
     Stays,
     /// The attribute is assumed to keep its recorded value, but is this likely to change.
     MayChange(ChangeLikelihood),
-    /// The attribute repeats a property, which gets this value. The likelihood says whether that value may still change in the
-    /// deploy.
+    /// The attribute repeats a changed property, and so gets the new value of that property. The likelihood says
+    /// whether the new value may still change in the deploy.
     Becomes(Node, ChangeLikelihood),
 }
 
 impl Update {
-    /// Returns `None` for a step that is no update or check. `likelihood` says how likely the step's least stable input is to
-    /// change.
+    /// Returns `None` for a step that is no update or check. `likelihood` is the highest likelihood with which an input
+    /// changes.
     pub fn from_step(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
         if !matches!(step.operation, Operation::Update | Operation::Check) {
             return None;
@@ -83,8 +85,10 @@ impl Update {
         })
     }
 
-    /// Returns the likelihood of a change for a value that every update renews, such as a version. If the plan has
-    /// found no changed property, an update happens only if an input changes, so the likelihood of that counts.
+    /// Returns how likely a value is to change that every update renews, such as the version of a launch template.
+    ///
+    /// If the plan has found no changed property, the resource is updated only if an input turns out to change. The
+    /// version is then as likely to change as that input.
     pub(crate) fn renewal_likelihood(&self) -> ChangeLikelihood {
         if self.changed.is_empty() { self.input_likelihood() } else { ChangeLikelihood::OnUpdate }
     }
@@ -97,7 +101,7 @@ impl Update {
             state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
         let recorded_text = recorded_value.and_then(json::scalar).unwrap_or_default();
 
-        // A DynamoDB table keeps the stream that it has, unless the settings of that stream change.
+        // A DynamoDB table keeps its `StreamArn`, unless `StreamSpecification` changes.
         if is_table_stream(type_name, name) {
             let keeps_stream =
                 recorded_value.is_some() && !self.changed.iter().any(|property| decides_stream(property));
@@ -108,7 +112,8 @@ impl Update {
             });
         }
 
-        // Any update may renew the response of a custom resource, or a version.
+        // Any update may renew the response of a custom resource, or a version. An ARN is renewed if the update changes
+        // a part of it, such as the `Path` of a user.
         let is_version = facts(type_name).attributes.versions.contains(&name);
         let is_changing_arn = self.changes_arn && recorded_text.starts_with("arn:");
         if schema::is_custom(type_name) || is_version || is_changing_arn {
@@ -120,11 +125,12 @@ impl Update {
             return AttributePrediction::Stays;
         }
 
-        // The attribute repeats a property of the same name.
-        if let Some(property) = recorded_properties.get(name)
-            && recorded_value.is_none_or(|recorded_value| strictly_equal(recorded_value, property))
-        {
-            return self.repeated_property(name);
+        // An attribute with the name of a property is taken to repeat it, unless the record has different values for them.
+        let repeats_property = recorded_properties.get(name).is_some_and(|property| {
+            recorded_value.is_none_or(|recorded_value| strictly_equal(recorded_value, property))
+        });
+        if repeats_property {
+            return self.predict_from_property(name);
         }
 
         // An address or a name is expected to stay, unless it is built from a property that changes.
@@ -135,14 +141,14 @@ impl Update {
     }
 
     /// Predicts an attribute that has the name and the value of a property.
-    fn repeated_property(&self, name: &str) -> AttributePrediction {
+    fn predict_from_property(&self, name: &str) -> AttributePrediction {
         let is_changed = self.changed.iter().any(|changed| changed == name);
         if !is_changed {
             return self.likelihood.map_or(AttributePrediction::Stays, AttributePrediction::MayChange);
         }
 
         match self.desired.get(name) {
-            Some(desired) if is_plain(desired) => {
+            Some(desired) if is_known_literal(desired) => {
                 AttributePrediction::Becomes(Node::literal(desired), self.input_likelihood())
             }
             _ => AttributePrediction::MayChange(ChangeLikelihood::OnUpdate),
@@ -152,10 +158,12 @@ impl Update {
     /// Whether the update changes a property from which an attribute seems to be built, as `Endpoint.Port` is from `Port`.
     fn changes_source_of(&self, attribute: &str, attribute_text: &str, before: &Value) -> bool {
         for property in &self.changed {
+            // The name of the attribute ends with the name of the property.
             if last_segment(attribute).ends_with(property.as_str()) {
                 return true;
             }
 
+            // The value of the attribute contains the old value of the property, as a URL contains a name.
             let Some(old_property_text) = json::scalar(&before[property]) else { continue };
             if attribute_text.split([':', '/', '.']).any(|part| part == old_property_text) {
                 return true;
@@ -164,8 +172,8 @@ impl Update {
         false
     }
 
-    /// Returns how likely a change is in the values that the resource gets from other resources. If none of them can
-    /// change, it returns the lowest likelihood, `Unexpected`.
+    /// Returns the highest likelihood with which an input changes. If no input can change, it returns the lowest
+    /// likelihood, `Unexpected`.
     fn input_likelihood(&self) -> ChangeLikelihood {
         self.likelihood.unwrap_or(ChangeLikelihood::Unexpected)
     }
@@ -177,12 +185,12 @@ pub(crate) struct Creation {
     type_name: ResourceType,
     /// The desired properties. Unknown parts are replaced by their reason in parentheses.
     desired: Value,
-    /// How likely the least stable value that the properties use is to change in this run. `None` means that none of
-    /// them can change.
+    /// The highest likelihood with which an input changes in this run, or `None` if no input can change.
     pub likelihood: Option<ChangeLikelihood>,
 }
 
 impl Creation {
+    /// Returns `None` for a step that neither creates nor replaces a resource.
     pub fn from_step(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
         if !matches!(step.operation, Operation::Create | Operation::Replace) {
             return None;
@@ -199,20 +207,24 @@ impl Creation {
         let name = match self.desired.get(property) {
             // The template sets no name, so the resource gets its former generated name again.
             None => former_names.get(self.type_name.as_str())?,
+            // The template sets a name, which has to be the one that the deleted resource had.
             Some(name_in_template) => {
                 former_names.get(GIVEN_NAME).filter(|former| *former == name_in_template)?
             }
         };
         let name = name.as_str()?;
 
-        let is_identifier = schema.primary_identifier == [PropertyPath::new([property.as_str()])];
-        let is_reference = schema::reference(&self.type_name, name, &self.desired) == name;
-        (is_identifier && is_reference).then(|| Node::text(name))
+        let is_identified_by_name = schema.primary_identifier == [PropertyPath::new([property.as_str()])];
+        let ref_returns_name = schema::reference(&self.type_name, name, &self.desired) == name;
+        (is_identified_by_name && ref_returns_name).then(|| Node::text(name))
     }
 
-    /// Returns the value of an attribute that repeats a property. Names and versions stay unknown, because AWS may rewrite them.
+    /// Predicts an attribute that has the name of a property, if the template sets that property to a known text.
+    ///
+    /// Names, identifiers and versions stay unknown, because AWS may rewrite them. So do all attributes of a custom
+    /// resource, because its handler chooses them.
     pub fn attribute(&self, name: &str) -> Option<Node> {
-        let value = self.desired.get(name).filter(|value| value.is_string() && is_plain(value))?;
+        let value = self.desired.get(name).filter(|value| value.is_string() && is_known_literal(value))?;
         let schema = schema::lookup(&self.type_name)?;
         let path = PropertyPath::new([name]);
 
@@ -226,7 +238,7 @@ impl Creation {
 }
 
 /// Whether a desired value is a scalar that contains neither a secret nor an unknown part, which is written in parentheses.
-fn is_plain(desired: &Value) -> bool {
+fn is_known_literal(desired: &Value) -> bool {
     let Some(text) = json::scalar(desired) else { return false };
     let has_unknown_part = text.contains('(');
     let has_secret = text.contains("{{resolve:") || text.contains(MASK);
@@ -249,10 +261,12 @@ fn changes_arn(step: &Step) -> bool {
 
     let before = state.properties();
     let was_in_arn = |property: &str| before[property].as_str().is_some_and(|old| arn_parts.contains(&old));
+    // `Path` always counts. `was_in_arn` would miss it, because a path such as `/team/` has slashes.
     step.why.iter().any(|changed_property| changed_property == "Path" || was_in_arn(changed_property))
 }
 
-/// Whether an attribute is part of the identity of a resource. An update in place never changes it.
+/// Whether an attribute is part of the identity of a resource, as the `Arn` of a role or the `VpcId` of a VPC is. An
+/// update in place keeps such an attribute, apart from the ARNs that `changes_arn` finds.
 fn is_identity(type_name: &ResourceType, attribute: &str) -> bool {
     if is_table_stream(type_name, attribute) || facts(type_name).attributes.versions.contains(&attribute) {
         return false;

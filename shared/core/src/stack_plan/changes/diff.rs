@@ -7,8 +7,11 @@
 //!
 //! The planner uses `comparable` to find changes. The deploy builds and adjusts the patch in `lifecycle/update.rs`.
 //!
-//! A property is *sent* if the patch has an operation for it. `path.top()` is the top-level property of a path in the
-//! schema, and `path.first(properties)` is the first value at that path.
+//! A property is *sent* if the patch has an operation for it. A read does not return a *write-only* property, such as a
+//! password. A change of a *create-only* property replaces the resource.
+//!
+//! For a path of the schema such as `Code.ZipFile`, `path.top()` is `Code`, and `path.first(properties)` is the first
+//! value at the path.
 
 use std::borrow::Cow;
 
@@ -32,13 +35,15 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
     let mut before = with_converted_create_only_values(state);
     copy_equivalent_spelling(state.type_name(), &mut before, || desired.preview());
 
-    // The record and the template can have the same text for different secrets in two cases:
-    // - A text only looks like a dynamic reference. The record then has notes (`texts`) on which parts are secrets.
-    // - AWS or a custom resource has generated the secret (it is `minted`). All such secrets are stored as the same
-    //   mask.
+    // The record and the template can have the same text for different values in two cases:
+    // - The recorded text only looks like a dynamic reference, and the template now has a real one. The record then has
+    //   notes (`texts`) on which parts are secrets.
+    // - AWS or a custom resource has generated the secret (it is `minted`). For example, a property now gets the
+    //   password from another custom resource. Both passwords are stored as the same mask.
     let has_secret_notes = state.cdkd_metadata().texts.is_some();
     let may_have_other_secret =
         desired.secrets().iter().any(|secret| has_secret_notes || secret.minted.is_some());
+    // `may_deviate` says that AWS may not have the recorded properties, as after drift or a failed update.
     if !may_have_other_secret && !state.may_deviate() {
         return before;
     }
@@ -62,7 +67,8 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
 fn force_sending_of_manual_changes(state: &ResourceState, before: &mut Map<String, Value>) {
     let defaults = fixed_defaults(state.type_name(), state.properties());
     for name in state.changed_by_hand() {
-        // A property that the template leaves at its default counts as removed, so that it gets the default again.
+        // Somebody may have changed a property that the template does not set. If its default is known, the property is
+        // added to `before`. It then looks removed from the template, so `patch` sends the default.
         if let Some(default) = defaults.get(name) {
             before.entry(name).or_insert_with(|| default.clone());
         }
@@ -81,8 +87,9 @@ fn force_sending_of_attempted_values(state: &ResourceState, before: &mut Map<Str
     }
 }
 
-/// Copies the template's spelling of an identifying property into `before`, if both spellings mean the same. Otherwise the
-/// difference would cause a replacement, which would collide with the existing resource.
+/// Copies the template's spelling of an identifying property into `before`, if both spellings mean the same. For
+/// example, AWS treats the DNS names `example.com` and `Example.com.` alike. Otherwise the difference would cause a
+/// replacement, which would collide with the existing resource.
 pub(crate) fn copy_equivalent_spelling(
     type_name: &ResourceType,
     before: &mut Cow<'_, Value>,
@@ -108,9 +115,11 @@ pub(crate) fn copy_equivalent_spelling(
 
 /// Returns the recorded properties, with the create-only ones converted to the types of the schema.
 ///
-/// Earlier versions of cdkd have recorded spellings such as `"True"` without converting them. In a create-only property, that
-/// must not cause a replacement. Other properties stay unconverted and so are sent once more, because a direct call of the
-/// service API may have read `"True"` as false.
+/// Earlier versions of cdkd have recorded spellings such as `"True"` without converting them. In a create-only
+/// property, the difference between `"True"` and `true` must not cause a replacement.
+///
+/// A direct call of the service API may have read `"True"` as false. So all other properties stay unconverted, and the
+/// next update sends them once more.
 fn with_converted_create_only_values(state: &ResourceState) -> Cow<'_, Value> {
     let recorded = state.properties();
     if !json::strings(recorded).any(is_unusual_spelling) {
@@ -138,8 +147,10 @@ fn is_unusual_spelling(text: &str) -> bool {
     text.parse::<i64>().is_ok_and(|number| number.to_string() != text)
 }
 
-/// Makes a value differ from any value in a template. An object or a list only gets an extra entry, so that its
-/// create-only parts stay: nobody can have changed them, and a difference in them would replace the resource.
+/// Makes a value differ from any value in a template, by adding a marker that no template has.
+///
+/// An object or a list keeps its content and only gets an extra entry. It may have create-only parts, and a difference
+/// in those parts would replace the resource.
 fn force_difference(value: &mut Value) {
     match value {
         Value::Object(members) => drop(members.insert("changedByHand".to_owned(), json!(true))),
@@ -184,9 +195,14 @@ fn has_other_secret(before: Option<&Node>, desired: &Node) -> bool {
 
 /// Creates the patch (RFC 6902) that leads from the last stored properties to the desired ones.
 ///
-/// Whole properties are set with `add`, which also replaces. Every patch sends the write-only properties again, because the live
-/// model does not contain them (requirement P5). For the same reason, the patch has no `remove` for a write-only property. If AWS
-/// would keep the value of a removed property, the patch sets its default instead, where [`reset`] knows one.
+/// The patch sets whole top-level properties with `add`, which also overwrites.
+///
+/// The live model lacks the write-only properties (requirement P5). So the patch sends them again even if they are
+/// unchanged, where `is_sent_with_every_patch` allows it. The patch has no `remove` for them, because the model has
+/// nothing to remove.
+///
+/// AWS keeps the value of some properties that are removed. The patch sets the default of such a property instead, if
+/// the fixed defaults of the type or [`reset`] have one.
 pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value> {
     let changed_names = changed(&schema.type_name, before, desired);
     if changed_names.is_empty() {
@@ -214,11 +230,14 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
         }
     }
 
-    send_whole_definition(&schema.type_name, desired_properties, &mut operations);
+    override_live_definition_text(&schema.type_name, desired_properties, &mut operations);
     operations
 }
 
-/// Whether a property has a write-only value that the live model lacks, and that is safe to send again.
+/// Whether an unchanged property is sent again, because it has a write-only value that the live model lacks.
+///
+/// Some properties are not repeated. The `Code` of a function is sent only if it changes, and `GenerateSecretString`
+/// would make a new password.
 fn is_sent_with_every_patch(schema: &TypeSchema, name: &str, desired: &Value) -> bool {
     let has_write_only_value = schema
         .write_only_paths()
@@ -279,15 +298,16 @@ fn keeps_earlier_value(schema: &TypeSchema, path: &PropertyPath, desired: &Value
         return false;
     }
 
-    // Each form of a definition, such as its text or its S3 location, replaces the others. An instruction is a property for which
-    // AWS stores nothing.
+    // Nothing stays behind in two more cases. The definition of a state machine has several forms, such as a text or an
+    // S3 location, and each form overwrites the others. And for some properties AWS stores nothing at all.
     let is_definition =
         facts(type_name).request.definition.is_some_and(|(prefix, _)| property.starts_with(prefix));
     if is_definition || is_not_stored_by_aws(type_name, property) {
         return false;
     }
 
-    // A nested value disappears together with the property or the list item that contains it.
+    // A nested value disappears when its top-level property is removed, or when the list that contains it is set anew.
+    // The segment `*` stands for the items of a list.
     if path.segments().len() > 1 {
         let is_in_list = path.segments().iter().any(|segment| segment == "*");
         if is_in_list || desired.get(property).is_none() {
@@ -312,9 +332,12 @@ pub fn without_unsendable_parts(schema: &TypeSchema, name: &str, value: &Value) 
     property.get_mut(name).map_or_else(|| json!({}), Value::take)
 }
 
-/// Handles types whose definition has several forms, such as the text or the S3 location of a state machine. The live model
-/// always has the text. If the patch changes another form, the text is removed or set to that of the template.
-fn send_whole_definition(
+/// Keeps the old text of a definition from being sent along with a new definition in another form.
+///
+/// For example, the live model of a state machine has `DefinitionString` even if the template uses
+/// `DefinitionS3Location`. If the patch changes only the S3 location, the patched model would have both forms. So the
+/// patch also removes the text, or sets it to the text of the template.
+fn override_live_definition_text(
     type_name: &ResourceType,
     desired_properties: &Map<String, Value>,
     operations: &mut Vec<Value>,
@@ -345,6 +368,7 @@ pub fn depends_on_model(schema: &TypeSchema, patch: &[Value]) -> bool {
     let sends_create_only_parts = schema.create_only.iter().any(is_patched);
     let omits_required_write_only =
         schema.write_only.iter().any(|path| is_required(path) && !is_patched(path));
+    // `complete_patch` has one adjustment for each of these cases.
     removes_property || sends_create_only_parts || omits_required_write_only
 }
 
@@ -365,7 +389,9 @@ fn removes_absent_property(operation: &Value, live: &Value) -> bool {
     operation["op"] == "remove" && patched_property(operation).is_none_or(|name| live.get(&name).is_none())
 }
 
-/// Sends along the create-only parts that AWS has added to a property, because leaving them out would be a change.
+/// Copies into each sent property the create-only parts that only the live model has, such as a default that AWS has
+/// filled in. The patch sets the property as a whole, so Cloud Control would take a missing part for a change of that
+/// part.
 fn add_live_create_only_parts(schema: &TypeSchema, live: &Value, patch: &mut [Value]) {
     for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
         let name = patched_property(operation).unwrap_or_default();
@@ -410,8 +436,9 @@ pub(crate) fn changes_shared_list(type_name: &ResourceType, patch: &[Value]) -> 
 
 /// Extends a patch so that it keeps the list items of other resources, such as the policies that they have attached to a role.
 ///
-/// These are the items of the `live` model that this resource has neither deployed nor tried to deploy. An item that was added by
-/// hand is kept too, unless a drift check has recorded it as an item of this resource.
+/// An item of the `live` model belongs to others if this resource has neither deployed it nor tried to, and does not
+/// want it now. An item that was added by hand is kept too, unless a drift check has recorded it as an item of this
+/// resource.
 ///
 /// # Errors
 /// Fails if such an item contains a secret. The live model has only a mask for it, so the item cannot be sent again.
@@ -460,7 +487,8 @@ fn own_items(state: &ResourceState, list_name: &str, desired_items: &[Value]) ->
         }
     }
 
-    // The first outbound rules of a template take the place of the default rules.
+    // AWS gives a new security group default rules that allow all outbound traffic. The first outbound rules of a
+    // template take their place. So the default rules count as the group's own, and the patch does not keep them.
     let are_outbound_rules =
         facts(state.type_name()).has_traffic_rules() && list_name == direct_calls::EGRESS;
     if are_outbound_rules && items.is_empty() && !desired_items.is_empty() {
@@ -484,14 +512,17 @@ fn is_same_item(type_name: &ResourceType, one: &Value, other: &Value) -> bool {
     }
 }
 
-/// Whether the user has asked to revert the manual changes of a property. To *accept* drift means to note it in the
-/// record, so that the next deploy undoes it. The update then also removes what was added by hand.
+/// Whether this deploy reverts the manual changes of a property. The update then also removes what was added by hand,
+/// such as a tag.
+///
+/// The user asks for that by *accepting* the drift, which notes the changed properties in the record for the next
+/// deploy.
 pub(super) fn is_reverted(record: &Record, state: &ResourceState, name: &str) -> bool {
     record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
         && state.changed_by_hand().any(|changed| changed == name)
 }
 
-/// Copies the value at `path`, if `to` has the parent object but not the value.
+/// Copies the value at `path`, if `to` has the parent object but not the value. A masked secret is not copied.
 fn copy_if_missing(path: &PropertyPath, from: &Value, to: &mut Value) {
     let Some((last, parents)) = path.segments().split_last() else { return };
     let Some(value) = path.first(from).filter(|value| **value != json!(MASK)) else { return };

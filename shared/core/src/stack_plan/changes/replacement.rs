@@ -51,13 +51,15 @@ impl PropertyChange<'_> {
     pub fn required(self) -> RequiredChange {
         let Self { provider, schema, before, desired } = self;
         let mut changed = changed(&schema.type_name, before, desired);
-        // The resources of a nested stack show what has changed in its template.
+        // A new `TemplateURL` is no change of a nested stack (a container). The resources inside the stack get their
+        // own steps.
         changed.retain(|name| !provider.is_container() || name != "TemplateURL");
         if changed.is_empty() {
             return RequiredChange::Same;
         }
 
-        // Without a schema, as for a custom resource, no property is known to be create-only.
+        // Some resources are never replaced by cdkd for their properties: one whose own stack has to stay, and one
+        // without a schema. A custom resource has no schema, so none of its properties is known to be create-only.
         if self.must_keep_own_stack() || !provider.has_schema() {
             return RequiredChange::Update { changed };
         }
@@ -67,7 +69,8 @@ impl PropertyChange<'_> {
             return RequiredChange::Replace { because: changed };
         }
 
-        // Besides the create-only properties of the schema, cdkd knows further causes of a replacement for some types.
+        // For some types, cdkd knows a cause of a replacement that the schema does not list, such as a changed key of a
+        // DynamoDB table.
         let mut because: Vec<String> =
             schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
         if let Some(find_cause) = facts(&schema.type_name).update.replaced_because
@@ -76,6 +79,7 @@ impl PropertyChange<'_> {
             because.push(cause.to_owned());
         }
 
+        // Cloud Control can create and delete some types, but not update them. Any change replaces such a resource.
         let lacks_update_handler = schema.provisionable() && !schema.mutable();
         if !because.is_empty() {
             RequiredChange::Replace { because }
@@ -102,22 +106,25 @@ impl PropertyChange<'_> {
         self.desired.get(TRANSFORM).is_some()
     }
 
-    /// Like [`Self::required`], but also considers the recorded state. A resource that is incomplete or may be gone needs an
-    /// update even if its properties are the same.
+    /// Like [`Self::required`], but also considers the recorded state.
+    ///
+    /// Two kinds of resources need an update even if their properties are the same. An *incomplete* resource is only
+    /// partly written, such as a policy that only some of its roles have got. A *doubtful* resource may be gone, for
+    /// example because it may have been deleted with its parent.
     pub(crate) fn required_for(self, state: &ResourceState) -> RequiredChange {
         let type_name = state.type_name();
         let properties = state.properties();
-        // cdkd deploys some types through a CloudFormation stack of their own. A resource that another tool has created
-        // has no such stack, and only a replacement can give it one. That is done only if the old resource leaves
-        // nothing to delete in AWS (`leaves_nothing_to_delete`), such as a wait condition handle.
-        let lacks_stack =
+        // cdkd deploys some types, such as a wait condition handle, through a CloudFormation stack of their own. If
+        // another tool has created the resource, there is no such stack to update. The update then becomes a
+        // replacement, which creates the stack. This is done only if the old resource leaves nothing to delete in AWS.
+        let needs_stack_from_replacement =
             || state.stack().is_none() && leaves_nothing_to_delete(type_name, state.id(), properties);
 
         match self.required() {
             RequiredChange::Same if state.is_incomplete() || state.is_doubtful() => {
                 RequiredChange::Update { changed: Vec::new() }
             }
-            RequiredChange::Update { changed } if lacks_stack() => {
+            RequiredChange::Update { changed } if needs_stack_from_replacement() => {
                 RequiredChange::Replace { because: changed }
             }
             other => other,
@@ -130,7 +137,9 @@ impl PropertyChange<'_> {
             RequiredChange::Same => false,
             RequiredChange::Replace { .. } => true,
             RequiredChange::Update { .. } => {
-                // An opaque provider (CloudFormation or the handler of a custom resource) decides on a replacement itself.
+                // An opaque provider (CloudFormation or the handler of a custom resource) decides on a replacement
+                // itself. A doubtful resource may be gone, and then has to be created again. And the schema lists
+                // properties for which only AWS can tell whether a change needs a new resource.
                 self.provider.is_opaque()
                     || state.is_doubtful()
                     || self.schema.may_replace(self.before, self.desired)
@@ -199,9 +208,11 @@ pub fn check_identity(
     .detail("fixed", fixed_properties))
 }
 
-/// Returns the properties with a fixed name or identifier that a replacement would share with the old resource, so that
-/// the two cannot exist at the same time (requirement P11). There are none if the new resource gets another name or
-/// another parent, or if the type deletes the old one first.
+/// Returns the properties that keep a replacement from existing beside the old resource (requirement P11). For example,
+/// the template fixes the `TableName` of a table whose key changes.
+///
+/// The list is empty if the new resource gets another name or another parent, or if the type deletes the old resource
+/// first.
 pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     if schema.delete_then_create || changes_parent(schema, before, desired) {
         return Vec::new();
@@ -232,16 +243,19 @@ fn changes_parent(schema: &TypeSchema, before: &Value, desired: &Value) -> bool 
         return true;
     }
 
+    // If the only identifier is a property that the template can set, the name does not depend on a parent.
     let is_identified_by_name_alone =
         matches!(&schema.primary_identifier[..], [only] if !schema.is_read_only(only));
     if is_identified_by_name_alone {
         return false;
     }
 
-    // For other types, the parent is guessed from the names of the properties. If the guess is wrong, AWS refuses the create.
+    // For other types, the parent is guessed from the names of the properties. If a property is wrongly taken for the
+    // parent, the plan allows the replacement, and AWS refuses the create because the name exists.
     schema.create_only.iter().any(|path| looks_like_parent(schema, path) && path.differs(before, desired))
 }
 
+/// Whether a property is required, and has a name that suggests a reference to another resource, such as `RestApiId`.
 fn looks_like_parent(schema: &TypeSchema, path: &PropertyPath) -> bool {
     let name = path.to_string();
     let is_reference = ["Arn", "ARN", "Id", "Identifier", "Name"].iter().any(|ending| name.ends_with(ending));
