@@ -6,8 +6,9 @@
 //! passes the next free number on in `StackRef::journal` (the *hint*). For example, if the hint is 3 and the next free
 //! number is still 3, nobody has worked on the stack between the two steps.
 //!
-//! A record is *lost* if somebody has deleted it, damaged it, or replaced it with an old or foreign copy. The *traces* of a stack
-//! are the history entries and templates that its runs have left in the state bucket, which show that it should have a record.
+//! A record is *lost* if somebody has deleted it, damaged it, or replaced it with an old or foreign copy. The *traces*
+//! of a stack are the history entries and templates that its runs have left in the state bucket. They can reveal a
+//! loss: for example, a stack has a history but no record.
 
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::store::records::RecordTree;
@@ -24,9 +25,15 @@ use cdkd_core::{Code, Result};
 
 use super::Reader;
 
-/// The hint that the action `check` passes when its own listing has shown that a stack has no journal. That action
-/// reads with `dry_run` set, because it holds no lock. Only together with `dry_run` does this value skip any reads.
+/// The hint that the action `check` passes when its own listing has shown that a stack has no journal. See
+/// `is_check_without_journal`.
 pub(crate) const NO_JOURNAL: u64 = 0;
+
+/// Whether the action `check` is reading a stack that has no journal. `check` holds no lock, so it reads with `dry_run`
+/// set even in a real run. Without `dry_run`, the hint 0 is an ordinary number.
+fn is_check_without_journal(run: &Run, journal_end_hint: Option<u64>) -> bool {
+    run.dry_run && journal_end_hint == Some(NO_JOURNAL)
+}
 
 impl Reader {
     /// Reads the templates that a run has for a stack, and what is stored about that stack. Fails if its record is lost.
@@ -44,11 +51,11 @@ impl Reader {
         let read_begun =
             async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
 
-        // Reading the traces costs a listing, which two kinds of callers can do without. In a real run, the step
-        // `begin` has already compared them with the records. The action `check`, which passes `NO_JOURNAL`, compares
-        // them later in `has_failure_in_history`. Every other read without locks needs them here.
+        // Reading the traces costs an S3 listing, so only a dry run reads them here. In a real run, the step `begin`
+        // has already compared the traces with the records. The action `check` compares them later, in
+        // `has_failure_in_history`.
         let lost_records = self.invocation.state.lost_records();
-        let needs_traces = run.dry_run && stack.journal != Some(NO_JOURNAL);
+        let needs_traces = run.dry_run && !is_check_without_journal(run, stack.journal);
         let read_traces =
             async { if needs_traces { lost_records.traces(&key).await.map(Some) } else { Ok(None) } };
 
@@ -69,8 +76,8 @@ impl Reader {
         // This examines the S3 versions too, if the records or the traces look suspicious.
         lost_records.refuse_if_doubtful_and_lost(&key, &stored_records, traces.as_ref()).await?;
 
-        // The revision was read above by the digest in `stack.revision`, which is only a hint. The records decide which
-        // revision is the deployed one. If it is that same one, it is not read again.
+        // The digest in `stack.revision` is only a guess at the deployed revision, which let the read above start
+        // early. The records name the revision that is really deployed. It is read now only if the guess was wrong.
         let revision_source = revisions.source(stored_records.all());
         let revision = revisions.read_if_any(&revision_source, revision_read_ahead).await?;
         let has_stored_root = stored_records.all().any(|(path, _)| path.is_root());
@@ -110,8 +117,10 @@ impl Reader {
         Ok(apply_journal_changes(key, &stored, journal.changes))
     }
 
-    /// Reads the records as they are stored, and the journal, whose changes the caller has to apply. `tree` gets these
-    /// changes only because they may name nested stacks that the stored records do not name yet.
+    /// Reads the records as they are stored, and the journal. The caller has to apply the journal's changes.
+    ///
+    /// `tree` does not apply the changes that it gets. It only looks in them for nested stacks: for example, a run has
+    /// added a nested stack and died before it wrote the parent's record.
     async fn stored_records_and_journal(
         &self,
         run: &Run,
@@ -119,7 +128,7 @@ impl Reader {
         journal_end_hint: Option<u64>,
     ) -> Result<(RecordTree, Journal)> {
         let record_store = self.invocation.state.records();
-        if run.dry_run && journal_end_hint == Some(NO_JOURNAL) {
+        if is_check_without_journal(run, journal_end_hint) {
             return Ok((record_store.tree(key, &[]).await?, Journal::default()));
         }
 
@@ -130,15 +139,16 @@ impl Reader {
             return Ok((record_store.tree(key, &journal.changes).await?, journal));
         }
 
-        // The two reads run concurrently. In a real run, that is safe if the journal still ends at the hint, because then nobody has
-        // worked on the stack since. A dry run holds no lock, so its reads may be inconsistent in any order.
+        // Otherwise the two reads run concurrently, to save time. A real run can trust these records if the journal
+        // still ends at the hint, because then nobody has worked on the stack since the last step. A dry run holds no
+        // lock, so no order of reads would make them consistent.
         let (journal, stored) = futures::join!(
             read_journal_with_hint(&self.invocation, key, journal_end_hint),
             record_store.tree(key, &[])
         );
         let journal = journal?;
-        let is_undisturbed = run.dry_run || journal_end_hint == Some(journal.next);
-        if is_undisturbed && journal.changes.is_empty() {
+        let can_trust_concurrent_read = run.dry_run || journal_end_hint == Some(journal.next);
+        if can_trust_concurrent_read && journal.changes.is_empty() {
             return Ok((stored?, journal));
         }
 
@@ -173,8 +183,8 @@ impl Reader {
         self.invocation.state.records().nested(key).await
     }
 
-    /// Reads the record of a stack whose values the run stops using. Returns `None` if it has no record, or one that is
-    /// damaged or of an unknown version.
+    /// Reads the record of a *former producer*: a stack outside the run whose exports or outputs a stack of the run
+    /// stops using. Returns `None` if it has no record, or a record that is damaged or of an unknown version.
     pub async fn former_producer(&self, key: &RecordKey) -> Result<Option<Record>> {
         match Box::pin(self.invocation.state.other_records().tree(key, &[])).await {
             Ok(tree) => Ok(tree.merged()),

@@ -18,8 +18,9 @@ use super::Reader;
 use crate::each;
 
 impl Reader {
-    /// Removes from `rollback_resources` the retained resources that have been deleted since. If a read fails, the
-    /// resource stays, and the apply finds out.
+    /// Removes from `rollback_resources` the retained resources that somebody has deleted since, so that the rollback
+    /// does not plan to reuse them. A resource that cannot be read stays in the list, and the apply finds out whether
+    /// it exists.
     pub async fn forget_deleted(&self, key: &RecordKey, rollback_resources: &mut RollbackResources) {
         let retained_states: Vec<&ResourceState> = rollback_resources.retained.values().collect();
         let mut is_gone_in_order = each(&retained_states, |state| self.is_gone(key, state)).await.into_iter();
@@ -30,8 +31,9 @@ impl Reader {
     /// Whether Cloud Control confirms that a resource no longer exists.
     async fn is_gone(&self, key: &RecordKey, state: &ResourceState) -> bool {
         let retained_resource = Earlier::Retained(state);
-        // A resource counts as existing if only its id is known, or if it is of a kind whose existence a single read
-        // cannot tell, such as one that cdkd manages in several parts.
+        // Two kinds of resources count as existing without a read. For the first kind only the id is known, because the
+        // input of the run or an old history entry names it. For the second kind a single read cannot tell, as with a
+        // resource that cdkd manages in several parts.
         if !retained_resource.has_properties() || !retained_resource.can_be_read() {
             return false;
         }
@@ -61,8 +63,9 @@ impl Reader {
         let key = stack.key();
 
         let search = RetainedSearch::new(stack, plan);
-        // `unused` are the data stores that a failed deploy has created and retained, and that this plan would put to use. They
-        // are still in the record, so they need no history.
+        // For example, a failed deploy has created a table, and the policy `Retain` has kept the table through the
+        // rollback. This plan would put the table to use. Such data stores are in `search.unused`. They are still in
+        // the record, so finding them needs no history.
         self.refuse_if_in_cloudformation(key, &search.unused).await?;
         if !search.needs_history() {
             return Ok(retained_in_aws);
@@ -77,14 +80,16 @@ impl Reader {
 
             match check_unowned(&self.invocation, &[Wanted::retained(key, &address, &state)]).await {
                 Ok(()) => drop(retained_in_aws.to_reuse.insert(address, state)),
-                // Another stack has taken the resource over, but the new resource's name is not known yet and may
-                // differ. So the plan is not refused. If the name turns out to be the same, the create fails.
+                // Another stack has taken the retained resource over. But the name of the new resource has a part that
+                // is known only during the deploy, so the two names may still differ, and the plan is not refused. If
+                // they turn out to be the same, the create fails.
                 Err(error) if error.code() == Code::CannotAdopt && plan.has_unknown_name(&address) => {}
                 Err(error) => return Err(error),
             }
         }
 
-        // A retained resource that only has the same logical id stays behind, and the plan warns about it.
+        // A *predecessor* is a retained data store in whose place the app gets an empty one, such as the old bucket
+        // `Logs` with another `BucketName`. The plan warns that its data stays behind.
         for (address, state) in candidates.predecessors {
             if retained_in_aws.has(&address, &state) || self.is_gone(key, &state).await {
                 continue;
@@ -93,7 +98,8 @@ impl Reader {
             match check_unowned(&self.invocation, &[Wanted::retained(key, &address, &state)]).await {
                 // Another stack has taken the resource over, so its data is not abandoned.
                 Err(error) if error.code() == Code::CannotAdopt => {}
-                // A mere warning must not fail because some other stack's record is unreadable.
+                // Any other error, such as an unreadable record of another stack, must not fail the plan. The check
+                // only decides about a warning, so the warning is given.
                 Ok(()) | Err(_) => drop(retained_in_aws.left_behind.insert(address, state)),
             }
         }

@@ -27,11 +27,11 @@ use super::Reader;
 use super::hotfixes::FoundHotfixes;
 use crate::each;
 
-/// The facts that were read. The core borrows them as an [`ExternalState`], which documents each field. This is not the
-/// core's `AccountSurvey`, which has the resources of an adoption.
+/// The facts that were read. The core borrows them as an [`ExternalState`], which documents each field.
 #[derive(Default)]
 pub(crate) struct AccountSurvey<'v> {
-    regions: Vec<Rc<RegionReferences>>,
+    /// What the state records of each region say about imports and exports.
+    references: Vec<Rc<RegionReferences>>,
     locks: Vec<(&'v RecordKey, Result<&'v Lock, &'v Error>)>,
     importers: BTreeMap<RecordKey, Result<Scan>>,
     partners: BTreeMap<RecordKey, Record>,
@@ -46,7 +46,7 @@ pub(crate) struct AccountSurvey<'v> {
 impl AccountSurvey<'_> {
     pub fn external_state(&self) -> ExternalState<'_> {
         ExternalState {
-            records: self.regions.iter().flat_map(|region| region.iter()).collect(),
+            records: self.references.iter().flat_map(|region| region.iter()).collect(),
             locks: self.locks.clone(),
             importers: self.importers.clone(),
             partners: self.partners.clone(),
@@ -56,6 +56,7 @@ impl AccountSurvey<'_> {
             hotfixes: self.hotfixes.by_stack.clone(),
             not_imported: &self.not_imported,
             alarm: self.alarm.clone(),
+            // The review function is asked later, with `Reader::review`.
             review: None,
             now: settings::now(),
         }
@@ -68,7 +69,9 @@ impl AccountSurvey<'_> {
 }
 
 impl Reader {
-    /// Reads all that the plan [requires](RunPlan::required_reads) for its verdict.
+    /// Reads all that the plan [requires](RunPlan::required_reads) for its verdict. `timing` says whether the handshake
+    /// comes next. The handshake checks new export names and the importers of destroyed stacks itself, which saves
+    /// those reads here.
     pub async fn survey<'v>(
         &self,
         view: &'v View<'_>,
@@ -87,10 +90,10 @@ impl Reader {
         if required.locks {
             survey.locks = view.locks().await?;
         }
-        survey.regions = read_references(view, plan, &required).await?;
+        survey.references = read_references(view, plan, &required).await?;
 
-        // CloudFormation stacks can import the exports that cdkd repeats in a proxy stack. `proxy_exports_to_check` has those whose
-        // importers the verdict needs.
+        // CloudFormation stacks can import the exports that cdkd repeats in a proxy stack. If the plan removes such an
+        // export, the verdict has to know whether a CloudFormation stack imports it.
         for (key, exports) in required.proxy_exports_to_check {
             let importers = self.invocation.cloudformation.importers(&key, exports).await;
             survey.importers.insert(key, propagate_if_retryable(importers)?);
@@ -115,7 +118,8 @@ impl Reader {
         Ok(survey)
     }
 
-    /// Returns those of the stacks that are being released to CloudFormation that have no resources there yet.
+    /// Takes the stacks that the run releases to CloudFormation, and returns each stack that has no resources in
+    /// CloudFormation yet.
     async fn not_imported_by_cloudformation(&self, handed_over: &[RecordKey]) -> Result<Vec<RecordKey>> {
         let cloudformation = &self.invocation.cloudformation;
         let answers =
@@ -130,14 +134,16 @@ impl Reader {
         Ok(not_imported)
     }
 
-    /// Reads the records of the stacks outside the run with which a resource move is unfinished.
+    /// Reads the records of the *partners*: the stacks outside the run that share an unfinished move with a stack of
+    /// the run. A partner without a record is left out.
     async fn records_of_move_partners(
         &self,
         partners: BTreeSet<RecordKey>,
     ) -> Result<BTreeMap<RecordKey, Record>> {
         let mut records = BTreeMap::new();
         for key in partners {
-            if let Some(record) = self.records_with_changes(&key, Vec::new()).await?.root {
+            let no_journal_changes = Vec::new();
+            if let Some(record) = self.records_with_changes(&key, no_journal_changes).await?.root {
                 records.insert(key, record);
             }
         }
@@ -147,11 +153,16 @@ impl Reader {
     /// Reads the records and construct paths of the stacks outside the run whose resources appear in the plan's values.
     async fn records_of_producers(&self, producers: BTreeSet<RecordKey>) -> Vec<(Record, Paths)> {
         let keys = Vec::from_iter(producers);
-        let reads = each(&keys, |key| self.records_and_paths(key, Vec::new())).await;
+        let reads = each(&keys, |key| {
+            let no_journal_changes = Vec::new();
+            self.records_and_paths(key, no_journal_changes)
+        })
+        .await;
 
         let mut found = Vec::new();
         for read in reads {
-            // If a producer cannot be read, the plan shows its ids as they are.
+            // These records only serve to show the plan. If a producer cannot be read, the plan shows the physical ids
+            // of its resources as they are.
             let Ok((records, paths)) = read else { continue };
             if let Some(record) = records.root {
                 found.push((record, paths));
@@ -205,9 +216,9 @@ impl Reader {
         resources: &[DoomedResource],
     ) -> Result<Option<SharedWithCloudFormation>> {
         let cloudformation = &self.invocation.cloudformation;
-        let has_namesake = cloudformation.has_resources(&key.region, key.stack.as_str()).await?;
+        let has_stack_of_same_name = cloudformation.has_resources(&key.region, key.stack.as_str()).await?;
 
-        for resource in resources.iter().filter(|resource| has_namesake || resource.is_store) {
+        for resource in resources.iter().filter(|resource| has_stack_of_same_name || resource.is_store) {
             let owner = cloudformation.owner(&key.region, &resource.type_name, &resource.physical_id).await?;
 
             // cdkd itself manages some resources through a CloudFormation stack with only that resource. Such a stack
@@ -225,7 +236,8 @@ impl Reader {
     }
 }
 
-/// Reads the *extracts* of the regions that the plan needs: what each state record says about imports and exports.
+/// Reads the *extracts* of the regions that the plan needs. An extract is what one state record says about imports and
+/// exports.
 async fn read_references(
     view: &View<'_>,
     plan: &RunPlan<'_>,
@@ -240,7 +252,9 @@ async fn read_references(
         }
     }
 
-    if required.locks {
+    // The locks are required exactly if the verdict searches for consumers, for example of an export that is removed.
+    let searches_for_consumers = required.locks;
+    if searches_for_consumers {
         // A stack whose record somebody has deleted is still deployed, so the imports of its last record count too.
         let regions_of_run: BTreeSet<_> = plan.stacks.iter().map(|stack| &stack.key().region).collect();
         for region in regions_of_run {

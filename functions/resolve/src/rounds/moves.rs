@@ -9,7 +9,8 @@
 //! The core's `Mover` decides. This file evaluates the templates and plans for it, which needs reads from AWS. The
 //! module `run` calls [`search`] before it plans the stacks.
 //!
-//! `PlannedStacks` collects the outputs and exports that each stack will have (its *listing*), so that later stacks can import them.
+//! `PlannedStacks` collects the outputs and exports that each stack will have (its *listing*), so that later stacks can
+//! import them.
 
 use cdkd_aws::references::View;
 use cdkd_core::references::export_state::DroppedExports;
@@ -46,9 +47,11 @@ pub(super) async fn search(
     let mut mover = Mover::new(stacks)?;
     let account = &reader.settings().account;
     mover.take_input(move_requests, account)?;
-    // Partners are stacks outside the run that take part in a move.
+    // Partners are stacks outside the run that take part in a move, such as the destination of an unfinished move. No
+    // step of this run has worked on a partner, so nothing says where its journal ends.
+    let journal_end_hint = None;
     for key in mover.partners() {
-        if let Some(record) = reader.records(run, &key, None).await?.root {
+        if let Some(record) = reader.records(run, &key, journal_end_hint).await?.root {
             mover.add_partner(key, record);
         }
     }
@@ -60,8 +63,8 @@ pub(super) async fn search(
     // about the others.
     let unmade = mover.check_unmade_entries(account)?;
 
-    // If automatic moves are off, a dry run or a run that may stop to ask the user still finds the moves that they
-    // would make, to suggest them.
+    // Automatic moves may be off. A dry run, or a run that may stop to ask the user, then still *offers* them: it finds
+    // the moves that would have been made, and suggests them.
     let mut offered = Vec::new();
     let mut ambiguities = mover.ambiguities.clone();
     if makes_offers(run, task) && !move_requests.auto {
@@ -69,7 +72,7 @@ pub(super) async fn search(
         let mut trial_mover = mover.clone();
         trial_mover.is_auto = true;
 
-        // Other errors are ignored here, because the plan reports what is wrong with a stack.
+        // Only a retryable error ends the search. Any other error comes from a stack, and that stack's plan reports it.
         if let Err(error) = move_equal_in_rounds(reader, view, stacks, &mut trial_mover).await
             && error.kind() == Kind::Retryable
         {
@@ -102,12 +105,14 @@ async fn move_equal_in_rounds(
     while mover.has_candidates() {
         let newcomers = find_newcomers(reader, view, stacks, mover).await?;
 
-        // First compare the evaluated templates. If that moves nothing, compare with the help of full plans. Both
-        // calls return whether they have moved a resource.
+        // First compare the properties of the newcomers with those on record. `move_equal` returns whether it has moved
+        // a resource.
         if mover.move_equal(&newcomers) {
             continue;
         }
 
+        // The remaining moves depend on what the plans do to other resources. For example, whether a Lambda version can
+        // move depends on the plan of its function. `move_after_plans` also returns whether it has moved a resource.
         if !mover.needs_plans() {
             break;
         }
@@ -120,8 +125,10 @@ async fn move_equal_in_rounds(
     Ok(())
 }
 
-/// Looks up the values that a stack reads from other stacks. Returns `None` for a follower (a stack that is redeployed
-/// only to get new values) if an output that it reads is gone, because the plan skips that stack.
+/// Looks up the values that a stack reads from other stacks.
+///
+/// A follower is a stack that is redeployed only to get new values. If a follower reads an output that no longer
+/// exists, the plan skips that follower, and this returns `None`.
 async fn import_unless_skipped(
     view: &View<'_>,
     stack: &UnplannedStack,
@@ -136,7 +143,7 @@ async fn import_unless_skipped(
     }
 }
 
-/// Returns what the stacks would create after the moves so far.
+/// Returns the resources that the stacks would still create after the moves so far.
 async fn find_newcomers(
     reader: &Reader,
     view: &View<'_>,
@@ -155,7 +162,7 @@ async fn find_newcomers(
         newcomers.extend(newcomers_of_stack);
 
         for (key, listing) in &listings {
-            // This plans nothing. It stores the outputs and exports, so that the next stacks can import them.
+            // The next stacks can now import the outputs and exports of this stack.
             planned_stacks.set_planned(key, listing);
         }
     }

@@ -40,13 +40,15 @@ pub(crate) async fn deploy<'c>(
     config: &'c RunConfig,
     stacks: &[StackRef],
 ) -> Result<RunPlan<'c>> {
-    let plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &ExistingResources::new())).await?;
+    let none_found_yet = ExistingResources::new();
+    let plan = Box::pin(plan_in_rounds(reader, view, run, config, stacks, &none_found_yet)).await?;
     if !config.deploy()?.requests.imports_existing {
         return Ok(plan);
     }
 
-    // The input asks to import resources that already exist under the names of new ones. Only a plan tells which
-    // resources are new, and which names they get. So the run is planned a second time if any are found.
+    // The input asks to import existing resources: for example, the template adds a bucket whose `BucketName` already
+    // exists in the account. Only a plan tells which resources are new, and which names they get. So the run is planned
+    // a second time if any of these names exist.
     let names = importable_names(&plan, &reader.settings().account);
     let existing = Box::pin(reader.existing_resources(&names)).await?;
     if existing.is_empty() {
@@ -68,8 +70,9 @@ async fn plan_in_rounds<'c>(
     let mut feedback = PlanFeedback::default();
     let mut round = 1;
     loop {
-        // The feedback leaves out the followers (stacks that are redeployed only to get new values) that take part in a
-        // move but cannot be deployed, so that their resources do not move.
+        // A follower is a stack that is redeployed only to get new values. An earlier round may have found that a
+        // follower takes part in a move, but cannot be deployed. Its resources must not move then, so this round leaves
+        // it out.
         let stacks_to_plan: Vec<&StackRef> =
             stacks.iter().filter(|stack| !feedback.leaves_out(&stack.key())).collect();
         let reads = each(&stacks_to_plan, |stack| {
@@ -110,8 +113,8 @@ async fn plan_stacks<'c>(
         record_digests.extend(stacks.iter().map(|stack| (stack.key().clone(), stack.digest_of_records())));
     }
 
-    // Before planning, resolve the construct paths by which the input names resources, and apply resource moves to the
-    // records.
+    // The input may name a resource by its construct path. The search for moves needs the names of `--allow-data-loss`
+    // as `Stack.LogicalId`. That search also applies the moves to the records in memory.
     let needs_paths = run.dry_run || task.needs_preparing();
     let paths = if needs_paths { construct_paths(reader, run, &stacks).await? } else { Vec::new() };
     let allowed_data_loss = qualified_names(&task.guards.data.allowed, &stacks, &paths);
@@ -120,9 +123,10 @@ async fn plan_stacks<'c>(
     expiring_stacks::inherit(&mut stacks, &moves.decided);
 
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
-    // The input may allow the data of a leftover to be lost, so that it can be deleted. A leftover that stays may still
-    // use values that it has imported, so the resources of other stacks behind these values have to stay too.
+    // `--allow-data-loss` may name a leftover with data, such as a table, so that the run can delete it.
     mark_allowed_leftovers(&task.guards.data.allowed, &mut stacks, &paths);
+    // A leftover that the run does not delete may still use a resource of another stack, such as a KMS key whose ARN it
+    // has imported. The other stack must not delete that resource.
     mark_held_by_leftovers(&mut stacks);
     let paths_by_stack = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
 
@@ -146,7 +150,7 @@ async fn plan_stacks<'c>(
         planner.add(stack, outcome);
     }
 
-    // A former producer is a stack whose values the run stops using.
+    // A former producer is a stack outside the run whose exports or outputs a stack of the run stops using.
     for key in planner.keys_of_former_producers() {
         if let Some(record) = reader.former_producer(&key).await? {
             planner.former_producers.insert(key, record);
@@ -191,7 +195,8 @@ pub(crate) async fn find_unchanged_stacks(
     plan: &RunPlan<'_>,
     stacks: &[StackRef],
 ) -> UnchangedStacks {
-    // An idle commit is the summary and the report of a stack that would change no resource, record or revision.
+    // A stack is idle if its deploy would change no resource, record or revision. For such a stack, `idle_commit`
+    // returns the summary and the report that its step `commit` would have written.
     let mut idle_commits = BTreeMap::new();
     if may_have_unchanged(plan) {
         for Deployment { stack, planned } in plan.deployments() {
@@ -209,6 +214,8 @@ pub(crate) async fn find_unchanged_stacks(
 pub(crate) async fn destroy<'c>(reader: &Reader, config: &'c RunConfig) -> Result<RunPlan<'c>> {
     let settings = reader.settings();
     let keys = config.stacks();
+    // The construct paths cost a read of each stack's revision. A dry run shows them, and the installation's rules and
+    // `--allow-data-loss` may name resources by them.
     let needs_paths = config.run.dry_run
         || settings.rules.concern_any_of(&keys)
         || !config.destroy()?.conditions.allow_data_loss.is_empty();

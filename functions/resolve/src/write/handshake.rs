@@ -48,11 +48,12 @@ pub(crate) struct DeployIntent<'a> {
 }
 
 impl Writer {
-    /// Writes the intent of a deploy, checks other stacks, and undoes the intent if they conflict. `stacks_of_run` are
-    /// not treated as other stacks. Returns the result, and the stack reference for the next step.
+    /// Writes the intent of a deploy, checks other stacks, and undoes the intent if they conflict. Returns the result,
+    /// and the stack reference for the next step.
     ///
-    /// `dropped` are the exports that stacks of this run remove. `staged` has the producers whose new outputs only
-    /// this run can see so far.
+    /// - `stacks_of_run` may still import an export that this stack removes, because the run deploys them too.
+    /// - `dropped` are the exports whose names another stack of the run may take.
+    /// - `staged` has the producers whose new outputs only this run can see so far, because it still watches alarms.
     pub async fn deploy_handshake(
         &self,
         run: &Run,
@@ -72,10 +73,10 @@ impl Writer {
             let handshake_result =
                 drive(&effects, Handshake::new(vec![intent], stacks_of_run, dropped)).await;
 
-            // The session takes an `Ok` from this closure to mean that the records have all changes of the journal.
-            // That is true after a refusal, which has restored the records, so a refusal is returned as `Ok(Err(_))`. A
-            // failed save is returned as `Err(_)`, because then only the journal leads to the records of new nested
-            // stacks.
+            // If this closure returns `Ok`, the session assumes that the records have all changes of the journal.
+            // - A refusal has restored the records, so the assumption holds. The refusal is returned as `Ok(Err(_))`.
+            // - After a failed save, only the journal may know of new nested stacks. That error is returned as
+            //   `Err(_)`.
             if effects.has_failed_save.get() { handshake_result.map(Ok) } else { Ok(handshake_result) }
         });
         let (handshake_result, journal) = session_work.await?;
@@ -83,8 +84,8 @@ impl Writer {
         Ok((handshake_result?.into_iter().next().unwrap_or_default(), stack.clone().with_journal(journal)))
     }
 
-    /// Withdraws the exports of all stacks of a destroy, and scans for consumers outside of the run. A refusal leaves every record as
-    /// it was found. Returns a result for each stack.
+    /// Withdraws the exports of all stacks of a destroy, and scans for consumers outside of the run. A refusal leaves
+    /// every record as it was found. Returns a result for each stack.
     pub async fn destroy_handshake(
         &self,
         run: &Run,
@@ -93,20 +94,25 @@ impl Writer {
     ) -> Result<Vec<HandshakeResult>> {
         Session::work_on_all(&self.invocation, run, stacks, async |sessions| {
             let sessions_with_stacks: Vec<_> = sessions.iter().zip(stacks).collect();
+            let no_deploy = None;
             let participants = Error::collect(
-                each(&sessions_with_stacks, |(session, stack)| Participant::open(session, stack, None)).await,
+                each(&sessions_with_stacks, |(session, stack)| Participant::open(session, stack, no_deploy))
+                    .await,
             )?;
             let mut intents: Vec<_> =
                 participants.iter().map(|participant| participant.destroy_intent(&task.retained())).collect();
 
-            // These stacks were released to CloudFormation, so their consumers lose nothing and must not stop the run.
+            // In a release, CloudFormation has imported the stacks, and other stacks may go on importing from them. So
+            // a consumer must not stop the run.
             if task.hand_over {
                 for intent in &mut intents {
                     intent.export_loss = ExportLoss::Nothing;
                 }
             }
 
-            let handshake = Handshake::new(intents, stacks.iter().map(StackRef::key), DroppedExports::new());
+            // Dropped exports matter only to a stack that claims an export name, and a destroy claims none.
+            let no_dropped_exports = DroppedExports::new();
+            let handshake = Handshake::new(intents, stacks.iter().map(StackRef::key), no_dropped_exports);
             drive(&HandshakeEffects::new(&self.invocation, participants), handshake).await
         })
         .await
@@ -117,6 +123,7 @@ impl Writer {
 struct Participant<'a> {
     session: &'a Session,
     stack: &'a StackRef,
+    /// Effects are carried out through `&self`, and change the records across an `await`. That needs an async mutex.
     records: Mutex<StackRecordStore>,
     /// The records of the stack and its nested stacks before the handshake.
     records_before: BTreeMap<StackPath, Record>,
@@ -136,6 +143,11 @@ impl<'a> Participant<'a> {
         Ok(Self { session, stack, records_before, records: Mutex::new(records), deploy })
     }
 
+    /// Whether the stack had no record before the handshake.
+    fn is_new_stack(&self) -> bool {
+        self.records_before.is_empty()
+    }
+
     /// Returns the intent of a stack that is destroyed.
     fn destroy_intent(&self, retained: &Retained<'_>) -> StackIntent {
         destroy_intent(&self.session.key, &self.records_before, retained)
@@ -149,9 +161,9 @@ impl<'a> Participant<'a> {
             let nested_changes = begin_nested(planned.plan(), &records.record);
             self.session.change(&mut records, nested_changes).await?;
             planned.write_intent(&mut records, &self.session.stack_id);
-            if self.records_before.is_empty() {
-                // The stack is new. Its app and expiry are recorded now, so that a prune or the expiry schedule finds
-                // what a failed first deploy leaves behind.
+            if self.is_new_stack() {
+                // The first deploy of a stack may fail and leave resources behind. The stack's app and expiry are
+                // recorded now, so that a prune or the expiry schedule finds the stack even then.
                 note_first_ownership(&mut records, config, &self.session.stack_id);
             }
         } else {
@@ -163,7 +175,8 @@ impl<'a> Participant<'a> {
         Ok(Reply::Saved { changed, withdrawing })
     }
 
-    /// Undoes the intent in the records. No resource has to be rolled back for that.
+    /// Undoes the intent in the records, and deletes the records if the core finds nothing to keep. No resource has
+    /// changed yet, so `roll_back` concerns only the records.
     async fn undo_intent(&self) -> Result<Reply> {
         let documents = self.session.invocation.runs.documents(&self.session.run);
         let begun = documents.read_of::<Begun>(self.stack).await?;
@@ -182,8 +195,8 @@ impl<'a> Participant<'a> {
 
     /// Updates the index of exports.
     async fn update_index(&self) {
-        // A stack that had no record before the handshake is not in the index yet, so it needs no update.
-        if !self.records_before.is_empty() {
+        // A new stack is not in the index yet, so it needs no update.
+        if !self.is_new_stack() {
             self.records.lock().await.update_export_index().await;
         }
     }

@@ -3,9 +3,9 @@
 //! error with which the execution fails. `release` only unlocks stacks that are unchanged or were not started.
 //!
 //! Only the locks decide which stacks are unlocked: a lock has to name the execution. The run's documents in the runs
-//! bucket are used only for reporting. They cannot be relied on here, because a changed document may be why the run
-//! failed, and digests may be missing. So `ignore_if_changed` turns a changed document into `None`, and the `read_own` methods
-//! read what this execution has written without a digest.
+//! bucket cannot be relied on here. The run may have failed because somebody changed a document, and a failed step
+//! returns no digests. So `ignore_if_changed` turns a changed document into `None`, and the `read_own` methods read a
+//! document of this execution without checking a digest.
 //!
 //! `Keep` says what is written to a record before the stack is unlocked:
 //!
@@ -76,7 +76,6 @@ pub(crate) struct AbortResponse {
 impl AbortResponse {
     /// Creates the response for a whole run, with the summaries of its stacks.
     pub fn new(error: &Error, summaries: &[StackSummary]) -> Self {
-        // `MAX_CAUSE_LENGTH` is the maximum length of the text.
         let cause = finish::cause(error, summaries, finish::MAX_CAUSE_LENGTH);
         Self { error: error.code().name(), cause, outcome: None, stack: None }
     }
@@ -93,8 +92,8 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
         return Ok(AbortResponse { outcome: Some(summary.outcome), stack: Some(stack), ..response });
     }
 
-    // The run also leaves the queue of runs that wait for locks.
     let error = invocation.runs.documents(run).with_construct_path(error).await;
+    // The run also leaves the queue of runs that wait for locks.
     let leave_queue = line::remove_execution(invocation, &run.execution);
     let (config, left_queue) = futures::join!(config_if_readable(invocation, run), leave_queue);
     let config = config?;
@@ -134,29 +133,35 @@ pub(crate) async fn end_stack(
     let documents = invocation.runs.documents(run);
     let key = stack.key();
 
+    // An error that names no stack yet gets this one as its location.
     if !Cause::from(&error).details.contains_key("stack") {
         error = error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str());
     }
     let error = documents.with_construct_path(error).await;
 
-    // A commit whose response was lost, or an earlier try of this step, has already ended the stack. Its result counts.
+    // The stack may have ended already: its commit has succeeded but the response was lost, or this step is being
+    // retried. The stored result then counts, and no failed deploy is recorded.
     if let Some((ended, stack)) = documents.read_earlier_try::<Ended>(&stack).await? {
         close_unfinished(invocation, run, &stack, Keep::JournalWithoutClaims).await?;
         return Ok(EndedStack { summary: ended.summary, stack, error });
     }
 
     let state = UnfinishedState::from_error(&error);
-    let started = stack.documents.contains_key(PlanDocument::NAME) || EarlyPlan::count(&stack) > 0;
+    let has_plan = stack.documents.contains_key(PlanDocument::NAME);
+    let has_early_creates = EarlyPlan::count(&stack) > 0;
+    let started = has_plan || has_early_creates;
     close_unfinished(invocation, run, &stack, Keep::after_error(&error, started)).await?;
 
     let plan = ignore_if_changed(documents.read_of::<PlanDocument>(&stack).await)?;
     let report = steps_to_report(documents, &key).await?;
-    // The plan's warning about a pending delete is dropped if that resource is in use again.
+    // The plan may warn that the delete of an old resource stays pending. If the handler of a custom resource has since
+    // returned that old physical id, the resource is in use again, and the warning is dropped.
     let mut warnings =
         without_revived_leftovers(plan.map(|plan| plan.warnings).unwrap_or_default(), &report.steps);
     warnings.extend(report.steps.iter().filter_map(|step| step.warning.clone()));
 
-    // A stack that was not started gets no error, which would only repeat that another stack has failed.
+    // A stack is not started if another stack has failed. Its report gets no error, which would only repeat that
+    // failure.
     let cause = if state == UnfinishedState::NotStarted { None } else { Some(Cause::from(&error)) };
     let report = StackReport { warnings, error: cause, ..report };
 
@@ -180,8 +185,8 @@ pub(crate) async fn abort_all(
         .flatten()
         .unwrap_or_default();
 
-    // The progress is read from the documents, and not from the locks, because a retry does not find the locks that the
-    // first try has removed.
+    // This step may be a retry, and the first try may have removed some locks. So the progress of each stack is read
+    // from the documents, and not from the locks.
     let progress_reads = each(stacks, |stack| read_progress(invocation, run, stack, &unchanged)).await;
     let mut progress = Vec::new();
     let mut reports = Vec::new();
@@ -263,9 +268,10 @@ pub(crate) async fn close_unfinished(
 ) -> Result<()> {
     let key = stack.key();
     let Some(nonce) = nonce_of_own_lock(invocation, run, &key).await? else {
-        // The run does not hold the lock, so there is no nonce. An earlier try may have removed the lock, but died
-        // before it removed the old S3 versions of the lock.
-        return unlock_stack(invocation, &key, &run.execution, "").await;
+        // The run does not hold the lock. But an earlier try may have removed the lock, and died before it removed the
+        // lock's old S3 versions. With an empty nonce, `unlock_stack` matches no lock, and only cleans those up.
+        let no_nonce = "";
+        return unlock_stack(invocation, &key, &run.execution, no_nonce).await;
     };
 
     // The nonce comes from the lock itself, because the payload has none if `begin` has failed.
@@ -276,7 +282,8 @@ pub(crate) async fn close_unfinished(
     match save_and_unlock.await {
         // Another run holds the lock by now.
         Err(error) if error.code() == Code::LockLostError => Ok(()),
-        // Somebody has to restore the record first. The journal stays, and the next run after that applies it.
+        // The record is lost, so the journal cannot be written to it. The stack is unlocked, and the journal stays.
+        // Once somebody has restored the record, the next run applies the journal.
         Err(error) if error.code() == Code::StateRecordLost => {
             unlock_stack(invocation, &key, &run.execution, &nonce).await
         }
@@ -284,7 +291,8 @@ pub(crate) async fn close_unfinished(
     }
 }
 
-/// Writes the actual state of the stack to its records.
+/// Writes the actual state of the stack to its records, or deletes the records if a first deploy has left nothing
+/// behind. After a deploy, this also deletes unused revisions, and notes a failure in the stack's history.
 async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     // `session.found` is the journal as this invocation found it. `record_checking_absence` returns the records with the
     // changes of that journal applied, so saving them is all that `Keep::Journal` needs. `failed_state` is `None` if no
@@ -310,7 +318,8 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
         _ => None,
     };
 
-    // This is the core's function, which changes the records only in memory. If it restores exports, the index needs them again.
+    // The core changes the records only in memory. After a rollback it restores the exports that the run had withdrawn,
+    // and the index of exports has to list them again.
     let closed = abort::close_unfinished(&mut records, failed_state, begun.as_ref(), &session.found.open);
     if closed.has_restored_exports {
         records.update_export_index().await;
@@ -328,6 +337,7 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
         );
     }
 
+    // The stack was never deployed, and has no resources.
     if closed.gone {
         revisions.delete_all_but_history().await?;
         return records.delete().await;
@@ -338,20 +348,20 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
         return Ok(());
     }
 
-    // Delete unused revisions (stored templates). The run may have written one without publishing it, or replaced an
-    // earlier one.
+    // Delete unused revisions (stored templates). The run may have stored a revision and failed before it published it.
+    // Or it may have published its revision, so that the earlier one is unused.
     let stored_revisions = revisions.list_all().await?;
     let obsolete = revisions.obsolete(stored_revisions, &records).await?;
     revisions.delete(&obsolete).await?;
 
     if matches!(failed_state, Some(UnfinishedState::RolledBack | UnfinishedState::Failed)) {
-        futures::try_join!(revisions.mark_failure(), keep_attempt(session, &records))?;
+        futures::try_join!(revisions.mark_failure(), store_attempted_templates(session, &records))?;
     }
     Ok(())
 }
 
 /// Keeps the templates of a failed deploy, if the documents of the run can still be read.
-async fn keep_attempt(session: &Session, records: &StackRecordStore) -> Result<()> {
+async fn store_attempted_templates(session: &Session, records: &StackRecordStore) -> Result<()> {
     let invocation = &session.invocation;
     let run = &session.run;
     if let Ok(Some(config)) = config_if_readable(invocation, run).await

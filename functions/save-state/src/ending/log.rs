@@ -2,6 +2,9 @@
 //! marks the run as complete there. After a failure, it looks up which changes are still live, and adds the command
 //! that rolls them back (the *way back*) to the error.
 //!
+//! An *attempt* is a run that has tried to deploy a change. For example, run 1 updates stack A and fails in stack B,
+//! and run 2 fails in B again. Both are attempts, and the way back leads to before run 1.
+//!
 //! The log does not decide the outcome of the run, so a failure here causes only a warning.
 
 use cdkd_aws::Invocation;
@@ -17,8 +20,8 @@ use cdkd_core::run::{Run, RunOperation, cancellation};
 use cdkd_core::{Error, Result};
 use serde_json::json;
 
-/// Marks a deploy as complete in the log if at least one stack has published changes, and all others have too or are
-/// unchanged. A deploy in which all stacks are unchanged is logged by `log_if_unchanged` instead.
+/// Marks a deploy as complete in the log if every stack has published its changes or is unchanged. At least one stack
+/// must have changed. Otherwise `log_if_unchanged` logs the deploy instead.
 pub(crate) async fn log_if_complete(invocation: &Invocation, run: &Run, summaries: &[StackSummary]) {
     if run.operation == RunOperation::Deploy
         && is_complete(summaries)
@@ -54,8 +57,12 @@ pub(crate) async fn log_if_unchanged(
     }
 }
 
-/// Adds a hint on how to roll back what is still live: stacks that finished before a cancellation, or the changes of an
-/// earlier deploy that failed halfway.
+/// Adds to the error a hint on how to roll back the changes that are still live. There are two such cases:
+///
+/// - The run was cancelled after some of its stacks had finished.
+/// - The run has rolled a stack back, but an earlier attempt had failed halfway, and its changes remain.
+///
+/// Any other error is returned as it is.
 pub(crate) async fn with_rollback_hint(
     invocation: &Invocation,
     run: &Run,
@@ -68,8 +75,6 @@ pub(crate) async fn with_rollback_hint(
         Vec::new()
     };
     let has_rolled_back_stack = summaries.iter().any(|summary| summary.outcome == Outcome::RolledBack);
-    // The hint is only for a run that was cancelled after some stacks had finished, or that has rolled a stack back.
-    // Any other error stays as it is.
     if finished_before_cancel.is_empty() && !has_rolled_back_stack {
         return error;
     }
@@ -90,6 +95,7 @@ pub(crate) async fn with_rollback_hint(
         ));
         error = error.detail("incompleteRun", name);
     } else if finished_before_cancel.is_empty() {
+        // The run has rolled a stack back, and the log shows no live changes of an earlier attempt.
         return error;
     } else {
         clauses.push("some stacks had already finished".to_owned());
@@ -107,13 +113,14 @@ pub(crate) async fn with_rollback_hint(
 /// What the log of deploys says about the attempts before this run.
 #[derive(Default)]
 struct FoundInLog {
-    /// The first earlier attempt whose changes are still live.
+    /// The name of the earliest attempt before this run whose changes are still live.
     incomplete_run: Option<String>,
+    /// How to undo this run together with the earlier attempts. This is `None` if the log offers no way.
     way_back: Option<WayBack>,
 }
 
-/// Looks in the log for the earlier attempts, and for the way back from them. These are the incomplete runs directly before this
-/// one that share a stack with it.
+/// Looks in the log for the earlier attempts, and for the way back from them. The earlier attempts are the incomplete
+/// runs directly before this run that share a stack with it. Finds nothing if this run is not logged as a deploy.
 async fn read_attempts(invocation: &Invocation, run: &Run) -> Result<FoundInLog> {
     let state = &invocation.state;
     let log = state.log().await?;

@@ -5,7 +5,8 @@
 //! run of a destroy only finds its stacks, and locks nothing.
 //!
 //! `begin` leads to `begin_deploy` or `begin_destroy`. Both call `lock_and_load_all`, which takes the locks and then
-//! loads each stack. The *line* is the queue of runs that wait for locks.
+//! loads each stack. The *line* is the queue of runs that wait for locks. The file `line.rs` decides when it is a run's
+//! turn.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,8 +45,8 @@ pub(crate) enum Payload {
         run: Run,
         stacks: Vec<StackRef>,
         started: Timestamp,
-        /// Whether the run has stood behind other runs since it selected its stacks. Those runs may have changed which
-        /// stacks it needs, so `begin` answers `selectsAgain` instead of locking when its turn comes.
+        /// Whether the run has waited behind other runs since it selected its stacks. Those runs may have changed which
+        /// stacks this run needs. So when its turn comes, `begin` answers `selectsAgain` instead of locking.
         #[serde(default, rename = "hasWaited")]
         has_waited: bool,
     },
@@ -72,8 +73,8 @@ pub(crate) struct BeginResponse {
     /// first one changes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     reviews: bool,
-    /// If this is not 0, no stack is locked, because the run has to wait for others. `begin` is invoked again after so many
-    /// seconds.
+    /// The seconds after which the state machine invokes `begin` again, because the run has to wait for others. No
+    /// stack is locked then. The value 0 means that the run need not wait.
     wait: u32,
     /// Whether the turn of the run has come, and it has to select its stacks again before it locks them.
     #[serde(rename = "selectsAgain", skip_serializing_if = "std::ops::Not::not")]
@@ -86,10 +87,12 @@ pub(crate) struct BeginResponse {
 #[derive(Serialize)]
 struct StackResponse {
     r#ref: StackRef,
-    /// For a deploy, the place of the stack in the order of the clean-up.
+    /// For a deploy, the place of the stack in the order of the clean-up. It is 0 if no stack uses this one, and
+    /// otherwise one more than the highest rank of its users. Stacks of a lower rank delete first.
     #[serde(skip_serializing_if = "Option::is_none")]
     rank: Option<usize>,
-    /// For a deploy, the ids of the stacks of this run whose records import from this one.
+    /// For a deploy, the ids of the stacks of this run that have to clean up before this one, mostly because their
+    /// records import from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     users: Option<Vec<String>>,
 }
@@ -140,20 +143,18 @@ async fn begin_deploy(
     let locked =
         match lock_and_load_all(invocation, &run, keys, &configs, task.options.lock_timeout, &line).await? {
             Attempt::Locked(locked) => locked,
-            Attempt::Waits { seconds } => return Ok(BeginResponse::unlocked(run, stacks, None, seconds)),
+            Attempt::Waits { seconds } => {
+                return Ok(BeginResponse { wait: seconds, ..BeginResponse::unlocked(run, stacks) });
+            }
             Attempt::SelectsAgain => {
-                return Ok(BeginResponse {
-                    selects_again: true,
-                    ..BeginResponse::unlocked(run, stacks, None, 0)
-                });
+                return Ok(BeginResponse { selects_again: true, ..BeginResponse::unlocked(run, stacks) });
             }
         };
 
-    // The clean-up of a stack comes after that of the stacks which use it. Three kinds of dependencies count:
-    // - A stack imports from another one.
-    // - A stack that leaves the app may move resources to another one, and has to give them up before that one may
-    //   delete any.
-    // - A stack that leaves the app depends on another such stack through a third one.
+    // Stack A cleans up before stack B if A uses B. Three kinds of dependencies count:
+    // - A imports from B.
+    // - A leaves the app, and may move resources to B. A has to give them up before B may delete any.
+    // - A and B both leave the app. A imports from a stack that stays, and that stack imports from B.
     let imports = imports_among_stacks(invocation, &locked).await;
     let move_dependencies = task.edges_of_emptied_stacks(config.order());
     let indirect_dependencies =
@@ -200,25 +201,33 @@ async fn begin_destroy(
 
     if input.dry_run {
         let run = Run { dry_run: true, ..run };
-        let (run, config) = Box::pin(write_run_documents(invocation, &run, input, &[])).await?;
+        // A dry run does not wait in line, so it cannot wait for a stack to be created.
+        let no_awaited_stacks = &[];
+        let (run, config) = Box::pin(write_run_documents(invocation, &run, input, no_awaited_stacks)).await?;
         let stacks = config.stacks().iter().map(StackRef::from).collect();
-        return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), 0));
+        return Ok(BeginResponse { levels: Some(config.levels), ..BeginResponse::unlocked(run, stacks) });
     }
 
     let timeout = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
     let line = Line::read(invocation, Position { started, execution: run.execution.clone() }).await?;
-    // A destroy that may wait in line may name stacks which a deploy before it is going to create.
+    // A destroy may name a stack that does not exist yet, because a deploy ahead of it in line is going to create that
+    // stack. That is accepted only if the destroy may wait.
     let awaited_stacks =
         if input.lock_wait_seconds > 0 { line.stacks_of_earlier_deploys() } else { Vec::new() };
     let (run, config) = Box::pin(write_run_documents(invocation, &run, input, &awaited_stacks)).await?;
 
     let keys = config.stacks();
+    let no_deploy_configs = BTreeMap::new();
     let locked =
-        match lock_and_load_all(invocation, &run, keys.clone(), &BTreeMap::new(), timeout, &line).await? {
+        match lock_and_load_all(invocation, &run, keys.clone(), &no_deploy_configs, timeout, &line).await? {
             Attempt::Locked(locked) => locked,
             Attempt::Waits { seconds } => {
                 let stacks = keys.iter().map(StackRef::from).collect();
-                return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), seconds));
+                return Ok(BeginResponse {
+                    levels: Some(config.levels),
+                    wait: seconds,
+                    ..BeginResponse::unlocked(run, stacks)
+                });
             }
             // This cannot happen, because only a deploy sets `has_stale_selection`.
             Attempt::SelectsAgain => {
@@ -245,16 +254,17 @@ async fn begin_destroy(
 }
 
 impl BeginResponse {
-    /// Creates the response for a run that holds no lock, because it has to wait or is a dry run.
-    fn unlocked(run: Run, stacks: Vec<StackRef>, levels: Option<Vec<Vec<StackOfLevel>>>, wait: u32) -> Self {
+    /// Creates the response for a run that holds no lock, because it has to wait, selects its stacks again, or is a dry
+    /// run.
+    fn unlocked(run: Run, stacks: Vec<StackRef>) -> Self {
         let stacks = stacks.into_iter().map(StackResponse::new).collect();
         Self {
             run,
             stacks,
-            levels,
+            levels: None,
             recover: false,
             reviews: false,
-            wait,
+            wait: 0,
             selects_again: false,
             capacity: None,
         }
@@ -283,8 +293,10 @@ impl LockedStack {
     }
 }
 
-/// Locks all stacks if it is the run's turn, and then reads their records. Only a deploy has `configs`. A failure unlocks the stacks,
-/// unless it only means that an earlier invocation is still alive.
+/// Locks all stacks if it is the run's turn, and then reads their records. Only a deploy has `configs`.
+///
+/// A failure unlocks the stacks. The exception is `EarlierInvocationAlive`: an earlier invocation may still work on a
+/// stack, so the locks stay for a retry of `begin`.
 async fn lock_and_load_all(
     invocation: &Invocation,
     run: &Run,
@@ -302,8 +314,8 @@ async fn lock_and_load_all(
         Attempt::SelectsAgain => return Ok(Attempt::SelectsAgain),
     };
 
-    // Each stack is loaded completely, even if another one fails. If one stopped half way, the next
-    // invocation would have to wait for it.
+    // Each load runs to its end, even if another load fails. A load that stopped halfway would leave its fence in the
+    // journal, and the next invocation would have to wait until that fence expires.
     let begun_at = settings::now();
     let loads = each(&taken_locks, |(key, taken)| {
         load_stack(invocation, run, key, taken, begun_at, configs.get(key).copied())
@@ -335,7 +347,7 @@ async fn lock_and_load_all(
     }
 
     if let Some(error) = earlier_invocation_error {
-        // The locks stay, because a retry of this `begin` finds them again.
+        // The locks stay. A retry of this `begin` finds them again.
         return Err(error);
     }
 
@@ -373,12 +385,13 @@ async fn load_stack(
             // `session.found` is the journal as this invocation found it, and `open` are its open calls.
             let recover = !session.found.open.is_empty() || needs_recovery(&records.record);
 
-            // A deploy extends the expiry of a stack below, before anything else changes. `Begun` keeps the earlier
-            // expiry for a rollback. Both values are `None` if the expiry is not extended.
+            // A temporary stack has an *expiry*: the time after which it is destroyed. A deploy may extend the expiry,
+            // which happens below, before anything else changes. `Begun` keeps the earlier expiry for a rollback. Both
+            // values are `None` if the expiry is not extended.
             let new_expiry = config.and_then(|config| config.extended_expiry(&records.record));
             let earlier_expiry = match new_expiry {
-                // The record already has the new expiry. If an earlier try of this step has written it, only the
-                // `Begun` of that try still has the earlier one.
+                // The record already has the new expiry, so this may be a retry. The earlier expiry is then only in the
+                // `Begun` that the first try has written.
                 Some(_) if new_expiry == records.record.expiry() => {
                     let earlier_try = invocation.runs.documents(run).read_own_for_stack::<Begun>(key).await?;
                     earlier_try.and_then(|begun| begun.earlier_expiry)
