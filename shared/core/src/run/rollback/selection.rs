@@ -9,9 +9,12 @@
 //! For example, the runs `a`, `b` and `c` have changed a stack. `--to a` undoes the entries of `b` and `c`, and
 //! restores what the entry of `b` has found `before`: a revision, or no deployed stack (`New`).
 //!
-//! In a run, a stack is *chosen* if it was selected itself, and not only included as a dependency. The *owner* of a
-//! run is a digest of its app, or of its caller if the app has no name. The `occasion` of an entry is the kind of its
-//! run. Only deploys and adoptions count as `is_deploy`; redeploys and rollbacks do not.
+//! A deploy can take several *attempts*: a run fails halfway, and the next run finishes the work. A rollback of such a
+//! deploy returns to the point before the first attempt.
+//!
+//! In a run, a stack is *chosen* if it was selected itself, and not only included as a dependency. The *owner* of a run
+//! is a digest of its app, or of its caller if the app has no name. The `occasion` of an entry is the kind of its run.
+//! Only deploys and adoptions count as `is_deploy`; redeploys and rollbacks do not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,13 +38,15 @@ pub struct RollbackScope<'a> {
     pub log: &'a Log,
     /// The target deploy.
     pub run: &'a LoggedRun,
+    /// The summary of the target deploy. It lists all stacks of that run, also the unchanged ones.
     pub summary: &'a DeploySummary,
     pub point: RollbackPoint,
     /// The points before the [attempts](super::attempts) that are merged into `run`.
     pub attempts: Vec<RollbackPoint>,
-    /// Whether the input says `previous`. Then only the stacks that the last deploy has changed take part. Unlike
-    /// `Target::is_last_deploy`, this is false if the input names that same deploy.
+    /// Whether the input asks for `previous`, the state before the last deploy. Then only the stacks that the last
+    /// deploy has changed take part. This is false if the user gives the name of the last deploy instead.
     pub is_previous: bool,
+    /// The stack names and the region that the user has given, if any.
     pub named: NamedStacks,
     /// The name of the app in whose folder the command runs.
     pub app: Option<&'a str>,
@@ -66,10 +71,10 @@ pub fn check_named(log: &Log, named: &NamedStacks) -> Result<()> {
 }
 
 /// Returns the app that owns a stack. A stack that no longer exists belongs to the app of its last run.
-fn owning_app(record: &Record, rolled_back: &[(EntryKey, StoredEntry)]) -> Option<String> {
+fn owning_app(record: &Record, entries_to_undo: &[(EntryKey, StoredEntry)]) -> Option<String> {
     match record.deploy() {
         Some(deploy) => deploy.app.map(|app| app.name),
-        None => rolled_back.last().and_then(|(_, stored)| stored.entry.app.clone()),
+        None => entries_to_undo.last().and_then(|(_, stored)| stored.entry.app.clone()),
     }
 }
 
@@ -91,7 +96,9 @@ impl<'a> RollbackScope<'a> {
         self.attempts.iter().any(|attempt| attempt.is_of(entry))
     }
 
-    /// Whether a stack that no attempt has changed was deployed separately between two attempts.
+    /// Whether a rollback to `previous` leaves a stack out because only a separate deploy has changed it. For example,
+    /// a deploy fails in `Api`, a colleague deploys `Web`, and the retry changes only `Api`. The colleague's deploy
+    /// lies after the rollback point, but is not undone.
     fn was_deployed_between_attempts(&self, key: &RecordKey, history: &History) -> bool {
         let is_between = |entry: &EntryKey| {
             entry.occasion.is_deploy() && (self.point.at..self.run.at).contains(&entry.time())
@@ -134,9 +141,13 @@ impl<'a> RollbackScope<'a> {
         if first.before == Before::New { self.log.run_of(first) } else { None }
     }
 
-    /// Whether the rollback includes a stack that a later run has created. That run must be of the same app
-    /// and share a stack with the target deploy, and the new stack must be in one of the target's stages. For
-    /// an app without a name, a shared dependency is not enough, because other apps may depend on it too.
+    /// Whether the rollback includes the stack `key`, which the run `later` has created after the rollback point. For
+    /// example, the target deploy had `Prod/Api`, and a later deploy of the app has added `Prod/Cache`. Then the
+    /// rollback includes `Prod/Cache`, but would not include a new `Dev/Cache`.
+    ///
+    /// The new stack must be in a stage of the target deploy, and both runs must be of the same app. If both runs name
+    /// an app, the names must be equal, and `later` must have a stack that the target deploy has chosen. Otherwise both
+    /// runs must have chosen the same stack: a shared dependency, such as a network stack, may serve several apps.
     pub fn has_joined(&self, key: &RecordKey, later: &DeploySummary) -> bool {
         let Some(created) = later.stack(key) else { return false };
         let is_chosen_in_target = |stack: &LoggedStack| {
@@ -151,12 +162,12 @@ impl<'a> RollbackScope<'a> {
         is_same_app && self.summary.stacks.iter().any(|stack| stack.stage == created.stage)
     }
 
-    /// Returns the runs up to the rollback point that may show an earlier stack of the same name. `creation` is the entry of the
-    /// run that has created the present stack. The newest run comes first.
+    /// Returns the runs up to the rollback point that may show an earlier stack of the same name, newest first.
+    /// `creation` is the entry of the run that has created the present stack.
     ///
-    /// A destroy deletes the history of a stack, so only the summaries of these runs show that the name was used
-    /// before. The merged summary of the attempts does not, because the stack may have been destroyed between two
-    /// attempts.
+    /// For example, run `a` deploys `Db`, a destroy removes `Db`, and run `c` creates `Db` again. The destroy has
+    /// deleted the history, so only the summary of `a` shows that the name was used before. `self.summary` is not
+    /// enough. It merges all attempts, and the stack may have been destroyed between two of them.
     pub fn possible_predecessors(&self, creation: &EntryKey) -> Vec<&'a LoggedRun> {
         if self.point.is_of(creation) {
             return Vec::new();
@@ -192,7 +203,8 @@ impl<'a> RollbackScope<'a> {
         Some(!stack.leaves)
     }
 
-    /// Returns the stacks that may go back, each with its history. `joined` are those of `creators` for which `has_joined` is true.
+    /// Returns the stacks that may go back, each with its history. `joined` has the stacks from [`Self::creators`] for
+    /// which `has_joined` is true.
     pub fn candidates(&self, joined: &BTreeSet<RecordKey>) -> Vec<(&'a RecordKey, &'a History)> {
         let mut candidates = Vec::new();
         for (key, history) in &self.log.histories {
@@ -208,13 +220,13 @@ impl<'a> RollbackScope<'a> {
     /// Returns the entries that the rollback reverses in a stack.
     ///
     /// # Errors
-    /// Returns the errors of [`RollbackPoint::entries_to_undo`], and `CannotRollBack` if only the last deploy is to be rolled back, and
-    /// another run has deployed the stack since.
+    /// Returns the errors of [`RollbackPoint::entries_to_undo`]. For `previous`, it returns `CannotRollBack` if a
+    /// deploy that is not one of the attempts has changed the stack after the rollback point.
     pub fn entries_to_undo<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
-        let rolled_back = self.point.entries_to_undo(key, history)?;
+        let entries_to_undo = self.point.entries_to_undo(key, history)?;
 
         if self.is_previous
-            && let Some(later) = rolled_back
+            && let Some(later) = entries_to_undo
                 .iter()
                 .find(|entry| !self.is_entry_of_attempt(entry) && entry.occasion.is_deploy())
         {
@@ -226,7 +238,7 @@ impl<'a> RollbackScope<'a> {
                 refusal(message).hint(format!("to undo both deploys, add `--to {}`", self.point.name()))
             );
         }
-        Ok(rolled_back)
+        Ok(entries_to_undo)
     }
 
     /// Returns a warning if a stack is excluded from the rollback, because it is another stack with the same name, or
@@ -235,14 +247,14 @@ impl<'a> RollbackScope<'a> {
         &self,
         key: &RecordKey,
         record: &Record,
-        rolled_back: &[(EntryKey, StoredEntry)],
+        entries_to_undo: &[(EntryKey, StoredEntry)],
     ) -> Option<String> {
-        let why = if self.is_namesake(key, rolled_back) {
+        let why = if self.is_namesake(key, entries_to_undo) {
             "the stack of that deploy was removed from cdkd later, and the current one is a new stack \
              with the same name"
                 .to_owned()
-        } else if self.is_of_other_app(key, record, rolled_back) {
-            match owning_app(record, rolled_back) {
+        } else if self.is_of_other_app(key, record, entries_to_undo) {
+            match owning_app(record, entries_to_undo) {
                 Some(app) => format!("it belongs to the app `{app}`"),
                 None => "another app has deployed it since".to_owned(),
             }
@@ -252,20 +264,20 @@ impl<'a> RollbackScope<'a> {
         Some(self.warning_of_excluded_stack(key, &why))
     }
 
-    /// Whether the present stack only has the name of the one in the target deploy, which was destroyed or pruned
-    /// since.
-    fn is_namesake(&self, key: &RecordKey, rolled_back: &[(EntryKey, StoredEntry)]) -> bool {
-        let Some((first, _)) = rolled_back.first() else { return false };
+    /// Whether the present stack only shares its name with the stack of the target deploy. For example, the app `shop`
+    /// has pruned its stack `Db`, and the app `blog` has created a new `Db` since.
+    fn is_namesake(&self, key: &RecordKey, entries_to_undo: &[(EntryKey, StoredEntry)]) -> bool {
+        let Some((first, _)) = entries_to_undo.first() else { return false };
         let existed_in_target = self.summary.stack(key).is_some_and(|stack| self.existed_at_point(stack));
-        // The stack existed at the rollback point, yet a later run found no stack. So it was destroyed in between,
-        // even if that run only retried a failed one.
+        // The stack existed at the rollback point, yet a later run found no stack. So the stack was destroyed in
+        // between. This also holds if the later run is just another attempt of the target deploy.
         if first.before == Before::New && !self.point.is_of(first) && existed_in_target {
             return true;
         }
 
         // Look for a run that has removed the stack (its entry has no revision), followed by one that has created it
         // again. It is still the same stack if its own app or a rollback has brought it back.
-        rolled_back.windows(2).any(|pair| {
+        entries_to_undo.windows(2).any(|pair| {
             let [(_, removing), (creating_key, creating)] = pair else { return false };
             let is_recreated =
                 removing.entry.revision.is_none() && !matches!(creating_key.before, Before::Revision(_));
@@ -297,15 +309,16 @@ impl<'a> RollbackScope<'a> {
         &self,
         key: &RecordKey,
         record: &Record,
-        rolled_back: &[(EntryKey, StoredEntry)],
+        entries_to_undo: &[(EntryKey, StoredEntry)],
     ) -> bool {
-        if self.counts_as_target_app(key, owning_app(record, rolled_back).as_deref()) {
+        if self.counts_as_target_app(key, owning_app(record, entries_to_undo).as_deref()) {
             return false;
         }
 
-        // Another app owns the stack. It is left alone only if that app or a third one has deployed it since the
-        // rollback point. The target app may have deployed it as a dependency, and those deploys are rolled back.
-        rolled_back.iter().any(|(entry, _)| entry.occasion.is_deploy() && !self.is_by_target_app(entry))
+        // The stack is excluded only if some other app has deployed it since the rollback point. For example, `shop`
+        // deploys the stack `Network` of the app `platform` as a dependency. If only `shop` has deployed `Network`
+        // since the point, the rollback of `shop` undoes these deploys.
+        entries_to_undo.iter().any(|(entry, _)| entry.occasion.is_deploy() && !self.is_by_target_app(entry))
     }
 
     /// Whether `present_app`, which owns the stack `key` now, counts as the app of the target deploy.
@@ -314,21 +327,23 @@ impl<'a> RollbackScope<'a> {
             return true;
         }
 
-        // A named stack may belong to any app that already owned it in the target deploy.
+        // If the user names a stack, it may belong to any app, provided that it had this app in the target deploy too.
         let in_target_deploy = self.summary.stack(key);
         let is_app_unchanged = in_target_deploy.is_some_and(|stack| stack.app.as_deref() == present_app);
         if self.has_named_stacks() && is_app_unchanged {
             return true;
         }
 
-        // A stack without an app counts, unless the target deploy had it only as a dependency.
+        // A stack that was deployed without an app name counts. The exception is a stack that the target deploy had
+        // only as a dependency, such as a shared network stack.
         let is_not_mere_dependency = in_target_deploy.is_none_or(|stack| !stack.is_dependency);
         if present_app.is_none() {
             return is_not_mere_dependency;
         }
 
-        // The caller's app is accepted only for a deploy from before the app had a name, or for named stacks.
-        // Otherwise the rollback of a pull request, started in the folder of the app, would roll back production.
+        // The stack has another app than the target deploy. It counts only if that is the app in the current folder,
+        // and either the app got its name after the target deploy, or the user names stacks. Without the second
+        // condition, the rollback of a pull request, started in the folder of the app, would roll back production.
         let predates_app_name = self.summary.app.is_none() && is_not_mere_dependency;
         present_app == self.app && (predates_app_name || self.has_named_stacks())
     }
@@ -409,8 +424,9 @@ impl<'a> RollbackScope<'a> {
         format!("{key} is not rolled back with the other stacks of the deploy `{}`: {why}", self.run.name)
     }
 
-    /// Returns the stacks that have to join the rollback, because they share an unfinished move with one of its
-    /// stacks. They may have no history entry, because a new stack gets one only when its deploy starts.
+    /// Returns the stacks that have to join `stacks`, because they share an unfinished move with one of them. For
+    /// example, a run records the move of a table from `Api` to the new stack `Data`, and fails before it deploys
+    /// `Data`. Then `Data` may have no history entry, because a new stack gets one only when its deploy starts.
     pub fn missing_partners(&self, stacks: &BTreeMap<RecordKey, StackToRestore>) -> BTreeSet<RecordKey> {
         let mut partners = BTreeSet::new();
         for (key, stack) in stacks {
@@ -444,7 +460,8 @@ impl<'a> RollbackScope<'a> {
         self.log.histories.get(key).is_none_or(|history| !self.point.has_changed(key, history))
     }
 
-    /// Refuses a rollback that would destroy all stacks of the run.
+    /// Refuses a rollback to before a first deploy, which would destroy all stacks of the target deploy. The rollback
+    /// is allowed if none of these stacks was ever deployed successfully.
     ///
     /// # Errors
     /// Returns `CannotRollBack`.
@@ -462,10 +479,10 @@ impl<'a> RollbackScope<'a> {
             "the deploy `{}` created all of its stacks, so there is no earlier deploy to roll back to",
             self.run.name
         );
-        let existing = stacks.iter().filter(|(_, stack)| !stack.record.is_new()).map(|(key, _)| key);
+        let deployed = stacks.iter().filter(|(_, stack)| !stack.record.is_new()).map(|(key, _)| key);
         let entries = stacks.values().flat_map(|stack| &stack.entries_to_undo);
         let imported = entries.flat_map(|(_, stored)| imported_ids(stored)).collect();
-        Err(refusal(message).hint(format!("to remove them, run {}", destroy_except(existing, &imported))))
+        Err(refusal(message).hint(format!("to remove them, run {}", destroy_except(deployed, &imported))))
     }
 }
 

@@ -69,14 +69,15 @@ impl Log {
         )))
     }
 
-    /// Returns the stacks that a run has changed, or was about to change. In contrast, `run.changed` has only the
-    /// stacks with a history entry of the run, and so lacks those that were destroyed since, or never created.
+    /// Returns the stacks that a run has changed, or may have begun to change. `run.changed` has only the stacks with a
+    /// history entry of the run. This function adds the stacks that have no history from that time, such as a stack
+    /// that the run failed to create, or that was destroyed since.
     fn touched_stacks(&self, read: &ReadRun<'_>) -> BTreeSet<RecordKey> {
         let (run, summary) = read;
         let mut stacks = run.changed.clone();
         for key in summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key) {
-            // A history that is older than the run would list it. If it does not, the run has ended before it
-            // reached that stack.
+            // If the history began before the run, a change by the run is already in `run.changed`. Without such an
+            // entry, the run has ended before it reached the stack.
             let oldest_entry = self.histories.get(&key).and_then(|history| history.entries.first());
             let has_older_history = oldest_entry.is_some_and(|oldest| oldest.time() < run.at);
             if !has_older_history {
@@ -109,9 +110,10 @@ impl NamedStacks {
             || self.patterns.iter().any(|pattern| glob_matches(pattern, key.stack.as_str()))
     }
 
-    /// Returns the time since which all named stacks have a history. Returns `None` if a stack without a history may be meant:
-    /// there is no pattern, or one is a glob or the name of such a stack.
-    fn recorded_since(&self, log: &Log) -> Option<Timestamp> {
+    /// Returns the time since which all named stacks have a history. If the history of `Api` begins in March and that
+    /// of `Db` in May, the result is in May. Returns `None` if the input may mean a stack without a history: it has no
+    /// pattern, or a pattern is a glob, or is the name of a stack without a history.
+    fn all_have_history_since(&self, log: &Log) -> Option<Timestamp> {
         let mut since = None;
 
         for name in &self.patterns {
@@ -131,10 +133,13 @@ impl NamedStacks {
 pub enum Deployer {
     /// Any deploy of the named stacks is meant.
     Anybody,
-    /// As `Anybody`, but the stacks only identify an app without a name. So the earlier attempts are searched in all stacks of the
-    /// deploy, even in one that the app has dropped since.
+    /// Any deploy of the named stacks is meant, but the stacks only stand for an app without a name. Unlike with
+    /// `Anybody`, the earlier attempts are searched in all stacks of that deploy, even in a stack that has left the app
+    /// since.
     AppOfStacks,
+    /// The input names no stacks, and the app has this name.
     App(String),
+    /// The input names neither stacks nor an app, so the last deploy that this caller has started is meant.
     Caller(String),
 }
 
@@ -178,8 +183,9 @@ impl LastDeploy {
             self.check_has_one_app(&last, log, reader).await?;
         }
 
-        // Only `Anybody` limits the search for attempts to the named stacks. The default means all stacks.
-        let named = if self.deployer == Deployer::Anybody { &self.stacks } else { &NamedStacks::default() };
+        // Only `Anybody` limits the search for attempts to the named stacks.
+        let all_stacks = NamedStacks::default();
+        let named = if self.deployer == Deployer::Anybody { &self.stacks } else { &all_stacks };
         let attempts = Attempts::up_to(last, named, log, reader).await?;
         self.check_is_not_rolled_back(log, &attempts, reader).await?;
         Ok(attempts)
@@ -207,18 +213,20 @@ impl LastDeploy {
 
     /// Returns the deploys that may match, judging by their keys in the log. The newest comes first.
     fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
-        // Old history entries get trimmed. The *horizon* of an app is the time since which its histories still have all
-        // of its runs. `is_too_old` says that a run is older than that, and in no history. Here each stack with a history
-        // counts as deployed.
+        // Old history entries get trimmed, so a run may be in no history just because it is old. The *horizon* of an
+        // app is the time since which its histories have all of its runs. No records are read here, so each stack with
+        // a history counts as deployed.
         let is_still_deployed = true;
         let horizons = log.horizons(|_| is_still_deployed);
-        let recorded_since = self.stacks.recorded_since(log);
-        // A run has no entry in a stack that it has failed to create, or that has been destroyed since. Neither can be
-        // so for a run that is newer than the beginning of the histories of all named stacks.
+        let all_have_history_since = self.stacks.all_have_history_since(log);
+        // A run may have deployed a named stack and still have no entry in its history: the run failed to create the
+        // stack, or a destroy has deleted the history since. Both cases are ruled out if all named stacks already had
+        // their present histories before the run.
         let may_lack_entry = |run: &LoggedRun| {
             let may_have_failed = !log.is_marked_complete(run);
             let may_be_destroyed = run.changed.is_empty() && !horizons.is_too_old(run);
-            (may_have_failed || may_be_destroyed) && recorded_since.is_none_or(|since| run.at <= since)
+            let may_predate_a_history = all_have_history_since.is_none_or(|since| run.at <= since);
+            (may_have_failed || may_be_destroyed) && may_predate_a_history
         };
 
         let mut candidates = Vec::new();
@@ -232,7 +240,8 @@ impl LastDeploy {
             let is_newest_of_owner = seen_owners.insert(&run.owner);
             let has_changed_named_stack = self.has_changed_named_stack(run);
 
-            // Likely runs are always candidates. Runs that merely may match are added only up to the limit.
+            // Each candidate may cost a read of its summary. A likely match is always added, but a possible match only
+            // while the list is below the limit.
             let is_likely_match =
                 has_changed_named_stack && (made_by == MadeBy::Deployer || is_newest_of_owner);
             let is_possible_match =
@@ -253,15 +262,17 @@ impl LastDeploy {
         match (&self.deployer, &run.owner) {
             (Deployer::Anybody | Deployer::AppOfStacks, _) => MadeBy::Deployer,
             (Deployer::App(name), Some(owner)) => {
-                if *owner == owner_of(Some(name), "") {
+                // The owner of an app with a name does not depend on who has started the run.
+                let any_caller = "";
+                if *owner == owner_of(Some(name), any_caller) {
                     MadeBy::Deployer
                 } else {
                     MadeBy::SomeoneElse
                 }
             }
             (Deployer::Caller(name), Some(owner)) if *owner == owner_of(None, name) => MadeBy::Deployer,
-            // A run of an earlier version of cdkd has no owner. And the owner of an app with a name does not show the
-            // caller, so a caller may have made a run with any other owner.
+            // Two cases remain. A run of an earlier version of cdkd has no owner. Or the search is for a caller, and
+            // the run has another owner: the caller may still have started the run, for an app with a name.
             _ => MadeBy::Unknown,
         }
     }
@@ -312,7 +323,8 @@ impl LastDeploy {
             return Ok(());
         }
 
-        // An earlier deploy may connect what looks like separate apps.
+        // The newest runs look like separate apps, but an earlier deploy may connect them. For example, the caller has
+        // deployed `Api` and `Web` together once, and each stack alone since.
         let all_deploys = self.read_matching(&candidates, log, reader).await?;
         Ok(check_one_app(log, &all_deploys)?)
     }
@@ -359,8 +371,8 @@ impl LastDeploy {
         ))
     }
 
-    /// Refuses to roll back the last deploy if a rollback has already gone back further. The stacks would move
-    /// forward again.
+    /// Refuses to roll back the last deploy if a rollback has already gone back further. For example, the deploys `a`,
+    /// `b` and `c` are followed by a rollback to `a`. Undoing `c` would then move the stacks forward to `b`.
     async fn check_is_not_rolled_back<R: LogReader>(
         &self,
         log: &Log,
@@ -407,7 +419,8 @@ fn undoes_earlier_deploy(point: &RollbackPoint, key: &RecordKey, run: &LoggedRun
 fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
     let mut app_descriptions = Vec::new();
     for (position, app) in group_into_apps(deploys).iter().enumerate() {
-        // The app of the newest deploy always counts, and the others only if they still have a stack.
+        // The app of the newest deploy always counts. Any other app counts only if one of its stacks still has a
+        // history, and so was not destroyed.
         if position == 0 || app.stacks.iter().any(|key| log.histories.contains_key(key)) {
             let stacks: Vec<String> = app.stacks.iter().map(|key| key.stack.to_string()).collect();
             app_descriptions.push(format!(

@@ -1,8 +1,8 @@
 //! Builds the [`StackConfig`] of each selected stack, for the run's document `run.json`.
 //!
-//! The settings come from three sources: the cloud assembly, the input of the run, and, for a stack that does not
-//! come from the uploaded app, its [`Member`]. `read-assembly` calls [`StackSettings::configs`] once the stacks are
-//! selected.
+//! The settings come from three sources, in this order: the cloud assembly, the stack's [`Member`], and the input of
+//! the run. Only a stack that does not come from the uploaded app has a `Member`, for example a stack that is rolled
+//! back or pruned. `read-assembly` calls [`StackSettings::configs`] once the stacks are selected.
 
 use std::collections::BTreeMap;
 
@@ -50,6 +50,7 @@ impl StackSettings<'_> {
         (configs, templates_to_write)
     }
 
+    /// Combines the three sources of settings for one stack.
     fn config(&self, stack: &SelectedStack) -> StackConfig {
         let member = self.stacks.members.get(&stack.key());
         let mut config = self.config_of_assembly(stack);
@@ -60,12 +61,15 @@ impl StackSettings<'_> {
             None => config.app = self.owning_app(stack),
         }
 
-        // The input does not apply to the stacks that cdkd has added to the run by itself.
-        if config.reason != StackReason::Follower && !config.reason.leaves() {
+        // The user's parameters, alarms and expiry are not meant for a stack that cdkd has added to the run: a consumer
+        // that is redeployed to get new export values, or a stack that is being removed.
+        let is_added_by_cdkd = config.reason == StackReason::Follower || config.reason.leaves();
+        if !is_added_by_cdkd {
             self.apply_input(stack, member, &mut config);
         }
 
-        // A stack that a rollback brings back gets its expiry and its alarms again, unless the input names others.
+        // A rollback may bring back a stack that was removed. The stack gets its earlier expiry and alarms again,
+        // unless the input sets new ones.
         if let Some(member) = member {
             if config.expiry.is_none()
                 && let Some(expires_at) = member.expires_at
@@ -82,8 +86,8 @@ impl StackSettings<'_> {
     /// Returns the settings that the assembly gives to a stack.
     fn config_of_assembly(&self, stack: &SelectedStack) -> StackConfig {
         let key = stack.key();
-        // `unnamed_stage` is the stage of a stack if the input names no stack of that stage. It is needed only if the
-        // plan is shown.
+        // The input may name no stack of this stack's stage, as when `Prod/Api` pulls in `Shared/Network`. The plan
+        // then shows that stage (`unnamed_stage`). A run that shows no plan does not need it.
         let is_plan_shown = self.input.options.dry_run || self.input.stop_to_ask;
 
         StackConfig {
@@ -130,12 +134,18 @@ impl StackSettings<'_> {
         record.as_ref()
     }
 
-    /// Returns the record of a deployed stack that is in the run only as a dependency. Such a stack keeps its owner.
+    /// Returns the record of a stack if the stack is deployed, and is in the run only as a dependency.
     fn deployed_dependency(&self, stack: &SelectedStack) -> Option<&Record> {
         if !stack.included_as_dependency {
             return None;
         }
         self.record(stack).filter(|record| !record.is_new())
+    }
+
+    /// Whether a stack is in the run only as a dependency, and its record names another app than the input does.
+    fn is_dependency_owned_by_other_app(&self, stack: &SelectedStack) -> bool {
+        let owner = self.deployed_dependency(stack).and_then(Record::deploy).and_then(|deploy| deploy.app);
+        owner.is_some_and(|owner| self.input.app_name.as_ref() != Some(&owner.name))
     }
 
     const fn expiry_request(&self, lifetime: Expiry) -> ExpiryRequest {
@@ -147,19 +157,19 @@ impl StackSettings<'_> {
         let input = self.input;
 
         config.existing = input.resources_to_import.resources_for(stack.names());
-        // `existing` are the resources to import. A rollback has already put those that the input names into
-        // `retained`, from where it reuses them, so they are not imported a second time.
+        // `existing` has the resources to import. In a rollback, the resources that the input names are already in
+        // `retained`, from where the rollback reuses them. So they must not be imported as well.
         if let Some(rollback_resources) = &config.rollback_resources {
             config.existing.retain(|address, _| !rollback_resources.retained.contains_key(address));
         }
 
-        // A deployed dependency that belongs to another app keeps its alarms. Any other stack gets those of the input.
-        let owner = self.deployed_dependency(stack).and_then(Record::deploy).and_then(|deploy| deploy.app);
-        if owner.is_none_or(|owner| input.app_name.as_ref() == Some(&owner.name)) {
+        // A deployed dependency that another app owns, such as a shared network stack, keeps its own rollback alarms.
+        if !self.is_dependency_owned_by_other_app(stack) {
             config.new_triggers.clone_from(&input.rollback_triggers);
         }
 
-        // A dependency may be shared with other apps, so it gets an expiry only if it has one already.
+        // A dependency gets the input's expiry only if it has an expiry already. For example, the preview of a pull
+        // request must not make a shared network stack expire.
         let expires_already = self.record(stack).and_then(Record::expiry).is_some();
         if !stack.included_as_dependency || expires_already {
             config.expiry = input.expiry().map(|lifetime| self.expiry_request(lifetime));

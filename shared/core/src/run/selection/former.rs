@@ -3,7 +3,8 @@
 //! If `Old` is renamed to `New`, the assembly has only `New`, but the run also has to take the resources out of the
 //! record of `Old`. So `Old` joins the run with an empty template. See `docs/guides/moves.md`.
 //!
-//! A former stack is a `MoveSource` if it is only emptied by moves, and `Leaving` if `--prune` also destroys what remains in it.
+//! A former stack joins with one of two reasons. It is `Leaving` if `--prune` destroys the resources that do not move,
+//! and otherwise a `MoveSource`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +20,8 @@ use crate::run::moves::mapping::Mapping;
 use crate::state::Record;
 
 impl RunStacks {
-    /// Adds the former stacks that a mapping file names, or whose moves are not finished. Each comes after the stacks
-    /// that get its resources, so that nothing in it is deleted unless those stacks are deployed.
+    /// Adds the former stacks that a mapping file names, or whose moves are not finished. Each former stack comes after
+    /// its *targets*, the stacks that get its resources. So nothing in it is deleted unless the targets are deployed.
     pub(super) fn add_former(
         &mut self,
         input: &DeployInput,
@@ -39,7 +40,7 @@ impl RunStacks {
                     continue;
                 }
 
-                let is_pruned = moves.may_prune(&key.stack, record, input);
+                let is_pruned = moves.is_pruned(&key.stack, record, input);
                 let outcome = if is_pruned { "destroyed" } else { "removed" };
                 self.selection.notices.push(format!(
                     "stack `{}` is included in this deploy: the app no longer has it, and it is \
@@ -71,9 +72,10 @@ pub(super) fn regions(records: &Records) -> BTreeSet<&Region> {
 /// The moves that concern the selected stacks of one region. No resource moves to another region.
 pub(super) struct MovesOfRegion<'m> {
     region: &'m Region,
+    /// The moves that the user's mapping files ask for.
     mapping: Mapping,
-    /// The selected stacks of the region, with their records.
-    stacks: Vec<(&'m RecordKey, Option<&'m Record>)>,
+    /// The selected stacks of the region, in the order of the selection. Each has its record, unless it is new.
+    selected: Vec<(&'m RecordKey, Option<&'m Record>)>,
 }
 
 impl<'m> MovesOfRegion<'m> {
@@ -87,18 +89,19 @@ impl<'m> MovesOfRegion<'m> {
         Ok(Self {
             region,
             mapping: Mapping::new(&input.moves, account, region)?,
-            stacks: in_region.map(|(key, record)| (key, record.as_ref())).collect(),
+            selected: in_region.map(|(key, record)| (key, record.as_ref())).collect(),
         })
     }
 
     fn selected_names(&self) -> BTreeSet<&'m StackName> {
-        self.stacks.iter().map(|(key, _)| &key.stack).collect()
+        self.selected.iter().map(|(key, _)| &key.stack).collect()
     }
 
-    /// Returns the stacks outside of the app from which resources may move, each with the selected stacks that would get them.
+    /// Returns the stacks outside of the app from which resources may move, each with its targets among the selected
+    /// stacks. A source is either named in a mapping file, or shares an unfinished move with a selected stack.
     pub fn sources(&self, selection: &Selection) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let mut source_target_pairs = self.mapping.sources(&self.selected_names());
-        for (key, record) in &self.stacks {
+        for (key, record) in &self.selected {
             let unfinished_move_partners = record.map(Record::move_partners).unwrap_or_default();
             source_target_pairs
                 .extend(unfinished_move_partners.into_iter().map(|partner| (partner, key.stack.clone())));
@@ -115,16 +118,18 @@ impl<'m> MovesOfRegion<'m> {
         sources
     }
 
-    /// Whether the run needs a former stack: the mapping moves resources out of it, an earlier run has begun to empty
-    /// it (`has_work_in_former_stack` covers both), or it has an unfinished move with a selected stack.
+    /// Whether a former stack has to join the run. For example, a mapping file may still list a move that has finished
+    /// long ago, and another app may use the stack's name by now. That stack stays out.
     fn needs_stack(&self, former_name: &StackName, former_record: &Record, selection: &Selection) -> bool {
+        // The mapping has yet to move a resource out of the stack, or an earlier run has begun to empty the stack.
         if self.mapping.has_work_in_former_stack(former_name, former_record) {
             return true;
         }
 
-        // `self.stacks` has the records in the order of the selection.
-        let selected = selection.stacks.iter().filter(|stack| stack.region == *self.region);
-        for (stack, (_, selected_record)) in selected.zip(&self.stacks) {
+        // Otherwise the stack is needed only to finish or reverse a move with a selected stack. Both lists are in the
+        // order of the selection, so `zip` pairs each stack with its record.
+        let stacks_in_region = selection.stacks.iter().filter(|stack| stack.region == *self.region);
+        for (stack, (_, selected_record)) in stacks_in_region.zip(&self.selected) {
             let Some(selected_record) = *selected_record else { continue };
             let has_unfinished_move = is_needed(former_name, former_record, stack, selected_record);
             if has_unfinished_move {
@@ -135,7 +140,7 @@ impl<'m> MovesOfRegion<'m> {
     }
 
     /// Whether `--prune` deletes the resources that no move takes out of a former stack.
-    fn may_prune(&self, former_name: &StackName, former_record: &Record, input: &DeployInput) -> bool {
+    fn is_pruned(&self, former_name: &StackName, former_record: &Record, input: &DeployInput) -> bool {
         let deploy = former_record.deploy().unwrap_or_default();
         let is_of_this_app = deploy.app.map(|app| app.name) == input.app_name;
         if !input.prune || !is_of_this_app {
@@ -146,21 +151,23 @@ impl<'m> MovesOfRegion<'m> {
             return true;
         }
 
-        // The rest is pruned only if the mapping moves single resources, and all of them to selected stacks. For a
-        // stack that is renamed as a whole, `refusals_of_former_stacks` decides about the rest. A stack with
-        // termination protection may only be emptied by moves.
+        // For example, the mapping moves a table out of `Old`, and a queue remains. The queue is pruned only if the
+        // mapping moves single resources, and all of them to selected stacks. If the mapping renames `Old` as a whole,
+        // `refusals_of_former_stacks` in `run/moves/former.rs` decides about the queue. A stack with termination
+        // protection may only be emptied by moves.
         self.mapping.moves_only_single_resources(former_name, &self.selected_names())
             && !deploy.termination_protection
     }
 
-    /// Gives the parameter values of a former stack to those of its `targets` that were never deployed.
+    /// Gives the parameter values of a former stack to each of its `targets` that was never deployed. For example,
+    /// after `Old` is renamed to `New`, the user does not have to pass the parameters of `Old` again.
     fn pass_parameters_on(
         &self,
         former_record: &Record,
         targets: &BTreeSet<RecordKey>,
         inherited: &mut InheritedParameters,
     ) {
-        for (key, record) in &self.stacks {
+        for (key, record) in &self.selected {
             if targets.contains(key) && !record.is_some_and(Record::was_deployed) {
                 let parameters = former_record.deploy().unwrap_or_default().parameters;
                 inherited.entry((*key).clone()).or_default().extend(parameters);

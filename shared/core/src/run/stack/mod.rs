@@ -42,7 +42,7 @@ use crate::state::{ProxySettings, Record};
 use crate::template::{Reads, StackTree, Template, ValueSources};
 use crate::timestamp::Timestamp;
 
-/// The records of a stack as the next steps will find them.
+/// The state records of a stack and of its nested stacks, as the next steps of the run will find them.
 #[derive(Clone, Debug, Default)]
 pub struct FoundRecords {
     /// The record of the stack with the resource states of nested stacks, or `None` if it is not on record.
@@ -61,10 +61,11 @@ pub struct DeployedTemplates {
     pub proxy: Option<ProxySettings>,
     /// The notification topics. They are unknown if an earlier version of cdkd has deployed the stack.
     pub notification_arns: Option<Vec<String>>,
-    /// The paths of the templates that this run does not change, so that the stored revision already has them. The list
-    /// is empty unless `is_stored` is true.
+    /// The paths of the templates that this run does not change, and that the stored revision therefore has already.
+    /// The list is empty unless `is_stored` is true.
     pub unchanged_paths: Vec<StackPath>,
-    /// Whether the revision is a document of its own, which a rollback could deploy again.
+    /// Whether the revision is a document of its own, which a rollback could deploy again. It is false if the revision
+    /// was reconstructed from the templates that an earlier version of cdkd has kept.
     pub is_stored: bool,
 }
 
@@ -75,7 +76,7 @@ impl DeployedTemplates {
         let key = &inputs.key;
         let unchanged_documents =
             inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));
-        let same = unchanged_documents.map(|(path, _)| path.to_owned()).collect();
+        let unchanged_paths = unchanged_documents.map(|(path, _)| path.to_owned()).collect();
 
         let mut templates = BTreeMap::new();
         for (path, template) in &revision.templates {
@@ -87,14 +88,15 @@ impl DeployedTemplates {
         }
 
         let notification_arns = is_stored.then(|| revision.notification_arns.clone());
-        Self { templates, proxy: Some(revision.proxy), notification_arns, unchanged_paths: same, is_stored }
+        Self { templates, proxy: Some(revision.proxy), notification_arns, unchanged_paths, is_stored }
     }
 }
 
 /// A stack with all that its plan is made from, except what it reads from other stacks.
 ///
-/// `new` leaves the requests and decisions of the run at their defaults. `Baseline::into_unplanned` fills in those of the input,
-/// and `follow_prepared` those from the plan of the whole run.
+/// It is filled in steps. `new` takes the templates and records, and leaves the other fields at their defaults.
+/// `into_unplanned` in `run/steps/resolve/stored_stack.rs` adds what the input asks for. `follow_prepared` adds what
+/// the plan of the whole run has decided.
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct UnplannedStack {
     /// The templates and settings of this run, with the values of their parameters.
@@ -110,7 +112,7 @@ pub struct UnplannedStack {
     pub(crate) deployed: DeployedTemplates,
     /// The account and region, and what else decides which provider handles a resource.
     pub routing: Routing,
-    /// The text from which the ids of new nested stacks are made.
+    /// The ARN of the execution. The `AWS::StackId` of each new nested stack is derived from it.
     seed: String,
     /// What each template reads from other stacks, by its path. It is empty until the caller stores the result of
     /// [`UnplannedStack::check`] here. In contrast, `reads` returns the sum for the whole tree.
@@ -119,20 +121,21 @@ pub struct UnplannedStack {
     pub on_export_change: OnExportChange,
     /// What CloudFormation has created, if the run takes the stack over.
     pub adopted: Option<AdoptedStack>,
-    /// The physical ids of existing resources that become part of the stack.
+    /// The physical ids of the existing resources that the input imports into the stack.
     pub existing: IndexMap<ResourceAddress, PhysicalId>,
     /// The ids of the resources to replace although they have not changed.
     pub recreate: Vec<ResourceAddress>,
-    /// The leftovers (resources that an earlier run failed to delete) whose deletes [need
-    /// consent](stack_plan::removal::leftovers::needs_consent), and that the input allows.
+    /// The leftovers (resources that an earlier run failed to delete) that the input allows this run to delete. For
+    /// example, another try to delete a bucket [needs consent](stack_plan::removal::leftovers::needs_consent), because
+    /// the app may still use the bucket by its name.
     pub allowed_leftovers: Vec<ResourceAddress>,
-    /// The resources that are not deleted, because leftovers of other stacks use their values. Each is given by its *fingerprint*,
+    /// The resources that must not be deleted, because leftovers of other stacks use their values. For example, a
+    /// consumer has failed to delete a security group in this stack's VPC. Each resource is given by its *fingerprint*,
     /// a digest that identifies the physical resource.
     pub held_by_leftovers: BTreeSet<String>,
     /// Whether the run only removes resources from the record, and leaves them in AWS.
     pub only_forgets: bool,
-    /// The exports that have left the template but stay for their importers (*retired* exports), each with these
-    /// stacks.
+    /// The *retired* exports, which have left the template but stay for their consumers. The value lists the consumers.
     pub retire: BTreeMap<ExportName, Vec<String>>,
     /// When the run has locked its stacks.
     pub begun_at: Timestamp,
@@ -140,12 +143,13 @@ pub struct UnplannedStack {
     pub has_failed_deploy: bool,
     /// The ids of the resources for which an earlier run has left calls without an outcome. Only a dry run has any.
     pub open_calls: BTreeSet<ResourceAddress>,
-    /// Whether `record` has the real values of attributes that the stored record masks, so that the apply has to save
-    /// them.
+    /// Whether a repair has put the real values of attributes into `record`, where the stored record has masks. The
+    /// apply then has to save the record, even if no resource changes.
     pub has_healed_attributes: bool,
-    /// Whether the stored record has a later expiry than `record`, because this run has extended it when it began.
+    /// Whether this run has extended the expiry of the stack when it took the lock. The stored record then has the new
+    /// expiry, but `record` has the earlier one, with which the run is planned.
     pub has_extended_expiry: bool,
-    /// The expiry that a new stack has taken over from those whose resources move into it.
+    /// The expiry that a new stack takes over from the stacks whose resources move into it, as in a rename.
     pub inherited_expiry: Option<Timestamp>,
     /// The responses of custom resources that a repair has recovered, and that the deploy has to record.
     pub(crate) restored_responses: RestoredResponses,
@@ -273,8 +277,9 @@ impl UnplannedStack {
         if path.is_root() || self.record.resource(path).is_some() {
             return false;
         }
-        // The parent does not list the nested stack, so it is new. The exception is one that an interrupted run has
-        // emptied, and whose own record it has left behind.
+        // The parent does not list the nested stack, so the nested stack is new. There is one exception: an interrupted
+        // run has deleted all its resources, but not its record. A record that still has resources is no exception. It
+        // belongs to a retained nested stack, and `check_nested_names_are_free` refuses to reuse that name.
         let has_own_record = self.nested.contains_key(path);
         let has_resources = || self.record.addresses().any(|id| id.is_inside(&path.address()));
         !has_own_record || has_resources()
@@ -306,14 +311,15 @@ impl UnplannedStack {
         paths
     }
 
-    /// Returns the record at a path as it was read, if there is one. To compare exports with the template, use the
-    /// method `before` instead.
+    /// Returns the record at a path as it was read, if there is one. To compare exports with the template, use
+    /// `record_before_plan` instead.
     fn record_at(&self, path: &StackPath) -> Option<&Record> {
         if path.is_root() { self.on_record.then_some(&self.record) } else { self.nested.get(path) }
     }
 
-    /// Returns the record of the stack or nested stack at a path, as the starting point of the plan: with the exports
-    /// that [`before`] restores, and without the retired ones.
+    /// Returns the record of the stack or nested stack at a path, as the starting point of the plan. It differs from
+    /// the stored record in two ways: [`before`] restores the exports that an interrupted run has withdrawn, and the
+    /// retired exports are left out.
     pub(crate) fn record_before_plan(&self, path: &StackPath) -> Option<Record> {
         self.record_at(path).map(|record| without_retired(before(record), self.retire.keys()))
     }
@@ -349,32 +355,32 @@ impl UnplannedStack {
         let keeps_references = planned
             .parts
             .iter()
-            .all(|(path, part)| self.has_recorded_reads(path, part) && keeps_exports(part));
+            .all(|(path, changes)| self.has_recorded_reads(path, changes) && keeps_exports(changes));
         let may_use_imports = planned.plan.has_steps() && !planned.plan.imports.is_empty();
         keeps_references && !may_use_imports && planned.deleted.is_empty()
     }
 
     /// Whether the record at a path already lists all that the stack will read from others.
-    fn has_recorded_reads(&self, path: &StackPath, part: &StackChanges) -> bool {
+    fn has_recorded_reads(&self, path: &StackPath, changes: &StackChanges) -> bool {
         let recorded = match self.record_at(path) {
             Some(record) => imports::Reads::from_record(record).unwrap_or_default(),
             None => imports::Reads::default(),
         };
-        part.reads.imports.is_subset(&recorded.imports)
-            && part.reads.output_reads.is_subset(&recorded.output_reads)
-            && part.reads.cfn_imports.is_subset(&recorded.cfn_imports)
-            && part.reads.depends_on.is_subset(&recorded.depends_on)
+        changes.reads.imports.is_subset(&recorded.imports)
+            && changes.reads.output_reads.is_subset(&recorded.output_reads)
+            && changes.reads.cfn_imports.is_subset(&recorded.cfn_imports)
+            && changes.reads.depends_on.is_subset(&recorded.depends_on)
     }
 }
 
 /// Whether a stack claims no export name, loses no export, and changes no exported value.
-fn keeps_exports(part: &StackChanges) -> bool {
-    let difference = &part.difference;
+fn keeps_exports(changes: &StackChanges) -> bool {
+    let difference = &changes.difference;
     difference.claims.is_empty() && difference.lost().is_empty() && difference.changed.is_empty()
 }
 
-/// Returns the record with the exports restored that an interrupted run had begun to remove. The new plan decides
-/// about them again.
+/// Returns a copy of the record with its *withdrawn* exports restored: the exports that an interrupted run had begun to
+/// remove. The new plan decides about these exports again.
 pub fn before(record: &Record) -> Record {
     let mut restored = record.clone();
     export_state::republish(&mut restored);

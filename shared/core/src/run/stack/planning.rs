@@ -1,8 +1,11 @@
 //! Plans one stack with its nested stacks: first the steps for the resources, and then what these mean for the
 //! outputs and exports.
 //!
-//! The `resolve` function calls [`UnplannedStack::plan`] once it has looked up the values that the stack imports. A
-//! *retired* export is one that has left the template, but stays for the stacks that still import it.
+//! The `resolve` function calls [`UnplannedStack::plan`] once it has looked up the values that the stack imports.
+//!
+//! A *withdrawn* export is one that this run removes. A *retired* export has left the template, but stays for the
+//! stacks that still import it; see `references/retired_exports.rs`. A stack and its nested stacks form a *tree*, and
+//! `parts` has the changes to the outputs, exports and imports of each stack in the tree.
 
 use std::collections::BTreeSet;
 
@@ -81,10 +84,13 @@ impl UnplannedStack {
         plan.restored_responses.clone_from(&self.restored_responses);
         plan.stored_templates.clone_from(&self.deployed.unchanged_paths);
 
-        // The plan so far deletes all that the templates no longer have. `keep_retired` takes out the deletes of what
-        // the retired exports need, and `spare_leftovers` those of the leftovers that have to stay.
         self.check_retired_imports(imported)?;
+        // A record may not say which resources an export comes from. These origins are then inferred.
         plan.inferred = self.inferred_origins();
+
+        // The plan so far deletes every resource that the templates no longer have. `keep_retired` takes out the
+        // deletes of resources that a retired export needs, such as a bucket whose name another stack still imports.
+        // `spare_leftovers` takes out the deletes that failed in an earlier run, and that this run must not try again.
         self.keep_retired(tree, &mut plan)?;
         self.spare_leftovers(&mut plan);
 
@@ -98,8 +104,10 @@ impl UnplannedStack {
         let exposure = Exposure::from_records(self.records().map(|(_, record)| record));
         exposure.mark(plan.applies.iter_mut().chain(&mut plan.deletes));
 
-        // The record keeps an earlier (*superseded*) value of an export while a consumer may use it without knowing all
-        // resources behind it. Each such value is *untraced* until a scan of the consumers shows that none uses it.
+        // A consumer may still use an earlier (*superseded*) value of an export, such as the ARN of a replaced queue.
+        // If the consumer does not know all resources behind the value, the value is *untraced*, and has to stay on
+        // record. Until the consumers are scanned, every superseded value counts as untraced. `None` means all values
+        // of an export.
         let superseded_values = self.records().flat_map(|(_, record)| record.superseded());
         plan.untraced = superseded_values
             .map(|(export, _)| UntracedValue { export: export.into(), value: None })
@@ -143,10 +151,12 @@ impl UnplannedStack {
             let mut certain = find_changing_outputs(&mut listing, |likelihood| {
                 resources.with_unknown_up_to(likelihood, || tree.outputs(path, sources))
             });
-            // A retired export that returns to the template may have the same value, but refer to other resources.
+            // `certain` has the outputs and exports that no step can change. A retired export that returns to the
+            // template is never certain: it may have the same value as before, but refer to other resources.
             certain.retain(|name| !retired.contains_key(name.as_str()));
 
-            // Find the resources that each output refers to, in the new template and in the deployed one together.
+            // Find the resources that each output refers to. The references of the new template and of the deployed
+            // template both count.
             let references_in = |template: &Template| {
                 listing.references(&template.output_references(&stack.conditions)).within(path)
             };
@@ -175,10 +185,10 @@ impl UnplannedStack {
     ) {
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
             let Some(before) = self.record_before_plan(path) else { continue };
-            let listing = OutputEntries::default();
-            let references = References::default();
-            let changes =
-                StackChanges::new(&before, listing, &references, deleted, imports::Reads::default());
+            let no_outputs = OutputEntries::default();
+            let no_references = References::default();
+            let no_reads = imports::Reads::default();
+            let changes = StackChanges::new(&before, no_outputs, &no_references, deleted, no_reads);
             parts.insert(path.clone(), changes);
         }
     }
@@ -203,7 +213,9 @@ impl UnplannedStack {
         plan: &Plan,
         parts: &IndexMap<StackPath, StackChanges>,
     ) -> bool {
-        // The results of macros are confirmed only in an apply, so outdated ones need one.
+        // The result of a macro is outdated if a parameter has changed since the macro ran. For example, an earlier
+        // stack of the run has written a new value to an SSM parameter. Only an apply checks the results of macros, so
+        // the stack must not be skipped.
         let has_outdated_macros = self.stack.inputs.config.macro_check() == MacroCheck::AllValues
             && Expansion::any_is_outdated(tree);
         let has_other_outputs = |(path, part): (&StackPath, &StackChanges)| match self.record_at(path) {
@@ -250,8 +262,8 @@ fn add_exports_at_risk(plan: &mut Plan, before: &Record, listing: &OutputEntries
     }
 }
 
-/// Marks the exports that move between the root stack and nested stacks. Such an export is not kept until the
-/// clean-up.
+/// Marks the exports that one stack of the tree withdraws and another one exports, as when an output moves from the
+/// root stack into a nested stack. The old stack does not keep such an export until the clean-up.
 fn mark_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
     let exported: BTreeSet<ExportName> =
         parts.values().flat_map(|part| part.listing.export_names()).cloned().collect();
@@ -263,12 +275,15 @@ fn mark_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
     }
 }
 
-/// Adds the outputs that may change to `listing.may_change`, and returns the keys of those that cannot. The likelihoods
-/// are, from the least to the most likely: `Unexpected` (such as the address of a database), `OnReplacement` (only if
-/// an update turns out to be a replacement), and `OnUpdate` (such as the response of a custom resource).
+/// Sorts the outputs by how likely the run is to change them. It adds the outputs that may change to
+/// `listing.may_change`, and returns the keys of the *certain* outputs, which cannot change.
+///
+/// The likelihoods are, from the least to the most likely: `Unexpected` (such as the address of a database),
+/// `OnReplacement` (only if an update turns out to be a replacement), and `OnUpdate` (such as the response of a custom
+/// resource).
 ///
 /// `evaluate` computes the outputs, and treats each value as unknown whose change is at least as likely as its
-/// argument. If that fails, all outputs are assumed to depend on these values.
+/// argument. An output that becomes unknown depends on such a value. If `evaluate` fails, all outputs count as unknown.
 fn find_changing_outputs(
     listing: &mut OutputEntries,
     evaluate: impl Fn(ChangeLikelihood) -> Result<IndexMap<String, template::OutputValue>>,
@@ -276,9 +291,9 @@ fn find_changing_outputs(
     let with_known_values = listing.entries.iter().filter(|(_, entry)| entry.value.stored().is_ok());
     let mut certain: BTreeSet<String> = with_known_values.map(|(key, _)| key.clone()).collect();
 
-    // The first round treats the most values as unknown, and each later round fewer. So an output ends up with the most
-    // likely change that affects it. If it depends only on values that are expected to stay, it is uncertain, but is
-    // not listed in `may_change`.
+    // The first round treats the most values as unknown, and each later round fewer. A later round overwrites the
+    // likelihood, so an output ends up with the most likely change that affects it. An output with only the address of
+    // a database is affected in the first round alone. It is then neither certain nor in `may_change`.
     for likelihood in
         [ChangeLikelihood::Unexpected, ChangeLikelihood::OnReplacement, ChangeLikelihood::OnUpdate]
     {

@@ -1,10 +1,12 @@
 //! The checks for a run that deploys the stored [revision](crate::revision) of a stack again, instead of the app's
 //! templates.
 //!
-//! That happens in a redeploy, to revert drift, to stop managing a resource, or because the stack
-//! [follows](super::references::followers) new values of other stacks. The user expects little to change then, so
-//! these checks refuse a plan that would undo a later deploy or change anything unrelated. A *leftover* is a resource
-//! that an earlier run failed to delete.
+//! Such a *redeploy* sets parameters, recreates a resource, reverts drift, *releases* a resource (stops managing it),
+//! or lets the stack [follow](super::references::followers) new values of other stacks. The user expects little to
+//! change then, so these checks refuse a plan that would undo a later deploy or change anything unrelated.
+//!
+//! Two functions also serve other runs. `check_expected_revision` guards rollbacks and prunes. `spare_leftovers`
+//! decides for every run what becomes of the *leftovers*, the resources that an earlier run failed to delete.
 
 use crate::assembly::templates::forget::forgotten;
 use crate::error::{Code, Error, Result};
@@ -46,9 +48,11 @@ pub fn named_revision(record: Option<&Record>) -> String {
     record.and_then(|record| record.deploy()?.revision).map(|digest| digest.to_string()).unwrap_or_default()
 }
 
-/// Refuses a rollback or a prune of a stack that another run has deployed since it was decided. These runs do not
-/// deploy the present revision, so, unlike `check_repeated_revision`, this compares only the digest in the record. Any other
-/// run passes.
+/// Refuses a rollback or a prune if another run has deployed the stack between the selection and the lock. A run that
+/// is neither passes.
+///
+/// A rollback or a prune does not deploy the present revision. So this function compares only the digest in the record,
+/// whereas `check_repeated_revision` compares the revision itself.
 ///
 /// # Errors
 /// Returns `PlanOutdated`.
@@ -94,8 +98,8 @@ impl UnplannedStack {
             .hint("deploy the app instead; that shows this change first, and also reverts the drift"))
     }
 
-    /// Refuses to abandon a leftover if the run would also change other resources, for example because an SSM
-    /// parameter has a new value.
+    /// Refuses to give up a leftover (to stop trying to delete it) if the redeploy would also change other resources,
+    /// for example because an SSM parameter has a new value.
     ///
     /// # Errors
     /// Returns `CannotRelease`.
@@ -116,8 +120,11 @@ impl UnplannedStack {
         Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this command again"))
     }
 
-    /// Takes the leftovers out of the plan of a run that is not meant to delete them (it *spares* them). A delete is *stuck* if it
-    /// has failed before, or waits for one that has. `given_up` names the leftovers that the stack stops trying to delete.
+    /// Takes the deletes that this run must not try out of the plan (it *spares* these leftovers).
+    ///
+    /// A delete is *stuck* if it has failed before, or waits for a delete that has. For example, the delete of a VPC
+    /// waits for a subnet whose delete has failed. `given_up` names the leftovers that the stack stops trying to
+    /// delete.
     pub(crate) fn spare_leftovers(&self, plan: &mut Plan) {
         let given_up = &self.stack.inputs.config.given_up;
         // A run that gives up a leftover or reverts drift spares all leftovers. One that releases resources spares only
@@ -133,13 +140,14 @@ impl UnplannedStack {
             return;
         }
 
-        // Any other run spares three kinds of leftovers: those older than what a rollback reverses, those whose delete
-        // lacks the user's consent, and those whose values the leftovers of other stacks use.
+        // A rollback spares the leftovers that are older than the deploys which it undoes.
         let mut spared = match self.rollback_resources() {
             Some(rollback_resources) => SparedLeftovers::for_rollback(&plan.deletes, rollback_resources),
             None => SparedLeftovers::default(),
         };
+        // The app may still use a leftover bucket by its name, so another try to delete it needs the user's consent.
         spared.add_those_without_consent(plan, &self.record, &self.allowed_leftovers);
+        // A VPC has to stay while a leftover security group of another stack uses it.
         spared.add_held(plan, &self.held_by_leftovers);
 
         let warnings = plan.warnings_of_leftovers(&spared);
@@ -147,9 +155,10 @@ impl UnplannedStack {
         plan.spare(spared);
     }
 
-    /// Refuses a redeploy that would remove a resource which a later, failed deploy has created, or which a changed
-    /// SSM parameter has switched off. The owners of the stack have to decide about those. The leftovers of the
-    /// revision's own deploy may be deleted.
+    /// Refuses a redeploy that would remove a resource by surprise. For example, a failed deploy has created a table
+    /// that the revision lacks, or a changed SSM parameter has made the table's condition false. The owners of the
+    /// stack have to decide about that table. A redeploy may delete leftovers, and resources whose removal the user has
+    /// asked for.
     ///
     /// # Errors
     /// Returns `StackHasActiveImportsError` for a follower, and otherwise `RevisionMismatch`.
@@ -162,8 +171,8 @@ impl UnplannedStack {
         let tree = self.tree()?;
         let deploy = self.record.deploy().unwrap_or_default();
 
-        // The stuck deletes are computed anew, because the plan omits the leftovers that stay, but may delete
-        // resources that waited for them.
+        // `planned` lacks the deletes that `spare_leftovers` has taken out, but may still have a delete that waited for
+        // one of them. So the stuck deletes are computed from all deletes that the templates imply.
         let stuck_deletes = stuck(&deletes_in(&tree, &self.record)?);
 
         for step in &planned.plan.deletes {
@@ -185,8 +194,9 @@ impl UnplannedStack {
             return true;
         }
 
-        // A template lists the released resources as *forgotten*. If the deployed revision already lists the id, an
-        // earlier run has released that resource, and this is another one.
+        // A template lists the logical ids of released resources as *forgotten*. If the deployed revision already lists
+        // the id, an earlier run has released the resource. The step then removes a newer resource with the same
+        // logical id, which the user has not released.
         let (path, logical_id) = step.address.parts();
         let lists_as_forgotten =
             |template: &Template| forgotten(template).any(|forgotten_id| forgotten_id.as_str() == logical_id);
