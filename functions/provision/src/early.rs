@@ -61,12 +61,13 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
     let round = Round { invocation, run, plan, producers: RefCell::default(), next_step: Cell::new(None) };
     let mut are_creates_done = true;
     if !round.plan.ready.is_empty() {
-        // The first poll covers all earlier stacks. One that has already failed rolls back without waiting for this
-        // stack, which must therefore create nothing. The poll gives `Turn` in that case too: it means that the early
-        // creates are over, whether or not the turn ever comes. With `Round` or `None`, the creates are made.
+        // If any earlier stack of the run has already failed, it rolls back without waiting for this stack. This stack
+        // must then create nothing. So the first poll covers all earlier stacks, and not only the producers.
         let earlier_stacks: BTreeSet<RecordKey> = config.stacks_before(&stack.key()).into_iter().collect();
         round.poll_producers(&earlier_stacks).await?;
-        if round.next_step.get() != Some(NextStep::Turn) {
+        // `Turn` means that all producers are deployed, or that a stack has failed, so that the turn never comes.
+        let are_early_creates_over = round.next_step.get() == Some(NextStep::Turn);
+        if !are_early_creates_over {
             let (worked, updated_stack) =
                 Box::pin(in_session(invocation, run, &stack, &Job::CreateEarly(&round))).await?;
             stack = updated_stack;
@@ -111,7 +112,8 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Reads the producers until the round is over.
+    /// Polls the producers until the round is over. A failed read ends the early creates, and the stack then waits for
+    /// its turn.
     async fn poll_until_over(&self) {
         // `start` says what the stack may create early, and whose progress that depends on.
         let watched_stacks = self.plan.start.stacks_to_poll();
@@ -172,19 +174,24 @@ fn plan_of_round(early_plan: &EarlyPlan) -> Result<PlanDocument> {
 pub(crate) struct Rollback {
     /// The error with which the stack ends.
     error: Error,
-    /// The state in which the stack ends if the rollback succeeds.
+    /// The state in which the stack ends if the rollback succeeds:
+    ///
+    /// - `NotStarted`: a producer has failed, so the stack's turn has not come.
+    /// - `RolledBack`: the stack's turn has come, and it has failed after its regular apply was planned.
+    /// - `Failed`: the stack has failed before its regular apply was planned.
     state_on_success: UnfinishedState,
-    /// Whether a later stack could not be rolled back, and so may still need this stack's resources.
+    /// Whether a later stack could not be rolled back, and so may still need this stack's resources. For example, `App`
+    /// could not delete a security group that it has created early in the VPC of this stack.
     is_needed_by_later_stack: bool,
 }
 
 impl Rollback {
-    /// `error` is the stack's own failure. It is `None` if the stack's turn has not come. The stack has a `PlanDocument` only
-    /// if its regular apply was planned.
+    /// `error` is the stack's own failure. It is `None` if only another stack has failed.
     pub fn new(stack: &StackRef, error: Option<Error>, is_needed_by_later_stack: bool) -> Self {
+        let is_apply_planned = stack.documents.contains_key(PlanDocument::NAME);
         let state_on_success = match error {
             None => UnfinishedState::NotStarted,
-            Some(_) if stack.documents.contains_key(PlanDocument::NAME) => UnfinishedState::RolledBack,
+            Some(_) if is_apply_planned => UnfinishedState::RolledBack,
             Some(_) => UnfinishedState::Failed,
         };
 
@@ -199,8 +206,9 @@ impl Rollback {
         Self { error, state_on_success, is_needed_by_later_stack }
     }
 
-    /// Returns the result of the rollback if the stack has nothing to roll back, and `None` if `work` has to run. The
-    /// caller can then skip assuming the stack's role, which a failed producer may not have created.
+    /// Returns the result of the rollback if the stack has nothing to roll back, and `None` if `work` has to run. With
+    /// nothing to roll back, the caller does not assume the stack's role. For example, a producer was to create that
+    /// role, and has failed before it did.
     pub fn result_if_untouched(&self, session: &Session, is_record_empty: bool) -> Option<Worked> {
         let is_untouched = is_record_empty && session.found.open.is_empty() && !self.has_had_turn();
         is_untouched.then(|| Worked::Failed(self.error.clone(), self.state_on_success))

@@ -1,9 +1,12 @@
 //! Withdraws exports in the middle of a deploy. To *withdraw* an export is to mark it as going away in the stack's
 //! state record, and then to check that no other stack still uses it. This exchange is called the *handshake*.
 //!
-//! Two kinds of exports are withdrawn this late: those that name a resource which turns out to need replacement, and
-//! *held* exports, which stayed until their consumers in the same run were deployed. See
-//! [`cdkd_core::run::steps::clean_up`].
+//! Two kinds of exports are withdrawn this late (see [`cdkd_core::run::steps::clean_up`]):
+//!
+//! - An export names a resource that turns out to need replacement. For example, the export has the ARN of a queue,
+//!   and only the apply finds out that the queue's name changes.
+//! - An export is *held*. For example, one run removes an export from `Network`, and its import from `App`. The export
+//!   stays until `App` is deployed, and is withdrawn in the clean-up of `Network`.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -23,22 +26,25 @@ use cdkd_core::stack_plan::Step;
 use cdkd_core::state::Record;
 use tokio::sync::Mutex;
 
-/// Changes the exports of the stack on which an invocation works. The module `proxy` adds the methods for the proxy stack.
+/// Changes the exports of the stack on which an invocation works. The module `proxy` adds the methods for the proxy
+/// stack.
 pub(crate) struct Exports<'a> {
     pub session: &'a Session,
-    /// The current record in memory, which the engine changes. This is the one to read and to change.
+    /// The current record in memory. The engine changes it as resources change, so all reads and changes go here.
     pub record: &'a RefCell<Record>,
-    /// The store that writes the records of the stack and its nested stacks to S3. It has its own copy of the record,
-    /// which lags behind, so `record` has to be copied into it before each save.
-    pub records: Mutex<StackRecordStore>,
+    /// The store that writes the records of the stack and its nested stacks to S3. Its own copy of the record does not
+    /// get the engine's changes, so `record` has to be copied into the store before each save. Steps run concurrently,
+    /// and the mutex lets only one of them save at a time.
+    pub record_store: Mutex<StackRecordStore>,
     /// The time that is kept free at the end of the invocation.
     pub margin: Duration,
 }
 
 impl Exports<'_> {
-    /// Withdraws the held exports, unless an earlier invocation has done so. Every invocation of the clean-up calls
-    /// this. The handshake must not be repeated: if it were refused, it would publish the exports again, although their
-    /// resources may be deleted by then.
+    /// Withdraws the held exports, unless an earlier invocation has done so.
+    ///
+    /// Every invocation of the clean-up calls this, but the handshake must not be repeated. A refused handshake
+    /// publishes the exports again, and an earlier invocation may already have deleted their resources.
     pub async fn withdraw_held(&self, stack: &StackRef, held_exports: &[ExportName]) -> Result<()> {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);
@@ -47,7 +53,12 @@ impl Exports<'_> {
         {
             return Ok(());
         }
-        self.withdraw(held_exports, clean_up::withdrawal_of_held(key, held_exports), Vec::new()).await?;
+
+        // The consumers in this run have had their deploy. If a consumer still imports a held export, it needs the
+        // export just as a stack outside the run would.
+        let no_exempt_stacks = Vec::new();
+        self.withdraw(held_exports, clean_up::withdrawal_of_held(key, held_exports), no_exempt_stacks)
+            .await?;
         // This document tells later invocations that the held exports have been withdrawn.
         documents.write_of(stack, &HeldExportsWithdrawn { execution: run.execution.clone() }).await.map(drop)
     }
@@ -56,27 +67,31 @@ impl Exports<'_> {
     /// that resource. Then removes the exports from the proxy stack.
     pub async fn withdraw_replaced(&self, step: &Step, other_stacks_of_run: &[RecordKey]) -> Result<()> {
         let key = &self.session.key;
+        // The stacks of this run may go on importing the exports, because they get the new values.
         let stacks_of_run = other_stacks_of_run.iter().chain([key]).cloned().collect();
         let intent = clean_up::withdrawal_of_replaced(key, step, &self.record.borrow());
         self.withdraw(&step.exports, intent, stacks_of_run).await?;
         Box::pin(self.remove_from_proxy(&step.exports)).await
     }
 
-    /// Runs the handshake that withdraws the exports `names`. Imports by `stacks_of_run` do not make it fail.
+    /// Runs the handshake that withdraws the exports `names`. It fails if a stack still uses one of these exports,
+    /// unless that stack is among the `exempt_stacks`.
     async fn withdraw(
         &self,
         names: &[ExportName],
         intent: StackIntent,
-        stacks_of_run: Vec<RecordKey>,
+        exempt_stacks: Vec<RecordKey>,
     ) -> Result<()> {
-        let mut record_store = self.records.lock().await;
+        let mut record_store = self.record_store.lock().await;
         let effect_handler = WithdrawalEffects {
             record: self.record,
             names,
             record_store: Mutex::new(&mut record_store),
             other_effects: CatalogEffects::new(&self.session.invocation),
         };
-        let handshake = Handshake::new(vec![intent], stacks_of_run, DroppedExports::new());
+        // Dropped exports matter only to a stack that claims export names, and a withdrawal claims no name.
+        let no_dropped_exports = DroppedExports::new();
+        let handshake = Handshake::new(vec![intent], exempt_stacks, no_dropped_exports);
         drive(&effect_handler, handshake).await.map(drop)
     }
 }
@@ -87,6 +102,8 @@ struct WithdrawalEffects<'a> {
     record: &'a RefCell<Record>,
     /// The exports that are being withdrawn.
     names: &'a [ExportName],
+    /// `Exports::withdraw` keeps the store locked for the whole handshake. This second mutex only lets `carry_out`
+    /// change the store through `&self`.
     record_store: Mutex<&'a mut StackRecordStore>,
     other_effects: CatalogEffects<'a>,
 }
@@ -112,9 +129,9 @@ impl WithdrawalEffects<'_> {
         let mut record_store = self.record_store.lock().await;
         record_store.record = self.record.borrow().clone();
 
-        // The handshake saves `Intent` first, which marks the exports as going away. If another stack still uses one,
-        // it then saves `BeforeIntent`, which publishes them again. Despite their names, both functions also serve the exports
-        // of a replaced resource.
+        // The handshake saves `Intent` first, which marks the exports as going away. If another stack still uses one of
+        // the exports, the handshake then saves `BeforeIntent`, which publishes them again. Held exports and the
+        // exports of a replaced resource are marked in the same way.
         match draft {
             Draft::Intent => withdraw_held(&mut record_store, self.names),
             Draft::BeforeIntent => republish_held(&mut record_store, self.names),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
-use cdkd_aws::{settings, system};
+use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::direct_calls::Operation;
 use cdkd_core::input::triggers::RollbackTriggers;
@@ -58,8 +58,8 @@ const MAX_RECORDS_IN_MEMORY: usize = 128;
 /// The engine's access to AWS for one stack and one invocation.
 pub(crate) struct AwsHost<'s> {
     context: &'s Context<'s>,
-    /// Writes the stack's records when its exports or its proxy stack change. The jobs also get the session and the record
-    /// store from here.
+    /// Writes the stack's records when its exports or its proxy stack change. The module `jobs` also gets the session
+    /// and the record store from here.
     pub exports: Exports<'s>,
     /// The other stacks of the run.
     other_stacks_of_run: Vec<RecordKey>,
@@ -77,13 +77,13 @@ pub(crate) struct AwsHost<'s> {
 }
 
 impl<'s> AwsHost<'s> {
-    pub fn new(context: &'s Context<'s>, records: StackRecordStore, config: &RunConfig) -> Self {
+    pub fn new(context: &'s Context<'s>, record_store: StackRecordStore, config: &RunConfig) -> Self {
         Self {
             context,
             exports: Exports {
                 session: context.session,
                 record: &context.record,
-                records: records.into(),
+                record_store: record_store.into(),
                 margin: context.margin,
             },
             other_stacks_of_run: config
@@ -102,17 +102,18 @@ impl<'s> AwsHost<'s> {
         }
     }
 
-    /// Visits the records of the other stacks of this run. A destroy visits none, because those stacks go too.
+    /// Visits the records of the other stacks of this run. A destroy visits none, because it destroys the other
+    /// stacks too.
     async fn visit_stacks_of_run(&self, visit: &mut dyn FnMut(&RecordKey, &Record)) -> Result<()> {
         let Session { invocation, run, .. } = self.context.session;
         if run.operation == RunOperation::Destroy {
             return Ok(());
         }
 
-        let reads = self.other_stacks_of_run.iter().map(|key| invocation.state.records().tree(key, &[]));
-        let trees = try_concurrently(UNLIMITED, reads).await?;
-        for (key, tree) in self.other_stacks_of_run.iter().zip(trees) {
-            if let Some(record) = tree.merged() {
+        let reads = self.other_stacks_of_run.iter().map(|key| read_with_nested_stacks(invocation, key));
+        let records = try_concurrently(UNLIMITED, reads).await?;
+        for (key, record) in self.other_stacks_of_run.iter().zip(records) {
+            if let Some(record) = record {
                 visit(key, &record);
             }
         }
@@ -144,8 +145,8 @@ impl<'s> AwsHost<'s> {
         if *root == self.context.session.key {
             return false;
         }
-        // `StackCatalog` skips the other stacks of a destroy, because they go too. `EveryRecord` includes them, because
-        // they may retain their resources.
+        // For example, one run destroys `App` and `Network`. With `StackCatalog`, `App` ignores `Network`, which is
+        // going away too. With `EveryRecord`, `Network` still counts as an owner, because it may retain its resources.
         match reach {
             Reach::StackCatalog => !self.is_destroyed_in_same_run(root),
             Reach::EveryRecord | Reach::Run => true,
@@ -157,6 +158,13 @@ impl<'s> AwsHost<'s> {
     }
 }
 
+/// Reads the saved records of another stack and its nested stacks, and merges them. Returns `None` if the stack has no
+/// record.
+async fn read_with_nested_stacks(invocation: &Invocation, key: &RecordKey) -> Result<Option<Record>> {
+    let no_journal_changes = &[];
+    Ok(invocation.state.records().tree(key, no_journal_changes).await?.merged())
+}
+
 /// Returns the rollback alarms of a deploy, or `None` if the run watches none.
 fn alarms_to_watch(config: &RunConfig) -> Option<RollbackTriggers> {
     let task = config.deploy().ok()?;
@@ -164,8 +172,8 @@ fn alarms_to_watch(config: &RunConfig) -> Option<RollbackTriggers> {
         return Some(triggers.clone());
     }
     // *Followers* are stacks that the run redeploys only so that they get new values. A run without alarms of its own
-    // may still watch theirs. Empty triggers switch the polling on, and `Watch` takes the actual alarms from
-    // `prepared.json`.
+    // may still watch the alarms of its followers. Triggers without any alarm switch the polling on, and `Watch` takes
+    // the actual alarms from `prepared.json`.
     task.watches_followers().then(RollbackTriggers::default)
 }
 
@@ -224,13 +232,13 @@ impl Host for AwsHost<'_> {
         Box::pin(async move {
             let secrets = &self.context.secrets;
             let body = request.placeholders.node(&request.body);
-            // Only the secrets that are sent have to be readable. An unchanged property may have a secret that cdkd did
-            // not keep (requirement S18).
+            // Only the secrets in the body have to be readable. For example, the record has only a mask for a password,
+            // and a patch changes another property. That update needs no password (requirement S18).
             let secret_versions = secrets.reader.read_secrets(body.secrets()).await?;
 
             // Only a custom resource gets all its properties in each request. Other providers send a patch for an
-            // update, and the response may repeat secrets that are not in the patch. They are read only so that they
-            // can be masked.
+            // update. For example, the patch changes the memory of a Lambda function, and the response repeats a secret
+            // in the function's environment. The recorded secrets are read only so that they can be masked.
             let recorded_state = self.context.record.borrow().resource(&request.address);
             let may_repeat_unsent_secrets =
                 request.operation != Operation::Delete && !request.provider.takes_all_properties();
@@ -275,14 +283,16 @@ impl Host for AwsHost<'_> {
             };
 
             let store_name = self.context.attribute_store(address);
-            // The engine calls this to repair a record, which may have credentials in plain text. How other resources
-            // use such a credential decides whether it can be concealed, and in which pieces.
+            // The engine calls this to repair a record in which a custom resource has credentials in plain text. A
+            // credential that is part of a resource's name stays plain, because AWS shows the name anyway. A credential
+            // that the template splits, as with `Fn::Split`, is concealed in pieces.
             let exposed_uses = uses_of_exposed(&self.context.record.borrow(), state);
+            // These attributes come from the record and not from a call, so there is no client token.
+            let no_client_token = "";
             let response = Response {
                 state,
                 used: &exposed_uses,
-                // `call` is a client token. It is empty because no call has returned these attributes.
-                kept_response: KeptResponse { call: "", store: &store_name },
+                kept_response: KeptResponse { call: no_client_token, store: &store_name },
                 execution: &self.context.session.run.execution,
             };
             self.context
@@ -347,10 +357,14 @@ impl Host for AwsHost<'_> {
         create_overwrites: bool,
     ) -> Pending<'a, Result<bool>> {
         Box::pin(async move {
-            // A claim keeps two stacks from creating the same resource. Between separate runs none is needed, because
-            // AWS refuses the second create, unless creates of this type overwrite.
-            let is_needless = self.other_stacks_of_run.is_empty() && !create_overwrites;
-            Ok(is_needless || owners::claim(self.context.session, identity).await?)
+            // A claim keeps two stacks from creating the same resource, such as a bucket with a fixed name. A run of a
+            // single stack usually needs no claim: if another run is first, AWS refuses the second create. But some
+            // creates overwrite an existing resource instead of failing, and so always need a claim.
+            let needs_claim = !self.other_stacks_of_run.is_empty() || create_overwrites;
+            if !needs_claim {
+                return Ok(true);
+            }
+            owners::claim(self.context.session, identity).await
         })
     }
 
@@ -372,7 +386,7 @@ impl Host for AwsHost<'_> {
             if self.is_destroyed_in_same_run(key) {
                 return Ok(None);
             }
-            Ok(invocation.state.records().tree(key, &[]).await?.merged())
+            read_with_nested_stacks(invocation, key).await
         })
     }
 

@@ -5,7 +5,8 @@
 //! stack shares exports and imports with stacks that CloudFormation manages. The methods are in the module `proxy`:
 //!
 //! 1. Before the apply, `open_proxy` removes the exports that change, and adds the new imports.
-//! 2. After the apply, `publish_proxy` adds the new exports. After a rollback, `restore_proxy` restores the old content instead.
+//! 2. After the apply, `publish_proxy` adds the new exports. After a rollback, `restore_proxy` restores the old content
+//!    instead.
 //! 3. After the deletes, `close_proxy` removes the imports that are no longer used.
 //!
 //! These methods belong to `host.exports`, which also holds the session and the record store.
@@ -39,11 +40,12 @@ pub(crate) enum Job<'j> {
     CreateEarly(&'j early::Round<'j>),
     /// Creates, updates and replaces resources.
     Apply,
-    /// The action `rollBack`: rolls back early creates, or a failed apply that had to wait until later stacks had rolled back
-    /// their early creates.
+    /// The action `rollBack` rolls back early creates. It also rolls back a failed apply that had to wait until later
+    /// stacks had rolled back their early creates.
     RollBack(early::Rollback),
-    /// The actions `restore` and `undo`, after an alarm or a cancellation. `restore` only gives the earlier resources their
-    /// earlier properties. `undo` also deletes what the run has created, unless a later stack may still use it.
+    /// The actions `restore` and `undo` follow an alarm or a cancellation. `restore` only gives the resources that
+    /// existed before the run their old properties. `undo` also deletes what the run has created, unless a later stack
+    /// may still use it.
     FinishRollback(RollbackExtent),
     /// Copies the stack's published exports to its proxy stack.
     PublishProxy,
@@ -63,8 +65,9 @@ pub(crate) async fn work(
 
     match job {
         Job::Recover => {
-            // A run that rolls back to an earlier revision is going to reverse what the open calls do, so it does not
-            // wait for their success. `give_up_calls_made_until` covers the calls made until the given time, so `MAX` covers all.
+            // For example, a deploy has died during the update of an ECS service, and this run rolls back to an earlier
+            // revision. The run is going to reverse the update, so it does not wait for the success of any open call.
+            // With `MAX`, this covers all calls, whenever they were made.
             if config.deploy().is_ok_and(|task| task.kind == RunKind::Rollback) {
                 engine.give_up_calls_made_until(Timestamp::MAX);
             }
@@ -83,10 +86,14 @@ pub(crate) async fn work(
             let error = if is_cancelled { cancellation::error() } else { error_after_alarm() };
             Box::pin(roll_back(engine, host, config, stack, error, *extent)).await
         }
-        Job::PublishProxy => match Box::pin(publish_proxy_and_return_plan(host, config, stack, job)).await {
-            Ok(_) => Ok(Worked::Done { deletes: 0 }),
-            Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
-        },
+        Job::PublishProxy => {
+            let is_clean_up = false;
+            match Box::pin(publish_proxy_and_return_plan(host, config, stack, is_clean_up)).await {
+                Ok(_) => Ok(Worked::Done { deletes: 0 }),
+                // The stack is deployed by now, and only its clean-up is missing.
+                Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
+            }
+        }
         Job::CleanUp if run.operation == RunOperation::Destroy => {
             Box::pin(destroy(engine, host, config)).await
         }
@@ -120,7 +127,8 @@ async fn apply(
 
     let tree = planned.tree()?;
     let plan = &planned.plan;
-    // If resources use the `AWS::StackId` of the adopted stack, that stack stays as a proxy stack, which keeps the id alive.
+    // For example, a resource has the `AWS::StackId` of the adopted stack in a property. The CloudFormation stack then
+    // stays as a proxy stack, so that a later release can give the resources back under the same id.
     if adopted.is_some_and(|adopted| adopted.keeps_id) {
         exports.save_keeps_stack_id().await?;
     }
@@ -154,15 +162,18 @@ async fn apply_with_proxy(
 
     let worked = match Box::pin(exports.open_proxy(plan, proxy)).await {
         Ok(()) => applying.await?,
-        // The invocation fails if the lock is lost or the error is internal (`ends_invocation`), or if resources may
-        // have changed. Otherwise the stack is as it was before the run, and so counts as rolled back.
-        Err(error) if ends_invocation(&error) || may_have_changed_resources => return Err(error),
+        // The lock is lost, or the error is internal.
+        Err(error) if ends_invocation(&error) => return Err(error),
+        // Nothing has been rolled back, so the stack must not be reported as rolled back.
+        Err(error) if may_have_changed_resources => return Err(error),
+        // For example, a CloudFormation stack still imports an export that has to leave the proxy stack. No resource
+        // has changed yet, so the stack counts as rolled back.
         Err(error) => Worked::Failed(error, UnfinishedState::RolledBack),
     };
 
     match worked {
         // The state machine skips the clean-up of a stack without deletes. But the clean-up also gives the proxy stack
-        // the new exports, so at least one delete is reported.
+        // the new exports. So a stack with a proxy stack reports at least one delete, even if it has none.
         Worked::Done { deletes } => Ok(Worked::Done { deletes: deletes.max(1) }),
         Worked::Failed(_, UnfinishedState::RolledBack) => {
             Box::pin(exports.restore_proxy(stack, proxy)).await;
@@ -192,7 +203,8 @@ pub(crate) async fn roll_back(
     Ok(worked)
 }
 
-/// Deletes or retains all resources of the stack, and deletes its proxy stack.
+/// Deletes or retains all resources of the stack, and deletes its proxy stack. With `retain_all`, cdkd only forgets the
+/// stack, so the proxy stack stays too.
 async fn destroy(engine: &Engine<'_>, host: &AwsHost<'_>, config: &RunConfig) -> Result<Worked> {
     let task = config.destroy()?;
     let plan = stack_plan::destroy(&host.exports.session.key, &host.record().borrow(), &task.retained())?;
@@ -206,7 +218,8 @@ async fn destroy(engine: &Engine<'_>, host: &AwsHost<'_>, config: &RunConfig) ->
     }
 }
 
-/// Carries out the clean-up of a deploy.
+/// Deletes the replaced resources, and the resources that the template no longer has. Before the deletes, it publishes
+/// the exports in the proxy stack, and withdraws the held exports. A cancelled run fails before any delete.
 async fn clean_up_after_deploy(
     engine: &Engine<'_>,
     host: &AwsHost<'_>,
@@ -215,8 +228,9 @@ async fn clean_up_after_deploy(
 ) -> Result<Worked> {
     let exports = &host.exports;
     let Session { invocation, run, .. } = exports.session;
+    let is_clean_up = true;
     let (planned, cancelled_at) = futures::join!(
-        Box::pin(publish_proxy_and_return_plan(host, config, stack, &Job::CleanUp)),
+        Box::pin(publish_proxy_and_return_plan(host, config, stack, is_clean_up)),
         invocation.runs.cancelled_at(run)
     );
     let planned = planned?;
@@ -226,7 +240,7 @@ async fn clean_up_after_deploy(
 
     let plan = &planned.plan;
 
-    // These exports had to stay visible until their consumers in this run were deployed. They are withdrawn before
+    // Held exports had to stay visible until their consumers in this run were deployed. They are withdrawn before
     // their resources are deleted.
     exports.withdraw_held(stack, &plan.coordination.exports_kept_until_clean_up).await?;
 
@@ -240,27 +254,29 @@ async fn clean_up_after_deploy(
 }
 
 /// Copies the stack's published exports to its proxy stack, if it has one. Returns the stack with its plan.
+///
+/// An export that moves here from another stack of the run is added only in the clean-up (`is_clean_up`).
 async fn publish_proxy_and_return_plan(
     host: &AwsHost<'_>,
     config: &RunConfig,
     stack: &StackRef,
-    job: &Job<'_>,
+    is_clean_up: bool,
 ) -> Result<PlannedStack> {
     let mut planned = ensure_stack_id_and_read_plan(host, config, stack).await?;
 
-    // The stack of CloudFormation becomes the proxy stack only at the end of an adoption.
+    // The stack of CloudFormation becomes the proxy stack only at the end of an adoption. The returned plan has no
+    // proxy stack either, so the clean-up leaves the CloudFormation stack alone.
     if config.deploy()?.stack(&host.exports.session.key)?.adopted.is_some() {
         planned.plan = planned.plan.without_proxy();
     }
 
     if let Some(proxy) = &planned.plan.proxy {
-        let is_clean_up = matches!(job, Job::CleanUp);
         Box::pin(host.exports.publish_proxy(&planned.plan, proxy, is_clean_up)).await?;
     }
     Ok(planned)
 }
 
-/// Returns the options with which the engine deploys this stack.
+/// Returns the options with which the engine deploys this stack. They have no `adoption`, which only `apply` adds.
 pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployOptions<'a>> {
     let Session { run, key, found: found_journal, .. } = session;
     let deploy = config.deploy()?;
@@ -292,7 +308,7 @@ async fn ensure_stack_id_and_read_plan(
 /// Returns the recorded `AWS::StackId`. A record that has none first gets the id of the session, but only in memory.
 pub(crate) async fn ensure_stack_id(host: &AwsHost<'_>) -> String {
     let session = host.exports.session;
-    let is_stored = host.exports.records.lock().await.stored(&StackPath::ROOT).is_some();
+    let is_stored = host.exports.record_store.lock().await.stored(&StackPath::ROOT).is_some();
 
     note_deploy(&mut host.record().borrow_mut(), is_stored, &session.stack_id);
     stack_id_of(&host.record().borrow(), &session.stack_id)

@@ -38,10 +38,10 @@ impl OfferedValues {
             // marks them in the record, so that a later delete looks for such stacks even if the run dies. Only tests
             // switch a safeguard off.
             if Safeguard::ExposeEarlyValues.is_on() {
-                let mut records = exports.records.lock().await;
+                let mut record_store = exports.record_store.lock().await;
                 exports.record.borrow_mut().expose(&document.resources());
-                records.record = exports.record.borrow().clone();
-                records.save().await?;
+                record_store.record = exports.record.borrow().clone();
+                record_store.save().await?;
             }
             documents.write_of(&StackRef::from(key), &document).await?;
         }

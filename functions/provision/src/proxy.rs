@@ -2,8 +2,8 @@
 //! which repeats the stack's exports for CloudFormation stacks to import. It also imports the CloudFormation exports
 //! that the stack uses, so that they cannot be deleted.
 //!
-//! A deploy calls `open_proxy` before the apply, `publish_proxy` after it, and `close_proxy` after the deletes. All
-//! methods are idempotent, because every invocation of a phase repeats them.
+//! The module `jobs` calls `open_proxy` before the apply, `publish_proxy` after the apply, and `close_proxy` after the
+//! deletes. All methods are idempotent, because every invocation of a phase repeats them.
 //!
 //! A `Proxy` is the content of the proxy stack. `ProxyStack::change` takes a function from the present content to
 //! the next one, and makes CloudFormation apply the difference.
@@ -32,34 +32,35 @@ impl Exports<'_> {
 
     /// Saves in the record whether the proxy stack may have exports and imports, so that later runs maintain it.
     pub async fn save_proxy_settings(&self, settings: ProxySettings) -> Result<()> {
-        let mut records = self.records.lock().await;
+        let mut record_store = self.record_store.lock().await;
         if self.record.borrow().proxy() != settings {
             self.record.borrow_mut().set_proxy(settings);
-            records.record = self.record.borrow().clone();
-            records.save().await?;
+            record_store.record = self.record.borrow().clone();
+            record_store.save().await?;
         }
         Ok(())
     }
 
-    /// Saves in the record which outputs an adoption leaves in the proxy stack, because other stacks read them.
+    /// Saves in the record which outputs an adoption leaves in the proxy stack. CloudFormation stacks may read these
+    /// outputs with `Fn::GetStackOutput`.
     pub async fn save_read_outputs(&self, names: &BTreeSet<String>) -> Result<()> {
-        let mut records = self.records.lock().await;
+        let mut record_store = self.record_store.lock().await;
         if self.record.borrow().proxy_outputs() != *names {
             self.record.borrow_mut().set_proxy_outputs(names.clone());
-            records.record = self.record.borrow().clone();
-            records.save().await?;
+            record_store.record = self.record.borrow().clone();
+            record_store.save().await?;
         }
         Ok(())
     }
 
-    /// Saves in the record that an adoption leaves a proxy stack only to keep the stack id, so that a destroy deletes
-    /// it.
+    /// Saves in the record that an adoption leaves a proxy stack because resources use its `AWS::StackId`. Such a proxy
+    /// stack may have neither exports nor imports, so a destroy would not know of it otherwise.
     pub async fn save_keeps_stack_id(&self) -> Result<()> {
-        let mut records = self.records.lock().await;
+        let mut record_store = self.record_store.lock().await;
         if !self.record.borrow().proxy_keeps_id() {
             self.record.borrow_mut().note_proxy_keeps_id();
-            records.record = self.record.borrow().clone();
-            records.save().await?;
+            record_store.record = self.record.borrow().clone();
+            record_store.save().await?;
         }
         Ok(())
     }
@@ -72,8 +73,8 @@ impl Exports<'_> {
             // The stack has had no proxy stack so far. This fails if another CloudFormation stack has its name.
             self.proxy().refuse_if_name_is_taken().await?;
         }
-        // The record says first that there may be a proxy stack, so that a later run finds it if this one
-        // dies.
+        // The record is saved before the proxy stack is created. If this run dies in between, a later run still looks
+        // for the proxy stack.
         self.save_proxy_settings(earlier_settings.or(proxy.settings)).await?;
 
         let protected_imports: Vec<(&ExportName, _)> =
@@ -94,7 +95,8 @@ impl Exports<'_> {
     /// Removes exports from the proxy stack before the resources that they name are replaced.
     pub async fn remove_from_proxy(&self, names: &[ExportName]) -> Result<()> {
         // CloudFormation changes a stack for one caller at a time.
-        let _exclusive_access = self.records.lock().await;
+        // Steps run concurrently, so the lock of the record store also serves to keep their changes apart.
+        let _exclusive_access = self.record_store.lock().await;
         if self.record.borrow().proxy().exports {
             self.proxy()
                 .change(&|present_content| present_content.unexporting(names, &self.record.borrow()))
@@ -103,13 +105,14 @@ impl Exports<'_> {
         Ok(())
     }
 
-    /// Copies the published exports to the proxy stack, except those that stay only until the clean-up.
+    /// Copies the published exports to the proxy stack. Held exports, which stay only until the clean-up, are left out.
     ///
-    /// An export that moves here from another stack of the run (`proxy.arriving`) has to leave the proxy stack of that
-    /// stack first. So it is added only in the clean-up (`is_clean_up`).
+    /// An export may move here from another stack of the run (`proxy.arriving`). CloudFormation allows an export name
+    /// only once in a region, so the export has to leave the other stack's proxy stack first. It is therefore added
+    /// only in the clean-up (`is_clean_up`).
     pub async fn publish_proxy(&self, plan: &Plan, proxy: &ProxyPlan, is_clean_up: bool) -> Result<()> {
-        let records = self.records.lock().await;
-        let published_records: Vec<&Record> = records.all_records().map(|(_, record)| record).collect();
+        let record_store = self.record_store.lock().await;
+        let published_records: Vec<&Record> = record_store.all_records().map(|(_, record)| record).collect();
         let next_content = |present_content: &Proxy| {
             let mut left_out = plan.coordination.exports_kept_until_clean_up.clone();
             if !is_clean_up {
@@ -118,6 +121,8 @@ impl Exports<'_> {
                     proxy.arriving.iter().filter(|name| !present_exports.contains_key(name.as_str()));
                 left_out.extend(not_yet_here.cloned());
             }
+            // `without` removes whole outputs. `with_read_outputs` puts an output back, without its export name, if
+            // CloudFormation stacks may read it with `Fn::GetStackOutput`.
             present_content
                 .publishing(proxy, &published_records)
                 .without(&left_out)
@@ -126,7 +131,8 @@ impl Exports<'_> {
         self.proxy().change(&next_content).await.map(drop)
     }
 
-    /// After a rollback: gives the proxy stack the content of the deployed revision again. The next deploy does so if this fails.
+    /// Gives the proxy stack the content of the deployed revision again, after a rollback. A failure is only logged,
+    /// because the next deploy updates the proxy stack too.
     pub async fn restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) {
         if let Err(error) = self.try_restore_proxy(stack, proxy).await {
             tracing::warn!(
@@ -140,37 +146,42 @@ impl Exports<'_> {
     async fn try_restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) -> Result<()> {
         let record = self.record.borrow().clone();
         if !record.was_deployed() && record.is_empty() {
-            // The first deploy has failed and left no resources. Empty content deletes the proxy stack.
-            return self.proxy().change(&|_| Proxy::default()).await.map(drop);
+            // The first deploy has failed and left no resources.
+            return self.delete_proxy().await;
         }
 
-        let records_at_start = self.records_at_start_of_run(stack).await?;
-        let records_at_start: Vec<&Record> = records_at_start.iter().collect();
-        self.proxy().change(&|present_content| present_content.rolled_back(proxy, &records_at_start)).await?;
-        // `proxy.added` are the settings that this deploy has added to the record.
+        let republished_records = self.records_without_withdrawals_of_run(stack).await?;
+        let republished_records: Vec<&Record> = republished_records.iter().collect();
+        self.proxy()
+            .change(&|present_content| present_content.rolled_back(proxy, &republished_records))
+            .await?;
+        // The record loses the settings that this deploy has added. For example, `exports` is off again if this deploy
+        // was the first to switch it on.
         self.save_proxy_settings(record.proxy().without(proxy.added)).await
     }
 
-    /// Returns copies of the records in which an export is withdrawn only if it already was when the run began.
-    async fn records_at_start_of_run(&self, stack: &StackRef) -> Result<Vec<Record>> {
+    /// Returns copies of the records of the stack and its nested stacks, in which the exports that this run has
+    /// withdrawn are published again. An export that an earlier run has withdrawn stays withdrawn.
+    async fn records_without_withdrawals_of_run(&self, stack: &StackRef) -> Result<Vec<Record>> {
         let begun = self.session.invocation.runs.documents(&self.session.run).read_of::<Begun>(stack).await?;
-        let records = self.records.lock().await;
-        let mut records_at_start = Vec::new();
-        for (path, record) in records.all_records() {
+        let record_store = self.record_store.lock().await;
+        let mut republished_records = Vec::new();
+        for (path, record) in record_store.all_records() {
             let mut record = record.clone();
             republish_except(&mut record, begun.withdrawn(path));
-            records_at_start.push(record);
+            republished_records.push(record);
         }
-        Ok(records_at_start)
+        Ok(republished_records)
     }
 
-    /// After the deletes: removes the imports that no resource uses any more.
+    /// Removes the imports that no resource uses any more, after the deletes. Then saves the proxy settings of this
+    /// deploy alone, which `open_proxy` had combined with the earlier settings.
     pub async fn close_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
+        // A retired export has left the template, but stays for its consumers, and so does its resource. That resource
+        // may use any import of an earlier deploy, so no import is removed while an export is retired.
+        let has_retired_exports = !plan.retired.is_empty();
         let may_still_be_used = |name: &ExportName| {
-            // A retired export has left the template, but stays for its consumers. Its resource may use any earlier
-            // import.
-            proxy.settings.imports
-                && (plan.imports.foreign_exports.contains_key(name) || !plan.retired.is_empty())
+            proxy.settings.imports && (plan.imports.foreign_exports.contains_key(name) || has_retired_exports)
         };
 
         let next_content = |present_content: &Proxy| Proxy {
@@ -181,8 +192,8 @@ impl Exports<'_> {
         self.save_proxy_settings(proxy.settings).await
     }
 
-    /// Destroys a stack that has a proxy stack: removes the proxy's exports, runs `delete_resources`, and then removes the
-    /// proxy's imports.
+    /// Destroys a stack that has a proxy stack. It removes the outputs and exports of the proxy stack, and awaits
+    /// `delete_resources`. Once all deletes are done, it deletes the proxy stack, and with it the imports.
     pub async fn destroy_with_proxy(
         &self,
         delete_resources: impl Future<Output = Result<Worked>>,
@@ -199,9 +210,14 @@ impl Exports<'_> {
 
         let worked = delete_resources.await?;
         if let Worked::Done { .. } = worked {
-            self.proxy().change(&|_| Proxy::default()).await?;
+            self.delete_proxy().await?;
         }
         Ok(worked)
+    }
+
+    /// Deletes the proxy stack, if there is one. `ProxyStack::change` does that when the content becomes empty.
+    async fn delete_proxy(&self) -> Result<()> {
+        self.proxy().change(&|_| Proxy::default()).await.map(drop)
     }
 }
 

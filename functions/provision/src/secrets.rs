@@ -2,12 +2,13 @@
 //! `{{resolve:secretsmanager:…}}`. Their values are read just before an AWS call, and masked wherever AWS repeats them
 //! in a response.
 //!
-//! Masking needs the value. If a secret can no longer be read, AWS messages are hidden entirely, and most properties of
-//! the affected models (a resource's properties as AWS returns them) are masked.
+//! Masking needs the value, but a secret may be *unreadable*. For example, a Lambda function has a secret in its
+//! environment, and somebody has since deleted the secret from Secrets Manager. AWS may still repeat the value, and
+//! cdkd cannot recognize it. So AWS messages are then hidden entirely, and most properties of the affected *models* (a
+//! resource's properties as AWS returns them) are masked.
 //!
 //! A `Node` is a JSON-like value in which secrets are still references. A `SecretFlow` says which secrets can have
-//! reached a resource, and its field `given` has those that were sent to it. `ResourceState::parsed_properties` returns the recorded
-//! properties as a `Node`.
+//! reached a resource. Its field `given` has the secrets that were sent to the resource.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,8 +32,8 @@ use serde_json::{Map, Value, json};
 /// The secrets that an invocation has read.
 pub(crate) struct Secrets {
     pub reader: SecretReader,
-    /// Whether a call contained a secret that cannot be read any more. AWS may repeat such a secret, so messages of AWS are then
-    /// not shown.
+    /// Whether an earlier invocation has sent a secret that cannot be read any more. This flag does not say which
+    /// resource got the secret, so it affects the models of all types.
     has_sent_unreadable_secret: Cell<bool>,
     /// The recorded properties of the resources that have an unreadable secret, by resource type. Models of other types
     /// cannot contain that secret.
@@ -72,8 +73,8 @@ impl Secrets {
     }
 
     /// Reads the secrets of a call that an earlier invocation has made, in the versions that it has sent, so that they
-    /// are masked when AWS repeats them. If one cannot be read any more, this still succeeds, but all messages of AWS
-    /// are hidden from then on.
+    /// are masked when AWS repeats them. If a secret cannot be read any more, all messages of AWS are hidden from then
+    /// on. This fails only if the call's body is malformed, or if a retry may help.
     pub async fn read_secrets_of_earlier_call(&self, intent: &Intent) -> Result<()> {
         let sent_body = Node::from_document(&intent.body)?;
         self.read_secrets_of_handler(&intent.type_name, &sent_body).await?;
@@ -94,8 +95,10 @@ impl Secrets {
             return Ok(());
         }
 
-        // The handler gets the references as plain text. Find the secrets that this text refers to.
-        for secret in placeholders::lift(&sent.clone().into_preview(), None).secrets() {
+        // As in CloudFormation, a handler gets `{{resolve:secretsmanager:…}}` unresolved, so `sent` has that reference
+        // as plain text. `lift` parses the text, and finds the secrets that it refers to.
+        let no_notes = None;
+        for secret in placeholders::lift(&sent.clone().into_preview(), no_notes).secrets() {
             self.reader.try_read([secret]).await?;
         }
         Ok(())
@@ -111,8 +114,9 @@ impl Secrets {
         }
     }
 
-    /// Remembers that models of the resource's type may contain an unreadable secret. So may those of its *parts*, if
-    /// cdkd splits the resource, as it splits an `AWS::IAM::Policy` into one inline policy per role.
+    /// Remembers that models of the resource's type may contain an unreadable secret. cdkd splits some resources into
+    /// *parts*, such as an `AWS::IAM::Policy` into one inline policy per role. The types of the parts are remembered
+    /// too.
     fn remember_unreadable_secret_of(&self, state: &ResourceState) {
         let types_of_parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
         let mut properties_by_type = self.properties_with_unreadable_secret.borrow_mut();
@@ -137,6 +141,8 @@ impl Secrets {
         mask: impl FnOnce(T) -> T,
     ) -> ProviderResult<T> {
         response.map(mask).map_err(|mut refused| {
+            // `refused.message` is the message of AWS. The message of `refused.error` is cdkd's own, and needs masking
+            // only if it quotes AWS.
             if refused.error.message().contains(&refused.message) {
                 let message = self.redacted(refused.error.message());
                 refused.error = refused.error.with_message(message);
@@ -164,27 +170,35 @@ impl Secrets {
     ) -> Result<Value> {
         // An unreadable secret cannot be found in the data, so all values are masked. That is not needed if the handler
         // has set `NoEcho`, because the reader then conceals the whole response.
-        let may_contain_unreadable_secret = self.has_sent_unreadable_secret.get() && !flow.given.is_empty();
-        if may_contain_unreadable_secret && data.get(NO_ECHO).is_none() {
-            // The data is not the model of a resource type, so no type name applies.
-            return Ok(self.mask_model(&data, "", flow));
+        let has_received_secrets = !flow.given.is_empty();
+        let may_contain_unreadable_secret = self.has_sent_unreadable_secret.get() && has_received_secrets;
+        let is_no_echo = data.get(NO_ECHO).is_some();
+        if may_contain_unreadable_secret && !is_no_echo {
+            // The data is not the model of a resource type, so it has no identifiers that would stay readable.
+            let no_type_name = "";
+            return Ok(self.mask_model(&data, no_type_name, flow));
         }
         self.reader.conceal_data(data, flow, response).await
     }
 
-    /// Returns a model in a form that can be stored. Its secrets are masked, and are read again when needed.
+    /// Returns a model in a form that can be stored. Its secrets are masked, and are read again when needed. If the
+    /// model may contain an unreadable secret, all properties are masked, except what `mask_all_but_identifiers` keeps.
     pub fn mask_model(&self, model: &Value, type_name: &str, flow: &SecretFlow) -> Value {
         let recorded_properties =
             self.properties_with_unreadable_secret.borrow().get(type_name).cloned().unwrap_or_default();
         let has_unreadable_secret = self.has_sent_unreadable_secret.get() || !recorded_properties.is_empty();
-        if has_unreadable_secret && !flow.given.is_empty() {
+        // A resource to which no secret was sent cannot repeat the unreadable secret.
+        let has_received_secrets = !flow.given.is_empty();
+        if has_unreadable_secret && has_received_secrets {
             return mask_all_but_identifiers(model, type_name, &recorded_properties);
         }
         self.reader.redactor_for(flow).value(model, None)
     }
 
-    /// Returns the body of a call with the plaintexts of its secrets, which exists only in memory and for
-    /// this call. A resource may expect a secret as a number or a boolean.
+    /// Returns the body of a call with the plaintexts of its secrets. The result exists only in memory, for this call.
+    ///
+    /// A plaintext is always a string, but the schema may demand a number or a boolean, as for the port of a database.
+    /// So the values of a body with secrets are converted to the types of the schema.
     pub fn body_with_plaintexts(&self, intent: &Intent) -> Result<Plaintext> {
         let node = Node::from_document(&intent.body)?;
         let schema = if node.secrets().is_empty() { None } else { schema::lookup(&intent.type_name) };
@@ -196,7 +210,9 @@ impl Secrets {
     }
 }
 
-/// Masks a model in which any property may contain an unreadable secret, except those that identify the resource.
+/// Masks a model in which any property may contain an unreadable secret. The properties that identify the resource stay
+/// readable, and so do the tags that name its owner. A type with traffic rules, such as a security group, is not
+/// masked.
 fn mask_all_but_identifiers(model: &Value, type_name: &str, recorded_properties: &[Value]) -> Value {
     let schema = schema::lookup(type_name).unwrap_or_default();
     let identifying_names = identifying_properties(&schema);

@@ -2,8 +2,8 @@
 //! the job, this checks the lock, loads the state record and assumes the stack's role. Afterwards it saves the record
 //! and the list of finished steps, even if the job has failed.
 //!
-//! `session.found` is the journal as earlier invocations have left it. `changes` are the changes that it makes to the
-//! record, `open` are the calls without an outcome, and `intents` is the number of calls that it has announced.
+//! `session.found` is the journal as earlier invocations have left it. `found.changes` are the journal's changes to the
+//! record, `found.open` are the AWS calls without an outcome, and `found.intents` counts the calls that were begun.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::Result;
 use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::{Engine, Settings, StepLog, Worked};
+use cdkd_core::name::RoleArn;
 use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::done::Done;
@@ -29,7 +30,8 @@ use crate::host::AwsHost;
 use crate::jobs::{Job, work};
 use crate::progress::Reporter;
 
-/// Returns the time that is kept free to save the records and to answer: a fifth, but 1.5 to 15 seconds.
+/// Returns the time that is kept free at the end of the invocation, to save the records and to answer. It is a fifth of
+/// the remaining time, but at least 1.5 and at most 15 seconds.
 pub(crate) fn time_margin(invocation: &Invocation) -> Duration {
     (invocation.time_left(Duration::ZERO) / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15))
 }
@@ -81,6 +83,8 @@ async fn run_and_save(
 ) -> Result<SavedJob> {
     let documents = invocation.runs.documents(run);
     let mut records = session.record().await?;
+    // For example, a producer has failed before this stack has created anything. The rollback then needs neither the
+    // engine nor the stack's role.
     if let Job::RollBack(rollback) = job
         && let Some(worked) = rollback.result_if_untouched(session, records.record.is_empty())
     {
@@ -94,11 +98,11 @@ async fn run_and_save(
     let config = documents.read::<RunConfig>().await?;
     if !matches!(job, Job::Apply) {
         // Before a delete, cdkd scans other stacks for uses of the resource. `prepared.json` lists the locks that
-        // `prepare` has read, so that such a scan need not read them again.
+        // `prepare` has read. They are loaded here, so that such a scan need not read each lock again.
         documents.recall_locks_of_large_run().await;
     }
 
-    let with_stack_role = Box::pin(assume_role(session, &config, job, &mut records)).await?;
+    let with_stack_role = Box::pin(assume_and_record_role(session, &config, job, &mut records)).await?;
 
     // Set up the engine, and run the job while its progress is reported.
     let context = Context::new(session, with_stack_role, records.record.clone(), margin);
@@ -111,10 +115,13 @@ async fn run_and_save(
     let working = run_cancellable(session, &engine, job, Box::pin(work(&engine, &host, &config, job, stack)));
     let worked = reporter.report_during_work(Box::pin(working)).await;
 
-    // The record has to say what is true, even after a failure.
-    let mut records = host.exports.records.lock().await;
+    // The record is saved even if the job has failed, because the job may have created or deleted resources. The engine
+    // has changed only the copy in `context`, so the store gets that copy first.
+    let mut records = host.exports.record_store.lock().await;
     records.record = context.record.borrow().clone();
 
+    // After early creates, the stack waits for its producers. In a failed run with early creates, the stacks wait for
+    // each other's rollbacks.
     let waits_for_other_stacks = matches!(job, Job::CreateEarly(_) | Job::RollBack(_))
         || matches!(worked, Ok(Worked::AwaitsConsumers(_)));
     let saving = Box::pin(save(session, stack, &engine.log, &mut records));
@@ -126,9 +133,11 @@ async fn run_and_save(
     }
 }
 
-/// Returns the invocation with the IAM role for this job. The role is saved in the record before the first call, so
-/// that a later run can finish open calls with the same role.
-async fn assume_role(
+/// Returns the invocation with the IAM role for this job. A recovery uses the role on record, a destroy finds the role
+/// in the record or the revision, and a deploy uses the role of its settings.
+///
+/// Except in a recovery, this also saves what the record has to say before the first call (`save_before_first_call`).
+async fn assume_and_record_role(
     session: &Session,
     config: &RunConfig,
     job: &Job<'_>,
@@ -137,18 +146,34 @@ async fn assume_role(
     let Session { invocation, key, run, found, .. } = session;
 
     if matches!(job, Job::Recover) {
-        let role = role::for_recovery(&records.record, !found.open.is_empty());
+        let has_open_calls = !found.open.is_empty();
+        let role = role::for_recovery(&records.record, has_open_calls);
         return invocation.acting_as(role.as_ref()).await;
     }
 
     let role = if run.operation == RunOperation::Destroy {
         let revisions = invocation.state.revisions(key);
         let revision_source = revisions.source(records.all_stored());
-        role::for_destroy(&records.record, revisions.read_if_any(&revision_source, Fetched::new()).await?)
+        let nothing_fetched_yet = Fetched::new();
+        let revision = revisions.read_if_any(&revision_source, nothing_fetched_yet).await?;
+        role::for_destroy(&records.record, revision)
     } else {
         config.deploy()?.stack(key)?.role.clone()
     };
     let with_stack_role = invocation.acting_as(role.as_ref()).await?;
+    save_before_first_call(session, config, role.as_ref(), records).await?;
+    Ok(with_stack_role)
+}
+
+/// Saves what a later run has to know if this run dies: the role, the app and expiry of a new stack, and whether a
+/// destroy has begun. Nothing is written if the record says all that already.
+async fn save_before_first_call(
+    session: &Session,
+    config: &RunConfig,
+    role: Option<&RoleArn>,
+    records: &mut StackRecordStore,
+) -> Result<()> {
+    let Session { key, run, .. } = session;
 
     // The record is marked as being destroyed before the first delete, so that the mark is there however the run ends.
     let begins_destroy = run.operation == RunOperation::Destroy
@@ -157,23 +182,23 @@ async fn assume_role(
         records.record.set_being_destroyed(true);
     }
 
-    // `note_first_ownership` records the app and the expiry of a stack that was never deployed, so that a prune or the
-    // expiry finds what a failed first deploy leaves behind. It and `role::record_role_of_run` change the record only in memory, and
-    // return whether it has to be saved.
+    // A stack that was never deployed gets its app and its expiry now. If the first deploy fails, a prune or the expiry
+    // can then still find the resources that it leaves behind.
     let has_new_ownership = match config.deploy().and_then(|task| task.stack(key)) {
         Ok(stack_config) => note_first_ownership(records, stack_config, &session.stack_id),
         // A destroy has no deploy settings to record.
         Err(_) => false,
     };
-    let has_new_role = role::record_role_of_run(records, role.as_ref(), &session.stack_id);
+    // A later run finishes the open calls of this run with the same role.
+    let has_new_role = role::record_role_of_run(records, role, &session.stack_id);
     if has_new_role || has_new_ownership || begins_destroy {
         records.save().await?;
     }
-    Ok(with_stack_role)
+    Ok(())
 }
 
-/// Saves the records and writes down what the invocation did. Returns the stack with the digest of that
-/// document, for later steps.
+/// Saves the records, and writes the `Done` document, which lists the steps of this invocation. Returns the stack with
+/// the digest of that document, with which later states of the state machine read it.
 async fn save(
     session: &Session,
     stack: &StackRef,
@@ -189,9 +214,10 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
     let finished_steps = log.done.take();
     let failed_steps = log.failed.take();
 
-    // Nothing is written if there are no steps and the journal had no calls. If it had calls, an earlier try of this
-    // invocation may have done all the work and written the document, whose digest later steps need.
-    if finished_steps.is_empty() && failed_steps.is_empty() && session.found.intents == 0 {
+    // An invocation without steps usually writes nothing. But an earlier try of this invocation may have done all the
+    // work and written the document, and then lost its response. The digest of that document still has to be returned.
+    let may_have_earlier_try = session.found.intents > 0;
+    if finished_steps.is_empty() && failed_steps.is_empty() && !may_have_earlier_try {
         return Ok(stack.clone());
     }
 

@@ -1,19 +1,22 @@
 //! The provider for resource types that only CloudFormation can provision. Each such resource lives in a CloudFormation
 //! stack of its own, a *single-resource stack*.
 //!
-//! It also handles *unadopted* resources, which stayed in their original CloudFormation stack when cdkd took that stack
-//! over, and wait conditions, which must stop waiting for signals when the deploy fails.
+//! The provider also handles three other cases:
+//!
+//! - An *unadopted* resource has stayed in its original CloudFormation stack when cdkd took that stack over.
+//! - A wait condition shares the stack of its handle, and must stop waiting for signals when the deploy fails.
+//! - A resource that exists outside of any stack is imported into a single-resource stack before its update here.
 //!
 //! The engine calls `send`, and then `follow` until the operation ends. An `Intent` describes the create, update or
 //! delete, and a *model* is a resource's properties as AWS returns them.
 //!
-//! `state.stack()` says in which CloudFormation stack a resource lives. An `unadopted::Address` is the original stack and the
-//! logical id of an unadopted resource. The methods recognize such a resource by parsing: `unadopted::Address::parse` accepts
-//! only its identifier, and `Call::parse` only its request token.
+//! `state.stack()` says in which CloudFormation stack a resource lives. An `unadopted::Address` is the original stack
+//! and the logical id of an unadopted resource. `unadopted::Address::parse` returns `Some` only for the identifier of
+//! an unadopted resource, and `Call::parse` only for the request token of a call for such a resource.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cdkd_aws::providers::unadopted_resources::{Call, UnadoptedResource};
@@ -47,8 +50,9 @@ pub(crate) struct StackProvider<'s> {
     waiting_handle_urls: RefCell<BTreeMap<String, String>>,
     /// Whether the deploy has failed, so that nothing may wait for signals any more.
     has_deploy_failed: Cell<bool>,
-    /// Serializes the changes to unadopted resources. See [`UnadoptedResource::turn`].
-    turn: Mutex<()>,
+    /// Several unadopted resources can share one CloudFormation stack, and each change rewrites its template. This lock
+    /// keeps concurrent changes from overwriting each other.
+    template_lock: Mutex<()>,
 }
 
 impl Provider for StackProvider<'_> {
@@ -66,7 +70,7 @@ impl Provider for StackProvider<'_> {
             if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &response {
                 self.remember_wait_condition(type_name, &desired, request_token).await;
             }
-            Ok(self.complete_and_mask(Some(call), response).await)
+            Ok(self.add_attributes_and_mask(Some(call), response).await)
         })
     }
 
@@ -103,8 +107,9 @@ impl Provider for StackProvider<'_> {
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let secrets = &self.context.secrets;
-            // The delete of an unadopted resource can safely be sent again, so there is no need to find it. But no
-            // delete is sent for a resource that is already gone, so its empty stack has to be deleted here.
+            // The delete of an unadopted resource can safely be sent again, so there is no need to find it. But an
+            // earlier delete may have removed the last resource of the original stack. The engine sends no delete for
+            // a resource that is already gone, so the empty stack has to be deleted here.
             if let Some(unadopted_address) = unadopted::Address::parse(address.identifier) {
                 secrets.mask_response(
                     self.unadopted_resource(unadopted_address).delete_empty_stack().await,
@@ -162,7 +167,7 @@ impl<'s> StackProvider<'s> {
             context,
             waiting_handle_urls: RefCell::default(),
             has_deploy_failed: Cell::new(false),
-            turn: Mutex::default(),
+            template_lock: Mutex::default(),
         }
     }
 
@@ -170,7 +175,7 @@ impl<'s> StackProvider<'s> {
         UnadoptedResource {
             stacks: self.context.single_resource_stacks(),
             address,
-            template_lock: &self.turn,
+            template_lock: &self.template_lock,
         }
     }
 
@@ -197,11 +202,13 @@ impl<'s> StackProvider<'s> {
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
             self.waiting_handle_urls.borrow_mut().remove(request_token);
         }
-        Ok(self.complete_and_mask(call, response).await)
+        Ok(self.add_attributes_and_mask(call, response).await)
     }
 
-    /// Returns the attributes of an unadopted custom resource after its update, with secrets concealed for the record. Only
-    /// CloudFormation knows them, so they are *probed*: its stack writes each `Fn::GetAtt` into a temporary secret.
+    /// Returns the attributes of an unadopted custom resource after its update, with secrets concealed for the record.
+    ///
+    /// Only CloudFormation gets the handler's response. So the attributes are *probed*: the original stack writes each
+    /// `Fn::GetAtt` that the template uses into a temporary secret, and cdkd reads that secret.
     async fn probed_attributes(
         &self,
         call: Sent<'_>,
@@ -217,10 +224,12 @@ impl<'s> StackProvider<'s> {
         }
 
         let address = Address::from_call(call, None);
+        // No stack's outputs are read to find out which of the values are public anyway.
+        let no_stacks_with_outputs = BTreeSet::new();
         let probed = ProbedResource {
             secret: &unadopted_address.probe_secret(),
             attributes: used_attributes.iter().collect(),
-            stacks: [].into(),
+            stacks: no_stacks_with_outputs,
             visible: self.context.flow(address).visible,
         };
         self.context.secrets.reader.conceal_probes(&probed, &self.context.attribute_store(address)).await
@@ -228,7 +237,7 @@ impl<'s> StackProvider<'s> {
 
     /// Adds the resource's attributes to a response, and masks the secrets in its message. CloudFormation itself never
     /// shows the secrets that a template refers to.
-    async fn complete_and_mask(
+    async fn add_attributes_and_mask(
         &self,
         call: Option<Sent<'_>>,
         response: ProviderResult<Progress>,
@@ -262,8 +271,8 @@ impl<'s> StackProvider<'s> {
             return Ok(self.unadopted_resource(address).send(&intent, properties).await);
         }
 
-        // A wait condition is created in the CloudFormation stack of its handle. cdkd adds none to the original stack
-        // of an unadopted handle, so it refuses the call.
+        // A wait condition is created in the CloudFormation stack of its handle. If the handle is unadopted, that is
+        // the original stack, to which cdkd adds no resource. So the call is refused.
         if let Some((_, handle_state)) = &handle_resource
             && let Some(address) = unadopted::Address::from_state(handle_state)
         {
@@ -276,7 +285,8 @@ impl<'s> StackProvider<'s> {
         }
     }
 
-    /// If the resource is a wait condition, returns the resource of its handle, whose stack it shares.
+    /// If the resource is a wait condition, returns its `WaitConditionHandle` from the record. The physical id of a
+    /// handle is its URL, which the wait condition has in its property `Handle`.
     fn wait_condition_handle(
         &self,
         type_name: &ResourceType,
@@ -289,7 +299,10 @@ impl<'s> StackProvider<'s> {
         Some((address.clone(), state.clone()))
     }
 
-    /// Imports the resource into a stack if it has none yet, directs `intent` at that stack, and checks the update.
+    /// Imports the resource into a stack if it has none yet, and makes that stack the identifier of `intent`.
+    ///
+    /// Then `check_update` refuses an update that turns out to need a replacement. CloudFormation would delete the old
+    /// resource at once, and a rollback could not bring it back.
     async fn prepare_update(&self, intent: &mut Intent, desired: &Value) -> Result<ProviderResult<()>> {
         let Context { record, session, .. } = self.context;
         let recorded_state = record.borrow().resource(&intent.address);
@@ -334,9 +347,11 @@ impl<'s> StackProvider<'s> {
         }
     }
 
-    /// Reverts manual changes (drift) through Cloud Control. CloudFormation does not revert them, because it does
-    /// nothing while its template stays the same. `progress` is CloudFormation's response to the request, and is
-    /// returned unchanged if there is nothing to revert.
+    /// Reverts manual changes (drift) through Cloud Control.
+    ///
+    /// For example, somebody has changed a property in the console, and the update is to set it back. The template of
+    /// the single-resource stack stays the same, so CloudFormation does nothing. `progress` is CloudFormation's
+    /// response to the update, and is returned unchanged if there is nothing to revert.
     async fn revert_manual_changes(
         &self,
         intent: &Intent,
@@ -364,7 +379,8 @@ impl<'s> StackProvider<'s> {
             single_resource_stack::properties_to_recreate(&schema, desired, identifier)
         };
 
-        if body.as_array().is_some_and(Vec::is_empty) {
+        let is_empty_patch = body.as_array().is_some_and(Vec::is_empty);
+        if is_empty_patch {
             return Ok(Ok(progress));
         }
         let plaintext = self.context.secrets.body_with_plaintexts(&Intent { body, ..intent.clone() })?;
@@ -374,7 +390,7 @@ impl<'s> StackProvider<'s> {
             None => self.context.cloud.create(type_name, &plaintext, token).await,
         };
 
-        let status = match response {
+        let revert_result = match response {
             Ok(revert_progress) => {
                 self.context
                     .single_resource_stacks()
@@ -384,10 +400,11 @@ impl<'s> StackProvider<'s> {
             Err(refused) => Err(refused),
         };
 
-        // If CloudFormation's own update is still running, the caller goes on polling that.
-        let has_ended = progress.status == Status::Success;
-        Ok(status.map(|status| match status {
-            Status::Success if !has_ended => progress,
+        // The result is the status of the revert. But after a successful revert, CloudFormation's own update may still
+        // be running. Its progress is then returned, so that the engine goes on polling the update.
+        let is_stack_update_done = progress.status == Status::Success;
+        Ok(revert_result.map(|revert_status| match revert_status {
+            Status::Success if !is_stack_update_done => progress,
             status => Progress { status, ..progress },
         }))
     }
@@ -459,7 +476,8 @@ impl<'s> StackProvider<'s> {
             return Ok(progress);
         }
 
-        // The identifier of these types is what `Ref` returns.
+        // The model has the outputs of the single-resource stack. The output `REFERENCE` is what `Ref` returns, which
+        // serves as the identifier for Cloud Control.
         if let Some(Value::Object(reported_attributes)) = &mut progress.model
             && let Some(Value::String(reference)) = reported_attributes.get(single_resource_stack::REFERENCE)
         {
@@ -488,7 +506,8 @@ impl<'s> StackProvider<'s> {
         let model = self.context.masked_model(model, Address::from_call(call, Some(identifier)));
 
         let mut live_attributes = attributes(schema, &model);
-        // The resource is not read again when a template later asks for one of these attributes, so store them now.
+        // `more_attributes` are mostly properties that AWS chooses if the template leaves them out. The resource is not
+        // read again when a later `Fn::GetAtt` asks for such an attribute, so they are all stored now.
         for name in &schema.more_attributes {
             if let Some(value) = model.get(name) {
                 live_attributes.insert(name.clone(), value.clone());
@@ -513,8 +532,8 @@ fn needs_revert(intent: &Intent, state: &ResourceState, progress: &Progress) -> 
     if progress.status == Status::Success {
         return true;
     }
-    // For a template with a macro, CloudFormation never reports that there is nothing to do. So the record decides,
-    // which lists the properties that somebody has changed in AWS.
+    // If the template of the stack has a macro, CloudFormation never reports that there is nothing to do. So the record
+    // decides instead: it lists the properties that somebody has changed in AWS.
     let has_macro = state.properties().get(TRANSFORM).is_some();
     has_macro && state.changed_by_hand().next().is_some()
 }
