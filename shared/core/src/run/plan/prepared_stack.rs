@@ -74,7 +74,7 @@ impl PreparedStack {
     /// checks.
     ///
     /// # Errors
-    /// Returns `PlanOutdated`, or the error of [`UnplannedStack::check_removals_of_redeploy`](crate::run::stack::UnplannedStack::check_repeat).
+    /// Returns `PlanOutdated`, or the error of `UnplannedStack::check_removals_of_redeploy`.
     pub fn enforce(&self, deployment: &mut Deployment) -> Result<()> {
         let Deployment { stack, planned } = deployment;
         stack.check_removals_of_redeploy(planned)?;

@@ -48,8 +48,8 @@ struct ApprovedChanges {
 impl Bound {
     /// Returns the bound for a plan that has passed the guards of the run, or `None` if no guard limits the stack.
     pub(crate) fn from_plan(guards: &Guards, plan: &Plan) -> Option<Self> {
-        // There are three levels, and each includes the next: a bound on every step, on removals, and on losses of
-        // data.
+        // There are three levels, and each includes the next. A saved plan, for example, binds every step. The approval
+        // level `Destructive` binds removals, and data protection binds only the losses of data.
         let binds_every_step = guards.binds_every_step(&plan.key);
         let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
         let binds_losses =
@@ -80,8 +80,9 @@ impl Bound {
     /// # Errors
     /// Returns `PlanOutdated`.
     pub fn enforce(&self, plan: &mut Plan) -> Result<()> {
-        // With `refuses_replacement`, the update fails instead of replacing its resource. It then no longer counts as a
-        // removal or a loss in the check below.
+        // For example, only AWS can tell whether the update of a database needs a replacement. With
+        // `refuses_replacement`, the update fails instead of replacing the database. The step then counts neither as a
+        // removal nor as a loss in the check below.
         for step in &mut plan.applies {
             step.refuses_replacement |= self.has_unapproved_loss(step) && is_left_to_aws(step);
         }
@@ -94,11 +95,12 @@ impl Bound {
         }
         Error::all(errors)?;
 
-        // The same operations can write other values than those that were approved.
-        let has_other_values =
+        // The same operations can write other values than those that were approved. For example, an SSM parameter with
+        // the id of an AMI has changed since the approval.
+        let has_lookup_changed =
             self.changes.as_ref().is_some_and(|changes| plan.lookups.have_changed_since(&changes.lookups));
         let changes_stack = plan.has_steps() || plan.publishes;
-        if has_other_values && changes_stack {
+        if has_lookup_changed && changes_stack {
             return Err(outdated(&format!(
                 "{}: the value of an SSM parameter that it uses has changed",
                 plan.key
@@ -141,7 +143,8 @@ impl Bound {
             (_, Operation::Adopt) => Some("is adopted"),
             // A `Note` changes only the record, so it approves no update in AWS.
             (Some(Operation::Note), Operation::Update) => Some("changes"),
-            // A check changes its resource only if another step does.
+            // A resource without an approved step now has a step. Only a `Check` is allowed, because it updates its
+            // resource only if a value changes to which the resource refers.
             (None, operation) if operation != Operation::Check => Some("changes"),
             // What remains is a new check, or another operation for a resource that had an approved step, such as
             // an update after a check. An unapproved replacement was caught above.
@@ -157,8 +160,9 @@ fn is_loss(step: &Step) -> bool {
 
 /// The IAM permissions that the approved plan of a stack widens.
 ///
-/// The plan of a run treats an import as unknown if it may change. It cannot do that for SSM parameters, which any
-/// earlier stack or custom resource may write. So the permissions are compared again if a parameter has changed.
+/// The plan of a run treats an import as unknown if it may change, so the approval covers any value. That is not
+/// possible for SSM parameters, which any earlier stack or custom resource may write. For example, a policy takes the
+/// ARN of a bucket from a parameter. So the permissions are compared again if a parameter has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReviewedPermissions {
@@ -193,9 +197,10 @@ impl ReviewedPermissions {
 
 /// Returns the id of the resource and a digest for each permission that a plan widens.
 fn widened_permissions(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
-    // The empty map says that no input is uncertain: the properties are taken as they are planned.
-    let entries =
-        permission_changes::widened(plan, &permission_changes::denying(record).collect(), &BTreeMap::new());
+    // No input is treated as uncertain, so the properties are taken as they are planned.
+    let no_worst_cases = BTreeMap::new();
+    let ids_with_denials = permission_changes::denying(record).collect();
+    let entries = permission_changes::widened(plan, &ids_with_denials, &no_worst_cases);
     entries.into_iter().map(|permission| {
         (permission.id.as_str().into(), Digest::compute(serde_json::json!(permission).to_string().as_bytes()))
     })

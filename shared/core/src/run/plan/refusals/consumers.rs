@@ -1,8 +1,8 @@
 //! Checks a plan against the *consumers* of its stacks: the stacks that import their exports.
 //!
 //! As in CloudFormation, an export in use cannot be removed. cdkd also refuses to delete a resource whose value a
-//! consumer still uses. Consumers in the same run do not refuse the plan: the export is *held*, that is kept until
-//! they are deployed and the clean-up runs. `judge` calls these checks.
+//! consumer still uses. A consumer in the same run causes no refusal. The export is then *held*: it stays until the
+//! consumer is deployed and the clean-up runs. `judge` calls these checks.
 //!
 //! A `part` is the effect of a plan on the exports of a stack or of one nested stack. A stack *claims* the names that
 //! it begins to export, and *withdraws* the exports that it removes or whose resources it replaces.
@@ -20,14 +20,16 @@ use crate::references::{dependents, export_state, proxy, scan};
 use crate::run::plan::{Deployment, ExternalState, PreparedStack, RunPlan};
 
 impl Deployment {
-    /// Returns the exports that all of their importers lose. An export that only refers to a replaced or deleted resource is left
-    /// out, because that affects only the importers that use the resource.
+    /// Returns the exports that all of their importers lose, such as an export that has left the template. An export
+    /// that stays while its table is replaced is left out. `check_deleted_resources` finds the importers that still use
+    /// the old table.
     fn lost_exports(&self) -> Vec<ExportName> {
         let lost = self.planned.difference().lost().into_iter();
         lost.filter(Withdrawal::affects_all_importers).map(|export| export.name).collect()
     }
 
-    /// Whether an export moves to or from a nested stack.
+    /// Whether an export moves between the stack and its nested stacks, or to another stack of the run that already has
+    /// it.
     pub(super) fn moves_export(&self) -> bool {
         self.planned.difference().withdrawn.iter().any(|export| export.why == Why::Moves)
     }
@@ -40,7 +42,7 @@ impl Deployment {
 
 impl RunPlan<'_> {
     /// Returns every reason for which other stacks forbid the plan of a stack, the most important first. Also sets
-    /// `exports_to_hold` and `taken_over` in `prepared`.
+    /// `held` and `taken_over` in `prepared`.
     pub(super) fn check_consumers(
         &self,
         deployment: &Deployment,
@@ -56,11 +58,13 @@ impl RunPlan<'_> {
         }
 
         // A deploy destroys no CloudFormation stack, so every importer there counts.
-        errors.extend(check_importers_in_cloudformation(key, external, |_importer| false).err());
+        let is_destroyed = |_importer: &Consumer| false;
+        errors.extend(check_importers_in_cloudformation(key, external, is_destroyed).err());
         match self.check_removals_and_find_held(deployment, external) {
             Ok(held) => {
-                // An export that another stack of the run already has is not held. Otherwise the two clean-ups could
-                // wait for each other.
+                // For example, an export has moved from `Api` to `Data`, and both records still have it. The importers
+                // get the value from `Data`, so `Api` does not hold the export. Otherwise the clean-ups of the two
+                // stacks could wait for each other.
                 (prepared.taken_over, prepared.held) =
                     held.into_iter().partition(|name| self.is_exported_by_other_stack(name, key));
             }
@@ -134,9 +138,10 @@ impl RunPlan<'_> {
         }
         let mut dependent_stacks = dependents::find(key, deleted, external.records.iter().copied())?;
 
-        // `take` removes the dependents that do not refuse the plan. Stacks of this run get their new values before the
-        // clean-up deletes anything. The exception is a stack that passes the value on (`How::Exports`) in a retired
-        // export, which keeps its old value.
+        // `take` removes the dependents that cause no refusal: the stacks of this run, which get their new values
+        // before the clean-up deletes anything. There is one exception. For example, `Api` exports the name of a table
+        // of this stack again (`How::Exports`), and retires that export. A retired export keeps its old value, so the
+        // table must stay.
         dependent_stacks.take(|dependent| {
             let keeps_old_value =
                 dependent.how == How::Exports && self.is_retired_export(&dependent.consumer);
@@ -145,8 +150,8 @@ impl RunPlan<'_> {
         dependent_stacks.refuse(key)
     }
 
-    /// Whether a stack of the run keeps an export as a retired one. Here the `Consumer` stands for a stack that exports
-    /// a value again, and its `export` is the name under which it does so.
+    /// Whether the stack `exporter.key` is deployed by the run, and keeps `exporter.export` as a retired export. That
+    /// stack is a `Consumer`, because it has imported the value that it exports.
     fn is_retired_export(&self, exporter: &Consumer) -> bool {
         let root = root_stack_of(&exporter.key);
         let mut stacks = self.deployments().map(|deployment| &deployment.stack);
@@ -155,7 +160,8 @@ impl RunPlan<'_> {
 }
 
 /// Refuses to destroy stacks whose exports or resources other stacks still use (requirement E34). `destroyed_stacks`
-/// lists all stacks of the destroy, and `producers` says what those with such exports or resources take away.
+/// lists all stacks of the destroy. `producers` has an entry for each of these stacks that has exports or resources
+/// which others may use.
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError`, or `StrongReferenceScanIncomplete` if the consumers cannot be determined.
@@ -172,9 +178,10 @@ pub fn check_destroy(
     let mut scans = BTreeMap::new();
     let mut errors = Vec::new();
     for StackIntent { key, deleted, .. } in producers {
-        // Find the importers of all exports (`None`) and the users of the deleted resources. Those in this destroy do
-        // not count.
-        let importers = scan::consumers(key, None, external.records.iter().copied())?;
+        // A destroy removes all exports, so the scan is not limited to certain names. Consumers that are destroyed too
+        // do not count.
+        let only_exports = None;
+        let importers = scan::consumers(key, only_exports, external.records.iter().copied())?;
         scans.insert(key.clone(), importers.without(|consumer| is_in_this_run(&consumer.key)));
         if !deleted.is_empty() {
             let mut dependent_stacks = dependents::find(key, deleted, external.records.iter().copied())?;

@@ -12,7 +12,8 @@
 //! - `breaks_protection`: the step removes a resource that the stack policy of an adopted stack protected.
 //! - `reverses_move`: the step may destroy the data of a resource that has just moved.
 //!
-//! The last three are guarded in a deploy even if nothing protects the data of the stack.
+//! `retyped_store`, `breaks_protection` and `reverses_move` are guarded in a deploy even if nothing protects the data
+//! of the stack.
 
 use indexmap::IndexSet;
 
@@ -116,7 +117,8 @@ impl Loss<'_> {
             );
         }
 
-        // Of the guarded kinds, only `reverses_move` is left for such a step.
+        // A guarded step that loses no data itself can only be a `reverses_move` here: the delete of a custom resource
+        // that has stayed behind.
         if !loses_data(step) {
             return format!(
                 "a resource with data is renamed or moved, but the custom resource `{name}`, which \
@@ -139,8 +141,9 @@ impl Loss<'_> {
 }
 
 impl RunPlan<'_> {
-    /// Sets `refuses_replacement` in the updates that would lose guarded data in a replacement, if only AWS knows
-    /// whether they need one. Such an update does not refuse the run: it is tried, and fails instead of losing data.
+    /// Handles the updates for which only AWS knows whether they need a replacement, which would lose guarded data.
+    /// Such an update does not refuse the run. It gets `refuses_replacement`, so it is tried, and fails instead of
+    /// replacing its resource.
     pub(crate) fn refuse_uncertain_replacements(&mut self) {
         let uncertain =
             self.forbidden_losses(Scope::GuardedStacks).into_iter().filter(|loss| is_left_to_aws(loss.step));
@@ -168,7 +171,7 @@ impl RunPlan<'_> {
             .map(|loss| format!("--allow-data-loss {}", loss.qualified_name()))
             .collect();
         let flags = Vec::from_iter(flags).join(" ");
-        losses.iter().map(|loss| self.refusal(loss, &flags)).collect()
+        losses.iter().map(|loss| self.refusal_of_loss(loss, &flags)).collect()
     }
 
     /// Returns the losses in `scope` that the input does not allow.
@@ -185,7 +188,8 @@ impl RunPlan<'_> {
             if !loss.names().is_called(address, name) {
                 continue;
             }
-            // A bare logical id allows nothing if several stacks have it, as the stacks of two stages do.
+            // A bare logical id allows nothing if several stacks would lose a resource with that id. For example,
+            // `Table` could mean the table of the stage `Test` or that of `Prod`.
             let is_ambiguous = name == address && loss.shares_address_with_other_stack(all_losses);
             if !is_ambiguous {
                 return true;
@@ -200,7 +204,8 @@ impl RunPlan<'_> {
         let is_guarded = |step: &&Step| (guards_data && loses_data(step)) || is_always_guarded(stack, step);
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
 
-        // A companion is not listed separately if the resource that it empties is listed.
+        // A companion is not listed separately if the resource that it empties is listed. So `--allow-data-loss` has to
+        // name only a bucket, and not also its `Custom::S3AutoDeleteObjects`.
         let listed = guarded.iter().filter(|step| !is_companion_of_any(step, &guarded));
         listed.map(|step| Loss { stack, step }).collect()
     }
@@ -213,7 +218,9 @@ impl RunPlan<'_> {
         let id = &step.address;
 
         if let Some(old_store) = retyped_store(step) {
-            if kind_of(old_store.type_name()) != kind_of(&step.type_name) {
+            // A table can be adopted as a global table, for example, but not as a bucket.
+            let can_be_adopted = kind_of(old_store.type_name()) == kind_of(&step.type_name);
+            if !can_be_adopted {
                 return Some("undo the change of type, or ".to_owned());
             }
 
@@ -272,7 +279,8 @@ impl RunPlan<'_> {
         })
     }
 
-    fn refusal(&self, loss: &Loss<'_>, flags: &str) -> Error {
+    /// Returns the error for one loss. `flags` has the `--allow-data-loss` flags for all losses of the run.
+    fn refusal_of_loss(&self, loss: &Loss<'_>, flags: &str) -> Error {
         let key = loss.stack.key();
         let step = loss.step;
         let how_to_keep = self.how_to_keep(loss).unwrap_or_default();
@@ -289,7 +297,8 @@ impl RunPlan<'_> {
 fn is_always_guarded(stack: &StackPlan, step: &Step) -> bool {
     // CloudFormation refuses any change of a type, so nobody expects one to lose data.
     if let Some(store) = retyped_store(step) {
-        // A rollback is meant to remove a store that the earlier deploy did not have.
+        // A rollback may undo a change of type. It is then meant to remove the store, which the earlier deploy did not
+        // have.
         let rollback = stack.deployment().and_then(|deployment| deployment.stack.rollback_resources());
         let is_rolled_back = rollback.is_some_and(|resources| !resources.had_at(&step.id, store));
         if !is_rolled_back {

@@ -29,7 +29,8 @@ use crate::timestamp::Timestamp;
 /// or removes, and then checks them against the other stacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timing {
-    /// Other steps come between this check and the handshake, or the run is a dry run.
+    /// Other steps come between this check and the handshake, or the run is a dry run. The check predicts what the
+    /// handshake would refuse, and so needs the records for new export names and the importers of destroyed stacks.
     PredictedValue,
     /// The handshake comes next. It checks new export names and the importers of destroyed stacks itself.
     BeforeHandshake,
@@ -40,12 +41,12 @@ pub enum Timing {
 pub struct RequiredReads {
     /// Whether the records of all regions are needed.
     pub all_records: bool,
-    /// The regions whose records are needed otherwise.
+    /// The regions whose records are needed even without `all_records`, to check that new export names are free.
     pub regions: BTreeSet<Region>,
     /// Whether the locks of other tools are needed, because such a tool may be about to record an import. They have to
     /// be read before the records.
     pub locks: bool,
-    /// For each stack, the exports whose importers in CloudFormation are needed.
+    /// For each stack, the exports that the run removes from its proxy stack. CloudFormation is asked who imports them.
     pub proxy_exports_to_check: BTreeMap<RecordKey, Vec<ExportName>>,
     /// The stacks outside of the run that share an unfinished move with a stack of the run.
     pub partners: BTreeSet<RecordKey>,
@@ -53,7 +54,7 @@ pub struct RequiredReads {
     pub producers: BTreeSet<RecordKey>,
     /// For each stack, some resources that it deletes. CloudFormation is asked whether it manages them too.
     pub doomed: BTreeMap<RecordKey, Vec<DoomedResource>>,
-    /// Whether to predict which resources AWS will probably refuse.
+    /// Whether to predict what AWS will probably refuse, such as a bucket name that is taken.
     pub predictions: bool,
     pub updates: UpdateReads,
     /// The stacks that are being released, and that CloudFormation must therefore have imported.
@@ -157,6 +158,7 @@ impl RunPlan<'_> {
                     let move_partners = move_sources.chain(destinations(key, stack.record()));
                     required.partners.extend(move_partners.filter(|partner| !self.has(partner)));
                     required.all_records |= self.destroy_needs_all_records();
+                    // If the handshake comes next, it checks the importers itself.
                     if timing == Timing::PredictedValue {
                         required.locks |= destruction.intent.takes_from_others();
                         required.proxy_exports_to_check.insert(key.clone(), stack.proxied_exports());
@@ -177,7 +179,9 @@ impl RunPlan<'_> {
         self.is_dry_run() || self.guards.rules.function.is_some()
     }
 
-    /// Whether a view or a warning has to name the stacks that the deploy of `stack` affects.
+    /// Whether all records are needed to name the stacks that the deploy of `stack` affects. A plan that is shown names
+    /// the consumers of its exports, and the readers that may lose a resource. Any run warns of the readers and
+    /// dependent stacks that it may break.
     fn deploy_needs_all_records(&self, stack: &StackPlan, deployment: &Deployment) -> bool {
         let shows_consumers = self.is_plan_shown() && !deployment.shown_exports().is_empty();
         if shows_consumers {
@@ -191,8 +195,9 @@ impl RunPlan<'_> {
         stack.may_affect_readers() || stack.may_strand_dependents()
     }
 
-    /// Whether a destroy has to know the readers of its stacks. The plan shows them, they refuse an expiry, and the id
-    /// of an approved plan covers them.
+    /// Whether a destroy needs all records to find the readers of its stacks. A plan that is shown names the readers. A
+    /// stack with readers is not destroyed at its expiry. The id of an approved plan is a digest that includes the
+    /// readers.
     fn destroy_needs_all_records(&self) -> bool {
         self.is_plan_shown() || self.config.action() == Action::Expire || self.guards.approved.is_some()
     }
@@ -225,6 +230,7 @@ impl RequiredReads {
     /// Adds the reads that the checks of a stack's exports need.
     fn add_deployment(&mut self, deployment: &Deployment, timing: Timing) {
         let Deployment { stack, planned } = deployment;
+        // A removed export or a deleted resource needs a scan for consumers, which begins with the locks.
         self.locks |= deployment.takes_from_others();
         // A warning names the stacks outside of the run that read from a stack with recreated resources.
         self.all_records |= !stack.recreate.is_empty();

@@ -75,13 +75,14 @@ fn reader_view(reader: &RecordKey, output: &str, effect: ReaderEffect) -> view::
     }
 }
 
-/// Returns the output that a reader uses as `Stack.Output`, for the plan of a stack that does not have this output.
+/// Returns the output that a reader uses, as `Stack.Output`. The plan of a stack shows this form if the output belongs
+/// to another stack.
 fn qualified_output(reader: &Reader<'_>) -> String {
     format!("{}.{}", reader.source.stack, reader.output)
 }
 
 /// Whether a step deletes a resource from AWS, or may do so because its update may need a replacement.
-fn may_delete(step: &Step) -> bool {
+fn may_delete_resource(step: &Step) -> bool {
     match step.operation {
         Operation::Delete => true,
         Operation::Retain => false,
@@ -92,12 +93,13 @@ fn may_delete(step: &Step) -> bool {
 impl StackPlan {
     /// Whether the plan deletes a resource, or may do so.
     pub(super) fn may_delete(&self) -> bool {
-        self.plan().steps().any(may_delete)
+        self.plan().steps().any(may_delete_resource)
     }
 
     /// Returns the resources that the plan deletes, or may delete.
     pub(crate) fn possibly_deleted_resources(&self) -> DeletedResources {
-        DeletedResources::from_steps(self.plan().steps().filter(|step| may_delete(step)), self.record())
+        let steps = self.plan().steps().filter(|step| may_delete_resource(step));
+        DeletedResources::from_steps(steps, self.record())
     }
 
     /// Whether the plan may delete a resource that has moved here, and that was in an output of its former stack.
@@ -106,7 +108,7 @@ impl StackPlan {
     }
 
     fn deleted_states(&self) -> impl Iterator<Item = &ResourceState> {
-        self.plan().steps().filter(|step| may_delete(step)).filter_map(|step| step.before.as_ref())
+        self.plan().steps().filter(|step| may_delete_resource(step)).filter_map(|step| step.before.as_ref())
     }
 
     /// Whether the plan deletes a leftover.
@@ -114,18 +116,18 @@ impl StackPlan {
         let deploy = self.record().deploy().unwrap_or_default();
         // `has_left_over` says that the last deploy has removed the resource from the template, and has yet to delete it.
         let is_leftover = |step: &Step| step.is_pending_delete() || deploy.has_left_over(&step.id);
-        self.plan().deletes.iter().any(|step| may_delete(step) && is_leftover(step))
+        self.plan().deletes.iter().any(|step| may_delete_resource(step) && is_leftover(step))
     }
 
-    /// Whether the plan may change or remove an output, or deletes a resource that an earlier value of an output may
-    /// refer to.
+    /// Whether the plan may change or remove an output. The delete of a leftover or of a moved resource counts too. For
+    /// example, an earlier deploy has replaced a table, and a reader may still have the name of the old table.
     pub(super) fn may_affect_readers(&self) -> bool {
         self.deletes_moved_resource()
-            || self.records().into_iter().any(|(path, record)| self.disturbs_outputs_at(path, record))
+            || self.records().into_iter().any(|(path, record)| self.may_affect_readers_at(path, record))
     }
 
     /// Whether the plan may affect the readers of the stack or nested stack at `path`, whose record is `record`.
-    fn disturbs_outputs_at(&self, path: &StackPath, record: &Record) -> bool {
+    fn may_affect_readers_at(&self, path: &StackPath, record: &Record) -> bool {
         let outputs = record.outputs();
         if outputs.is_empty() {
             return false;
@@ -155,9 +157,9 @@ impl StackPlan {
 
     /// Returns the effect of the plan on a reader that is not part of the run, or `None` if it is not affected.
     fn effect_on(&self, reader: &Reader<'_>, deletes: &PlannedDeletes) -> Option<ReaderEffect> {
-        // `new_owner` says that the reader has read an output of another stack, and that the resource behind it has
-        // moved to this stack since. The `former_outputs` of a moved resource say in which outputs of its old stack it
-        // was.
+        // For example, the reader has read the name of a table from `Api`, and the table has since moved to this stack,
+        // its `new_owner`. The table's `former_outputs` say in which outputs of `Api` it was. Only a delete of the
+        // table affects the reader.
         if reader.new_owner.is_some() {
             let is_deleted = self.deleted_states().any(|state| reader.may_have(&state.former_outputs()));
             return is_deleted.then_some(ReaderEffect::Loses);
@@ -172,8 +174,9 @@ impl StackPlan {
             return None;
         }
 
-        // The reader may have an earlier value than the current one (`Different`), or its record may not say (`Unknown`). No record
-        // says which resource an earlier value refers to, so a delete may affect the reader.
+        // The reader may have missed a deploy, and still have the name of a table that was replaced since. No record
+        // says which resource such an earlier value refers to. So if the reader has an earlier value (`Different`), any
+        // delete may affect it. If its record does not say (`Unknown`), only the delete of a leftover counts.
         let may_lose_earlier_value = match reader.compare(current.as_ref()) {
             Match::Same => false,
             Match::Different => !deletes.by_stack.is_empty(),
@@ -182,12 +185,12 @@ impl StackPlan {
         if may_lose_earlier_value {
             return Some(ReaderEffect::Loses);
         }
-        self.effect_of_change(&path, reader.output, deletes)
+        self.effect_on_current_value(&path, reader.output, deletes)
     }
 
     /// Returns what the plan does to a reader that has the current value of an output. `None` means that the value
     /// stays, or that the output is not on record.
-    fn effect_of_change(
+    fn effect_on_current_value(
         &self,
         path: &StackPath,
         output: &str,
@@ -228,7 +231,8 @@ impl Deployment {
 
     /// Whether this stack may need one of the resources that a stack on which it depends deletes.
     fn may_need_any_of(&self, deleted: &DeletedResources) -> bool {
-        // The handler of a custom resource may be in any stack on which the resource's stack depends.
+        // The delete of a custom resource calls its handler. That Lambda function may be in any stack on which this
+        // stack depends, and may be among the `deleted` resources.
         self.deletes_custom_resource() || self.planned.plan.steps().any(|step| has_used(step, deleted))
     }
 
@@ -259,8 +263,8 @@ impl RunPlan<'_> {
             return false;
         }
 
-        // The handler of a custom resource may delete another resource, its target. That must not hit a resource that a
-        // stack of the run is about to import.
+        // The handler of a custom resource may delete another resource, its target. If a stack of the run is about to
+        // import that target, the deletes wait for the import.
         let mut deleted_targets = stack.deleted_states().filter_map(deleted_target);
         if deleted_targets.any(|target| self.is_about_to_import(&target)) {
             return true;
@@ -271,8 +275,8 @@ impl RunPlan<'_> {
             return true;
         }
 
-        // A nested stack does not know the earlier values of an export that it takes over, so they may refer to any
-        // resource.
+        // An export may move into a nested stack, for example. The record of the nested stack lacks the earlier values
+        // of the export, so an importer may hold any of the deleted resources.
         if stack.deployment().is_some_and(Deployment::moves_export) && has_other_stacks {
             return true;
         }
@@ -310,35 +314,38 @@ impl RunPlan<'_> {
         stack: &StackPlan,
         external: &ExternalState<'_>,
     ) -> Vec<view::Reader> {
-        // `readers` are the direct readers outside of the run, which the loop below examines. `affected` begins with
-        // three special kinds, all of which lose a resource or an output.
-        let mut readers = readers::for_producer(stack.key(), &external.records);
-        readers.retain(|reader| !self.has(reader.key));
+        // `direct_readers` read an output of this stack and are outside of the run. The loop below examines them.
+        let mut direct_readers = readers::for_producer(stack.key(), &external.records);
+        direct_readers.retain(|reader| !self.has(reader.key));
+
+        // The stacks of these three kinds always lose a resource or an output.
         let mut affected = self.readers_of_removed_stack(stack);
         affected.extend(self.importers_behind_read(stack, external));
         affected.extend(self.indirect_readers(stack, external));
         let proxy_outputs = stack.record().proxy_outputs();
-        if readers.is_empty() && proxy_outputs.is_empty() {
+        if direct_readers.is_empty() && proxy_outputs.is_empty() {
             return affected;
         }
 
-        // An output may pass on the value of an earlier stack.
+        // An output may pass on a value of an earlier stack, such as the name of an imported table. So the deletes of
+        // all stacks on which this stack depends count too.
         let is_origin = |other: &StackPlan| {
             other.key() == stack.key() || self.edges.dependents([other.key()]).contains(stack.key())
         };
         let deletes = self.planned_deletes(is_origin);
-        for reader in readers {
+        for reader in direct_readers {
             let Some(effect) = stack.effect_on(&reader, &deletes) else { continue };
             let output =
                 if reader.new_owner.is_some() { qualified_output(&reader) } else { reader.output.to_owned() };
             affected.push(reader_view(reader.key, &output, effect));
         }
 
-        // A stack that cdkd only stops managing keeps its proxy stack, from which CloudFormation stacks read its
-        // outputs.
+        // CloudFormation stacks may read `proxy_outputs` from the proxy stack. They lose nothing if cdkd only stops
+        // managing the stack (`Forget`), because the proxy stack then stays.
         if self.config.action() != Action::Forget {
             for output in proxy_outputs {
-                if stack.effect_of_change(&StackPath::ROOT, &output, &deletes) == Some(ReaderEffect::Loses) {
+                let effect = stack.effect_on_current_value(&StackPath::ROOT, &output, &deletes);
+                if effect == Some(ReaderEffect::Loses) {
                     affected.push(view::Reader {
                         output,
                         is_in_cloudformation: true,
@@ -366,8 +373,9 @@ impl RunPlan<'_> {
         readers_of_source
     }
 
-    /// Returns the importers outside of the run that lose a resource which `stack` reads with `Fn::GetStackOutput`
-    /// and exports again. The import does not protect the resource, because the read does not.
+    /// Returns the importers of `stack` that are outside of the run, and lose a resource of another stack. For example,
+    /// `stack` reads the name of a table of `Data` with `Fn::GetStackOutput`, and exports the name. `Web` imports the
+    /// name, but that does not keep `Data` from deleting the table.
     fn importers_behind_read(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<view::Reader> {
         if stack.deployment().is_none_or(|deployment| deployment.shown_exports().is_empty()) {
             return Vec::new();
@@ -390,8 +398,11 @@ impl RunPlan<'_> {
         outside.map(|importer| reader_view(&importer.key, &importer.export, ReaderEffect::Loses)).collect()
     }
 
-    /// Returns the indirect readers outside of the run, if `stack` deletes a leftover. The earlier deploy may have
-    /// updated only some of them, and their records do not say which resource an old value refers to.
+    /// Returns the indirect readers outside of the run, if `stack` deletes a leftover.
+    ///
+    /// For example, `Api` reads the name of a table from `stack` and has it as an output, which `Web` reads. The deploy
+    /// that replaced the table may have updated `Api`, but not `Web`. The record of `Web` does not say which resource
+    /// its value refers to, so `Web` is listed in any case.
     fn indirect_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<view::Reader> {
         if !stack.deletes_leftovers() {
             return Vec::new();
@@ -432,8 +443,9 @@ impl RunPlan<'_> {
     /// Returns what the plan of each stack was made from, with the readers that it may leave without a resource. A dry
     /// run saves these bases, and the deploy of a saved plan compares them with its own.
     pub fn bases(&self, external: &ExternalState<'_>) -> Vec<(RecordKey, Basis)> {
-        // An open call is one that a stopped run has left without an outcome. Finishing it changes the record and the
-        // steps, so a plan that was saved before is compared by its outline instead.
+        // An open call is a call to AWS that a stopped run has left without an outcome. The next deploy finishes the
+        // call, which changes the record and the steps. A plan that was saved before that deploy can then be compared
+        // only by its outline.
         let has_open_calls = self.deployments().any(|deployment| !deployment.stack.open_calls.is_empty());
         let needs_outlines = has_open_calls || self.guards.approved.is_some();
 

@@ -74,8 +74,8 @@ pub(crate) fn warnings_of_stranded_snapshots(
     warned.map(|finding| format!("{}; {}", finding.message(), finding.hint())).collect()
 }
 
-/// Whether a step is certain to delete a resource from AWS. Unlike `may_delete` in `readers`, this leaves out an update
-/// that only may need a replacement, so it suits the checks that refuse a run.
+/// Whether a step is certain to delete a resource from AWS. Unlike `may_delete_resource` in `readers`, this leaves out
+/// an update that only may need a replacement, so it suits the checks that refuse a run.
 pub(super) fn deletes_for_certain(step: &Step) -> bool {
     match step.operation {
         Operation::Delete => true,

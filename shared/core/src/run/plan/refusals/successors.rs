@@ -1,9 +1,11 @@
 //! Detects that a run would switch an app from a *store* (a resource with data, such as a table) to an empty one.
 //!
-//! A store that is renamed without a move looks like two resources: one that leaves, and a new one, its *successor*.
-//! If the old store is retained, nothing is deleted, but the app runs on an empty store. The check for data loss
-//! needs to know that. The two stores may be created and removed in different runs, so changes of the resources that
-//! use them are examined too.
+//! A store that is renamed without a move looks like two resources: one that leaves, and a new one, its *successor*. If
+//! the old store is retained, nothing is deleted, but the app runs on an empty store. `RunPlan::new` has such steps
+//! marked here, and the check in `data.rs` treats them as losses.
+//!
+//! The two stores may be created and removed in different runs. For example, one deploy creates the new table, and the
+//! next points a function to it. So the resources that use a store are examined too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +39,8 @@ impl RunPlan<'_> {
     /// Sets [`Step::has_empty_successor`] for each store that stays in AWS unused, while the app gets a new store of
     /// the same kind.
     pub(crate) fn mark_empty_successors(&mut self, former_producers: &FormerProducers) {
-        // A store is abandoned if it is in a stack outside of the run, and loses its last user in the run.
+        // A store outside of the run is abandoned if it loses its last user in the run. For example, a function stops
+        // importing a table from a stack that is not deployed.
         let outside_stores = former_producers.values().flat_map(stores).map(|(_, store)| store);
         let abandoned_stores: Vec<&ResourceState> =
             outside_stores.filter(|store| self.stops_using(store)).collect();
@@ -52,7 +55,8 @@ impl RunPlan<'_> {
         }
     }
 
-    /// Returns the stores of a stack that the plan creates, that a failed deploy has created, or that get their first user.
+    /// Returns the stores of a stack that may be empty. The plan creates them, or only a failed deploy has created
+    /// them, or they get their first user.
     fn new_stores(&self, stack: &StackPlan) -> Vec<NewStore> {
         let plan = stack.plan();
         let mut new_store_types = Vec::new();
@@ -69,7 +73,8 @@ impl RunPlan<'_> {
         for (id, store) in stores(stack.record()) {
             let stays = plan.deletes.iter().all(|step| step.id != id);
 
-            // A store that a rollback brings back, or that only waited for its delete, is an old one and has its data.
+            // Two kinds of store have their data, even if nothing uses them now: a store to which a rollback returns,
+            // and a store that had left the template and was waiting for its delete (`left_over`).
             let is_old_store =
                 stack.is_in_rollback() || left_over.iter().any(|left_over_id| left_over_id == id);
             if !stays || is_old_store {
@@ -113,7 +118,8 @@ impl RunPlan<'_> {
 }
 
 impl NewStore {
-    /// Whether this store could take the place of an old one of this type and CDK stage. An unknown stage matches all.
+    /// Whether this store could take the place of an old store of this type and CDK stage. For example, a new table in
+    /// `Test` is no successor of a table in `Prod`. If the `stage` of the old store is unknown, any stage matches.
     fn can_be_successor_of(&self, type_name: &ResourceType, stage: Option<&str>) -> bool {
         let is_in_stage = stage.is_none() || self.stage.as_deref() == stage;
         is_in_stage && kind_of(&self.type_name) == kind_of(type_name)
@@ -123,18 +129,18 @@ impl NewStore {
 impl Deployment {
     /// Returns the stacks of which this stack stops using a value.
     pub(crate) fn former_producers(&self) -> BTreeSet<RecordKey> {
-        let mut dropped_reads = Reads::default();
+        let mut ending_reads = Reads::default();
         for (_, record) in self.stack.records() {
             let reads = Reads::from_record(record).unwrap_or_default();
-            dropped_reads.imports.extend(reads.imports);
-            dropped_reads.output_reads.extend(reads.output_reads);
+            ending_reads.imports.extend(reads.imports);
+            ending_reads.output_reads.extend(reads.output_reads);
         }
 
         for part in self.planned.parts.values() {
-            dropped_reads.imports.retain(|import| !part.reads.imports.contains(import));
-            dropped_reads.output_reads.retain(|read| !part.reads.output_reads.contains(read));
+            ending_reads.imports.retain(|import| !part.reads.imports.contains(import));
+            ending_reads.output_reads.retain(|read| !part.reads.output_reads.contains(read));
         }
-        Edge::from_reads(self.stack.key(), &dropped_reads).into_iter().map(|edge| edge.producer).collect()
+        Edge::from_reads(self.stack.key(), &ending_reads).into_iter().map(|edge| edge.producer).collect()
     }
 }
 
@@ -149,7 +155,7 @@ impl StackPlan {
         };
         let plan = self.plan_mut();
 
-        // A store that only failed deploys have created is not marked.
+        // A store that only failed deploys have created is not marked, because no successful deploy has used it.
         for step in plan.deletes.iter_mut().filter(|step| leaves_store_in_aws(step)) {
             step.has_empty_successor =
                 has_successor(&step.type_name) && !from_failed_deploys.contains(&step.id);
@@ -205,8 +211,8 @@ impl StackPlan {
     fn ids_from_failed_deploys(&self) -> BTreeSet<ResourceAddress> {
         let record = self.record();
         let published = published_resources(record).unwrap_or_default();
-        // The records of other tools and of early versions of cdkd do not say which resources a successful deploy
-        // had.
+        // `published` has the resources of the last successful deploy. Other tools and early versions of cdkd do not
+        // record them. No resource of such a stack counts as coming from a failed deploy.
         if published.is_empty() && !record.is_new() {
             return BTreeSet::new();
         }
@@ -238,8 +244,9 @@ fn has_used_store(step: &Step, store: &ResourceState) -> bool {
     step.before.as_ref().is_some_and(|state| uses(state.type_name(), state.properties(), store))
 }
 
-/// Whether a resource refers to a store in order to work with its data. Policies and alarms are excluded, because
-/// they also refer to stores that nobody uses.
+/// Whether a resource refers to a store in order to work with its data, as a function does that has the name of a table
+/// in its environment. Settings of a store (such as a bucket policy), IAM resources, alarms and companions do not
+/// count, because they also refer to stores that nobody uses. Other stores do not count either.
 fn uses(type_name: &ResourceType, properties: &Value, store: &ResourceState) -> bool {
     let facts = facts(type_name);
     let only_accompanies = facts.identity.is_attachment
