@@ -26,12 +26,14 @@ use crate::value::{Node, strictly_equal};
 /// What a template publishes. Some values may not be known yet.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OutputEntries {
-    /// Each output, followed by its export name, unless that is the same or is skipped.
+    /// An entry for each output, followed by a second entry under its export name. The second entry is missing if the
+    /// output is not exported, if both names are equal, or if [`listing`] skips the export name.
     pub entries: IndexMap<String, OutputEntry>,
     /// One warning for each export name that is skipped.
     pub warnings: Vec<String>,
-    /// The keys whose entry has the current value although the deploy may change it, each with how likely a change is.
-    /// `listing` leaves this empty, and the planning in `run::stack` fills it.
+    /// The keys that are planned with their current value, although the deploy may change it, each with how likely a
+    /// change is. An example is an attribute of a custom resource that is updated. `listing` leaves this empty, and the
+    /// planning in `run::stack` fills it.
     pub may_change: BTreeMap<String, ChangeLikelihood>,
 }
 
@@ -66,8 +68,8 @@ pub struct Published {
 ///
 /// - An export name that is also the name of another output is skipped, whatever the order of the two.
 ///   Outputs whose condition is false are not in `outputs` and reserve no name (requirement E2).
-/// - An export name that contains a secret is skipped. One that literally spells out a dynamic reference is
-///   used as it is spelled (requirement E3).
+/// - An export name that contains a secret is skipped. A name that only spells out a dynamic reference as literal text
+///   is used as it is spelled (requirement E3).
 /// - If two export names are equal, the later output is exported, with its value and its source (requirement E36).
 pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     let mut listing = OutputEntries::default();
@@ -93,13 +95,14 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
                  cannot import the value until you rename the export or that output"
             ));
         } else {
-            listing.entries.insert(export_name.to_string(), entry(true));
+            let is_export = true;
+            listing.entries.insert(export_name.to_string(), entry(is_export));
         }
     }
     listing
 }
 
-/// Returns what the outputs publish, in stored form. This changes no record: `export_state::to_published` writes the result.
+/// Returns what the outputs publish, in stored form. This changes no record: `export_state::publish` writes the result.
 ///
 /// # Errors
 /// Returns [`Code::InternalError`] for an unknown value. Once the resources exist, every value is known.
@@ -123,8 +126,9 @@ pub fn to_published(outputs: &IndexMap<String, OutputValue>) -> Result<Published
 }
 
 impl OutputEntries {
-    /// Returns the keys whose value is known here, but not in `with_unknown`. That is a listing of the same outputs in
-    /// which every value that may change is treated as unknown.
+    /// Returns the keys whose value is known in `self`, but not in `with_unknown`. The caller gets `with_unknown` by
+    /// evaluating the same outputs again, with the attributes that the deploy may change treated as unknown. So the
+    /// result has the keys whose value depends on such an attribute.
     pub fn unknown_in<'r>(&'r self, with_unknown: &'r Self) -> impl Iterator<Item = &'r String> {
         self.entries.keys().filter(move |key| self.has_known_value(key) && !with_unknown.has_known_value(key))
     }
@@ -144,8 +148,9 @@ impl OutputEntries {
         self.entries.iter().filter(|(_, entry)| entry.is_export).map(|(key, _)| ExportName::borrowed(key))
     }
 
-    /// Whether the outputs or exports on record differ from these, so that they have to be published. In a
-    /// record below version 9 only the outputs are compared, because others can import all of them.
+    /// Whether the outputs or exports on record differ from the planned ones, so that the deploy has to publish them. A
+    /// value that is not known yet counts as different. A record below version 9 has no list of exports, so only its
+    /// outputs are compared.
     pub fn differs(&self, record: &Record) -> bool {
         if !self.has_same_values(&record.outputs()) {
             return true;
@@ -218,19 +223,19 @@ pub struct Difference {
     /// The exports that are removed, or that refer to a resource which is replaced or deleted. No stack can begin to
     /// import them during the run.
     pub withdrawn: Vec<Withdrawal>,
-    /// Outputs that can no longer be imported after the deploy. A record below version 9 lets other stacks import every
-    /// output, and a newer record only the exports. cdkd scans for the importers of these outputs. The outputs
-    /// themselves stay, because their resources stay and `Fn::GetStackOutput` can still read them (requirement L8).
+    /// The plain outputs of a record below version 9. Such a record lets other stacks import every output, but after
+    /// the deploy they can import only the exports. So cdkd scans for the importers of these outputs. The outputs are
+    /// not withdrawn, because their resources stay and `Fn::GetStackOutput` can still read them (requirement L8).
     pub demoted: Vec<Withdrawal>,
-    /// The exports whose values change although `onExportChange: refuse` forbids to change what stacks outside of the
-    /// run import. This is empty until `refuse_changes` is called.
+    /// The exports whose values change in a run with `onExportChange: refuse`. The run is refused if a stack outside of
+    /// it imports one of them. This is empty until `refuse_changes` is called.
     pub forbidden_changes: Vec<Withdrawal>,
     /// The exported names that the stack does not own yet. It claims them before it provisions (requirement E4).
     pub claims: Vec<ExportName>,
 }
 
-/// An export whose importers may keep a deploy from going ahead, with the reason. Only those in `Difference::withdrawn`
-/// are really withdrawn in the record.
+/// An export whose importers may block a deploy, with the reason. Only the exports in `Difference::withdrawn` are moved
+/// to the record's field `withdrawing`. For `demoted` and `forbidden_changes`, cdkd only scans for importers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Withdrawal {
     pub name: ExportName,
@@ -337,8 +342,8 @@ pub fn difference(
     difference
 }
 
-/// Returns the export names that the stack can use without claiming them first. A name that an interrupted run was
-/// withdrawing is not among them.
+/// Returns the export names that the stack can use without claiming them first. A record below version 9 owns no names.
+/// A name that an interrupted run has withdrawn has to be claimed again.
 fn owned_names(record: &Record) -> BTreeSet<ExportName> {
     if !record.lists_exports() {
         return BTreeSet::new();
@@ -388,16 +393,18 @@ impl Comparison<'_> {
         }
 
         if self.will_have_value(name, recorded_value) {
-            // The value is the same as far as the plan knows. It counts as changed if an update in place may change it
-            // (`OnUpdate`), but not if only an unplanned replacement would (`OnReplacement`).
+            // The plan has computed the same value, but it may have used the current attributes of an updated resource.
+            // If the update itself may change them, as it may change the response of a custom resource (`OnUpdate`),
+            // the export counts as changed. A change that needs an unplanned replacement is too unlikely to count.
             let is_likely_to_change =
                 self.new_outputs.may_change.get(name) == Some(&ChangeLikelihood::OnUpdate);
             return if is_likely_to_change { ExportChange::Changed } else { ExportChange::Unchanged };
         }
 
-        // An earlier run may have replaced the resource, and ended before it published the new value. This run then
-        // deletes the old resource, while the current one at that address stays. Without a provenance, cdkd has to
-        // assume that the recorded value refers to the old resource.
+        // The value changes, or is not known yet. Suppose that an earlier run has replaced a queue, and has ended
+        // before it published the new ARN. This run deletes the old queue and keeps the new one, so `referred_to_by`
+        // does not count the queue's address as deleted. Without a provenance, cdkd has to assume that the recorded
+        // value refers to the old queue.
         if provenance.is_none()
             && let Some(address) = self.address_with_deleted_resource(name)
         {
@@ -406,8 +413,8 @@ impl Comparison<'_> {
         ExportChange::Changed
     }
 
-    /// Whether the new template has an output of this name, which may never have been an export. A record below
-    /// version 9 does not say which outputs are exports.
+    /// Whether the name may be that of a plain output, which the new template still has. A record below version 9 does
+    /// not say which of its outputs are exports, so all of them are compared as if they were.
     fn may_stay_as_plain_output(&self, name: &ExportName) -> bool {
         !self.record.lists_exports() && self.new_outputs.entries.contains_key(name)
     }

@@ -5,8 +5,9 @@
 //! another one the ARN of the old table. So [`imports`](super::imports) adds a value before its first use, and removes
 //! it only when none of its *users*, the resources that were given the value, is left.
 //!
-//! Each value is a [`Provenance`]: the digest of the value, its source resources and its users. `Provenance::unknown(None)` has
-//! no digest, and stands for any value that the export has ever had. `Provenances` lists such values by export name.
+//! Each value is a [`Provenance`]: the digest of the value, its *source resources* in other stacks, such as the table,
+//! and its users in this stack, such as the function. A value without a digest stands for any value that the export has
+//! ever had. `Provenances` lists the values by export name.
 //!
 //! A save has three steps: `combine` computes the values from the old record, the caller updates the lists of imports, and
 //! `set` stores the values.
@@ -21,7 +22,8 @@ use crate::state::{CURRENT_VERSION, CfnImport, Import, Provenance, Provenances, 
 
 /// Returns the values that a stack may hold. An import without an entry may have any value that its export has had.
 pub fn on_record(record: &Record) -> Provenances {
-    // Another tool has written a newer record. It may have changed the imports without updating these fields.
+    // Another tool has written a newer record, and may have changed the imports without updating `holds` and `builtOn`.
+    // So these fields are ignored, and each import may have any value.
     if record.version() > CURRENT_VERSION {
         return Provenances::new();
     }
@@ -39,6 +41,12 @@ pub fn on_record(record: &Record) -> Provenances {
     holds
 }
 
+/// Returns the values of an import about which nothing is known. The stack may have any value that the export has had.
+fn any_value() -> Vec<Provenance> {
+    let no_digest = None;
+    vec![Provenance::unknown(no_digest)]
+}
+
 /// Returns the names of the exports that a record lists as imports.
 fn imported_names(record: &Record) -> BTreeSet<ExportName> {
     let mut names = BTreeSet::new();
@@ -54,8 +62,12 @@ fn imported_names(record: &Record) -> BTreeSet<ExportName> {
 /// Combines the values in the record with those that this deploy imports (`now`). Call it before the new imports are
 /// added to the record. Otherwise a new import would look like an earlier one, which may have had any value.
 ///
-/// `leftovers` are the resources that may still have an earlier value, and only the earlier values that they use are kept. While
-/// any resource may have one, as before the deploy is applied, `leftovers` is `None`, and all earlier values are kept.
+/// `leftovers` decides which earlier values are kept:
+///
+/// - `None` means that any resource may still have an earlier value, for example before the resources are updated. All
+///   earlier values are kept.
+/// - `Some` has the only resources that may still have an earlier value, for example a replaced function that waits for
+///   its delete. An earlier value is kept only if one of these resources may use it.
 pub(super) fn combine(
     record: &Record,
     now: &Reads,
@@ -66,15 +78,15 @@ pub(super) fn combine(
     let mut earlier_holds = on_record(record);
     let mut combined = now.holds.clone();
 
-    // An import whose value is not known yet may get any value.
+    // If `now` has an import without its value, the stack may get any value of that export.
     let imports = now.imports.iter().map(Import::export);
     for name in imports.chain(now.cfn_imports.iter().map(CfnImport::export)) {
-        combined.entry(name.to_string()).or_insert_with(|| vec![Provenance::unknown(None)]);
+        combined.entry(name.to_string()).or_insert_with(any_value);
     }
 
     // Carry the earlier values over, unless no resource can have them any more.
     for name in imported_names(record) {
-        let earlier_values = earlier_holds.remove(&name).unwrap_or_else(|| vec![Provenance::unknown(None)]);
+        let earlier_values = earlier_holds.remove(&name).unwrap_or_else(any_value);
         let combined_values = combined.entry(name.into()).or_default();
 
         for mut earlier_value in earlier_values {
@@ -95,8 +107,9 @@ pub(super) fn combine(
             };
             same_value.users = union_of_users(same_value.users.take(), earlier_value.users);
 
-            // The same value can come from other resources than it did at the earlier import. While any resource may
-            // still have the earlier import (`leftovers` is `None`), both sets of source resources stay protected.
+            // The same value can come from other source resources than at the earlier import. For example, a table that
+            // is created again under the same name has the same ARN. While any resource may still have the earlier
+            // import (`leftovers` is `None`), both the old and the new table stay protected.
             if leftovers.is_none() {
                 for (fingerprint, via_stacks) in earlier_value.resources {
                     same_value.resources.entry(fingerprint).or_insert(via_stacks);
@@ -131,11 +144,10 @@ fn union_of_users(
 pub(super) fn set(record: &mut Record, mut holds: Provenances) {
     let imported_names = imported_names(record);
     // A missing entry already means "any value", so an entry that says only that is not stored.
-    holds.retain(|name, values| {
-        imported_names.contains(name.as_str()) && *values != [Provenance::unknown(None)]
-    });
+    holds.retain(|name, values| imported_names.contains(name.as_str()) && *values != any_value());
 
-    // [`on_record`] falls back on the older field `builtOn`, so a removed value has to be removed there too.
+    // `on_record` adds the values of the older field `builtOn`. So a value that has left `holds` has to leave `builtOn`
+    // too, or the next read would bring it back.
     if let Some(mut deploy) = record.deploy() {
         let count_before = deploy.built_on.len();
         deploy.built_on.retain(|name, digest| {

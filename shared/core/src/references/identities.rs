@@ -15,14 +15,14 @@ use crate::schema;
 use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
 
-/// The physical ids and ARNs of the resources that stay, each with its logical id.
+/// The physical ids and ARNs of the resources that the run does not delete, each with the address of its resource.
 #[derive(Debug, Default)]
 pub(super) struct KeptResources {
     ids: Vec<(ResourceAddress, String)>,
 }
 
 impl KeptResources {
-    /// Collects the ids of the resources in `record` that are not removed.
+    /// Collects the physical ids and ARNs of the resources in `record` that are not removed, except borrowed texts.
     pub fn new(record: &Record, is_removed: impl Fn(&ResourceAddress) -> bool) -> Self {
         let mut kept_ids = Vec::new();
         for (address, state) in record.resource_states() {
@@ -40,22 +40,26 @@ impl KeptResources {
         Self { ids: kept_ids }
     }
 
-    /// Returns the texts that identify the deleted resource `state` and no other: its physical id, the ids of its
-    /// parts, and its distinctive attributes. `self` has the resources that stay, and serves to rule out the texts that
-    /// identify those.
+    /// Returns the texts by which the deleted resource `state` is recognized: its physical id, the ids of its parts,
+    /// and its distinctive attributes. Texts that really identify another resource are left out. The result may be
+    /// empty, as for a bucket policy.
     pub fn identities(&self, state: &ResourceState) -> Vec<String> {
         let mut texts = vec![state.id().to_string()];
 
         // Some resources are made of several Cloud Control resources, their parts.
         texts.extend(state.cloud_control_parts().into_iter().map(|(_, identifier)| identifier.into()));
 
-        // A resource with data or with a name property has an id of its own. Any other may only repeat the id of its parent.
+        // A resource that holds data or has a name property, such as a table or a queue, has an id of its own. Any
+        // other resource may only repeat the id of its parent.
         let has_own_name = holds_data(state.type_name())
             || schema::lookup(state.type_name()).is_some_and(|schema| schema.name.is_some());
         if has_own_name {
-            // The physical id identifies such a resource, even if another resource has the same name.
+            // The physical id always counts. For example, a deleted table `files` is recognized by that name, even if a
+            // bucket `files` stays.
             texts.retain(|text| text == state.id() || !is_borrowed_text(state, text));
         } else {
+            // The parent's id is in the properties, as for a bucket policy, or belongs to a dependency. For example, a
+            // custom resource that fills a bucket may respond with the name of that bucket as its physical id.
             texts.retain(|text| !is_borrowed_text(state, text) && !self.identifies_dependency(state, text));
         }
 
@@ -66,6 +70,7 @@ impl KeptResources {
 
         let attributes = state.attributes();
         for text in attributes.values().filter_map(Value::as_str) {
+            // For example, the attribute `FunctionArn` of a deleted function URL identifies the function, which stays.
             let identifies_kept_resource = !self.identified_by(text).is_empty();
             if is_distinctive(text) && !is_borrowed_text(state, text) && !identifies_kept_resource {
                 texts.push(text.to_owned());
@@ -85,15 +90,16 @@ impl KeptResources {
     }
 }
 
-/// Whether an attribute can identify a resource. Plain numbers and common words (`ACTIVE`, `PAY_PER_REQUEST`) cannot.
+/// Whether an attribute can identify a resource. It needs at least 8 characters, a letter, and a character that is
+/// neither a letter nor `_`. That rules out plain numbers and common words, such as `ACTIVE` and `PAY_PER_REQUEST`.
 fn is_distinctive(text: &str) -> bool {
     text.len() >= 8
         && text.chars().any(|c| c.is_ascii_alphabetic())
         && text.chars().any(|c| !c.is_ascii_alphabetic() && c != '_')
 }
 
-/// Whether a text occurs in the properties of a resource, but not in a property with the resource's own name. The
-/// `Bucket` of a bucket policy is such a text.
+/// Whether a resource has got a text from its parent: a property has the text, but no property with the resource's own
+/// name has it. The `Bucket` of a bucket policy is borrowed, and the `BucketName` of a bucket is not.
 fn is_borrowed_text(state: &ResourceState, text: &str) -> bool {
     let properties = state.properties().as_object().into_iter().flatten();
     let mut occurs = false;
@@ -108,6 +114,7 @@ fn is_borrowed_text(state: &ResourceState, text: &str) -> bool {
     occurs
 }
 
+/// Whether `value` equals `text`, or has it as a whole string at any depth.
 fn has_text(value: &Value, text: &str) -> bool {
     match value {
         Value::Object(members) => members.values().any(|member| has_text(member, text)),
@@ -116,10 +123,10 @@ fn has_text(value: &Value, text: &str) -> bool {
     }
 }
 
-/// Whether a property holds the resource's own name, judging by the name of the property. Without an ending such as
-/// `Name`, the property has to be the end of the type name. So `StageName` is the own name of an
-/// `AWS::ApiGateway::Stage`, but `RestApiId` is not. A property that is only an ending, such as `Name`, matches every
-/// type.
+/// Whether a property holds the resource's own name, judging by the name of the property. An ending such as `Name` or
+/// `Id` is cut off, and the type name has to end with the rest. For an `AWS::ApiGateway::Stage`, `StageName` leaves
+/// `Stage` and matches, but `RestApiId` leaves `RestApi` and does not. A property that is only an ending, such as
+/// `Name`, matches every type.
 fn is_own_name(type_name: &ResourceType, property: &str) -> bool {
     let endings = ["Name", "Identifier", "Id", "Input"];
     let stem = endings.iter().find_map(|ending| property.strip_suffix(ending)).unwrap_or(property);

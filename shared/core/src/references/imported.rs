@@ -23,20 +23,24 @@ use crate::value::{Node, Piece, Reason, Text};
 
 /// The exports and outputs that a stack reads from other stacks, with their values and producers.
 ///
-/// The serialized form is for carrying out the deploy. All values are known by then, so it has only `exports`,
-/// `outputs`, `foreign_exports` and `foreign_outputs`. The other fields are empty after it is read back.
+/// The value is serialized for the steps that carry out the deploy. All imports are known by then, so only `exports`,
+/// `outputs`, `foreign_exports` and `foreign_outputs` are stored. The other fields are empty after it is read back.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Document", into = "Document")]
 pub struct Imported {
+    /// The values of `Fn::ImportValue` that come from stacks of cdkd.
     pub exports: IndexMap<ExportName, FoundValue>,
+    /// The values of `Fn::GetStackOutput` that come from stacks of cdkd.
     pub outputs: IndexMap<OutputRead, FoundValue>,
     /// Exports of stacks that CloudFormation manages. Nothing in them is a dynamic reference (requirement S15).
     pub foreign_exports: IndexMap<ExportName, Foreign>,
     pub foreign_outputs: IndexMap<OutputRead, String>,
     /// The `ETag` of each producer's record from which a value came.
     pub etags: BTreeMap<RecordKey, String>,
-    /// Exports that are known only after the deploy of another stack of this run (requirement E37).
+    /// The exports that are known only after the deploy of another stack of this run, each with that stack. An example
+    /// is the ARN of a queue that the run has yet to create (requirement E37).
     pub later_exports: BTreeMap<ExportName, RecordKey>,
+    /// The same as `later_exports`, for `Fn::GetStackOutput`.
     pub later_outputs: IndexMap<OutputRead, RecordKey>,
     /// The exports and outputs, by producer and name, that are planned with their current value, although the producer's deploy may
     /// change it.
@@ -121,9 +125,9 @@ impl Imported {
             && self.later_outputs.is_empty()
     }
 
-    /// Returns the producers that the handshake (`protocol::handshake`) checks again after it has recorded the imports,
-    /// because one may have begun to remove a value in the meantime. These are the producers of `exports`, each with
-    /// the values that were read from its record, and the `expiring` ones.
+    /// Returns the producers that the handshake (`protocol::handshake`) checks again after it has recorded the imports.
+    /// A producer may have begun to remove an export since the plan has read it. The result has the producers of
+    /// `exports`, each with the values that were read from its record, and the `expiring` stacks.
     pub fn producers_to_recheck(&self) -> Vec<ImportSource> {
         let mut sources: BTreeMap<&RecordKey, ImportSource> = BTreeMap::new();
         for (name, found) in &self.exports {
@@ -135,8 +139,9 @@ impl Imported {
             });
             source.exports.push((name.clone(), found.value.clone()));
         }
-        // cdkd does not destroy an expired stack that has a reader. So a reader checks an expiring producer again after
-        // it has recorded the read, and one of the two always sees the other (requirement G14).
+        // cdkd does not destroy an expired stack that has a reader, but the destroy may begin just while this stack
+        // records its read. So this stack checks the expiring stack again afterwards. Either the destroy sees the read,
+        // or this stack sees the destroy (requirement G14).
         for key in &self.expiring {
             sources.entry(key).or_insert_with(|| ImportSource {
                 key: key.clone(),
@@ -147,9 +152,9 @@ impl Imported {
         sources.into_values().collect()
     }
 
-    /// Returns the imports and reads to store in the record of one stack or nested stack. `self` may have the values for a whole
-    /// tree of stacks, and `template_reads` says which of them this template uses. Outputs of accounts other than `account` are not
-    /// recorded (requirement G7).
+    /// Returns the imports and reads to store in the record of one stack or nested stack. `self` may have the values
+    /// for a root stack and all its nested stacks, and `template_reads` says which of these values the one template
+    /// uses. Reads of outputs in accounts other than `account` are not recorded (requirement G7).
     pub fn reads_to_record(&self, template_reads: &template::Reads, account: &str) -> Reads {
         let mut reads = Reads::default();
         self.add_used_imports(&mut reads, template_reads);
@@ -217,7 +222,8 @@ impl Imported {
         Some(Provenance::unknown(Some(digest(&foreign.value.as_str().into()))))
     }
 
-    /// Returns the record's field `builtOn`: the digest of the imported value for each export that the record's stack uses.
+    /// Computes the record's field `builtOn`. It has the digest of the imported value for each export that the record's
+    /// stack imports from a stack of cdkd.
     pub fn built_on(&self, record: &Record) -> Map<String, Value> {
         let imports = record.reads::<Import>().unwrap_or_default();
         let holds = record.holds();
@@ -225,17 +231,19 @@ impl Imported {
         let mut digests = Map::new();
         for import in imports {
             let Some(found) = self.exports.get(import.export()) else { continue };
-            let value = digest(&found.value);
+            let new_digest = digest(&found.value);
 
-            // `self` has the values for the whole tree of nested stacks. This record may list the import only because
-            // one of its old resources still has an earlier value, while another stack of the tree gets the new one. So
-            // the digest is stored only if `holds` allows that this stack has the value. A missing entry or digest
-            // there stands for any value.
+            // `self` has the values for all nested stacks, so this stack may never have got the new value. For example,
+            // the import has moved from this nested stack to another one. This record still lists the import, because
+            // an old function with the earlier value waits for its delete. So the new digest is stored only if `holds`
+            // has it, or has no entry or no digest, which stands for any value.
             let may_hold_value = holds.get(&import.export_name).is_none_or(|values| {
-                values.iter().any(|held| held.value.as_ref().is_none_or(|held_value| *held_value == value))
+                values
+                    .iter()
+                    .any(|held| held.value.as_ref().is_none_or(|held_digest| *held_digest == new_digest))
             });
             if may_hold_value {
-                digests.insert(import.export_name, value.into());
+                digests.insert(import.export_name, new_digest.into());
             }
         }
         digests
@@ -265,8 +273,8 @@ fn add_output_read(reads: &mut Reads, entry: crate::state::OutputRead, value: &V
     reads.output_reads.insert(entry);
 }
 
-/// Returns the logical ids of the resources that use a value at these locations of the templates. Returns `None` if an
-/// output of a nested stack passes the value on, because any resource may then have it.
+/// Returns the logical ids of the resources that use a value at these locations of the templates. Returns `None`, for
+/// unknown users, if an output of a nested stack has the value. The parent stack can pass that output to any resource.
 fn resources_using(locations: &[TemplateLocation]) -> Option<BTreeSet<String>> {
     if locations.iter().any(is_output_of_nested_stack) {
         return None;

@@ -5,8 +5,12 @@
 //! An entry stays as long as a resource may still use the value. With an entry too many, a destroy is refused
 //! that would be safe. With one too few, a producer is deleted under a live consumer (requirement E5).
 //!
-//! So a deploy first only adds entries (`Save::Midway`). Once all resources are updated, it forgets the earlier values that none of
-//! them has any more (`Save::Applied`). It removes entries only when the old resources are deleted (`Save::Success`).
+//! Suppose that a function no longer imports the name of a table. A deploy saves the record in three ways:
+//!
+//! - While resources are changing (`Save::Midway`), entries and values are only added.
+//! - Once all resources are updated (`Save::Applied`), the table's name leaves `holds`, unless an old resource that
+//!   waits for its delete still has the name. The entry in `imports` stays.
+//! - Once the old resources are deleted (`Save::Success`), the entry leaves `imports`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,12 +89,13 @@ pub enum Save<'a> {
     /// A save after all resources of the template have their new values. `leftovers` are the resources that may still have an
     /// earlier value, such as those that wait for their delete.
     Applied { leftovers: &'a BTreeSet<ResourceAddress> },
-    /// The last save of a successful run. `wanted` are the resources that are meant to stay. The old entries of the
-    /// lists are removed, unless the record still has something of an earlier template that may use them, such as a
-    /// pending delete or a resource that is not in `wanted`.
+    /// The last save of a successful run. `wanted` are the resources that are meant to stay. The entries that the
+    /// template no longer uses are removed. They stay only if something of an earlier template may still use them: a
+    /// pending delete, a resource that is not in `wanted`, or a retired export that passes an import on.
     Success { wanted: &'a BTreeSet<ResourceAddress> },
-    /// The last save of a successful run that leaves only outdated *snapshots* behind: resources that capture others,
-    /// such as Lambda versions. `users` are the resources whose imported values these snapshots have captured.
+    /// The last save of a successful run that leaves outdated *snapshots* behind. For example, a published Lambda
+    /// version keeps the environment that its function had, with the imported values in it. `users` are the resources,
+    /// such as that function, whose earlier imported values the snapshots have captured.
     Captured { users: &'a BTreeSet<ResourceAddress> },
     /// The save after a rollback that has left nothing of the run. The caller passes the reads from before the run as `now`.
     RolledBack,
@@ -118,6 +123,9 @@ pub enum RecordAction {
 /// Updates what the record says about the stacks from which its stack reads. `now` is what this run reads.
 /// What earlier saves of the run recorded is already in `record`.
 pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> RecordAction {
+    // Without a list of leftovers, any resource may still have an earlier value, so all earlier values are kept.
+    let unknown_leftovers = None;
+
     match save {
         Save::AsFound { found: Some(found) } => {
             restore_list::<Import>(record, found);
@@ -129,8 +137,11 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
             read_values::set(record, found.read_values());
         }
         Save::AsFound { found: None } if record.is_empty() => return RecordAction::Delete,
-        // Some resources of the first deploy are left. The imports with which they were created must stay.
-        Save::AsFound { found: None } | Save::Midway => update_lists(record, now, None, OldEntries::Keep),
+        // With `AsFound`, the rollback of a first deploy has left something in the record. As with `Midway`, the
+        // imports that it may use must stay.
+        Save::AsFound { found: None } | Save::Midway => {
+            update_lists(record, now, unknown_leftovers, OldEntries::Keep);
+        }
         // The record already lists exactly what it did before the run, so it is left as it is.
         Save::RolledBack if Reads::from_record(record).is_ok_and(|listed| listed == *now) => {}
         Save::RolledBack => {
@@ -140,7 +151,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         }
         Save::Applied { leftovers } => update_lists(record, now, Some(leftovers), OldEntries::Keep),
         Save::Success { wanted } if may_use_old_entries(record, wanted) => {
-            update_lists(record, now, None, OldEntries::Keep);
+            update_lists(record, now, unknown_leftovers, OldEntries::Keep);
         }
         Save::Success { .. } => {
             let no_leftovers = BTreeSet::new();
@@ -164,13 +175,15 @@ fn may_use_old_entries(record: &Record, wanted: &BTreeSet<ResourceAddress>) -> b
     has_unwanted_resource || passes_on_through_retired_export(record)
 }
 
-/// Whether a retired export has a value from another stack. Its import has to stay, so that the producer keeps that value too. An
-/// export is retired if the template no longer has it, and it stays only for its importers.
+/// Whether a retired export passes on a value that the stack has imported. An export is retired if the template no
+/// longer has it, and it stays only for its importers. For example, `Api` has a retired export with the ARN of a table
+/// of `Data`. `Api` has to keep its import, so that `Data` keeps the table.
 fn passes_on_through_retired_export(record: &Record) -> bool {
     let origins = record.origins();
     let retired = record.retired_exports();
 
-    // Each value lists the resources from which it comes, each with the stacks through which it has come. An own resource has none.
+    // A provenance lists the resources behind a value, each with the stacks through which the value has come. That list
+    // of stacks is empty for a resource of this stack, and so is not empty for an imported value.
     let mut provenances = retired.keys().filter_map(|name| origins.get(name)).flatten();
     provenances.any(|provenance| provenance.resources.values().any(|via_stacks| !via_stacks.is_empty()))
 }
@@ -183,8 +196,8 @@ fn update_lists(
     leftovers: Option<&BTreeSet<ResourceAddress>>,
     old_entries: OldEntries,
 ) {
-    // The values are computed before the lists change, because they depend on which entries were there
-    // before.
+    // The values are computed before the lists change. Otherwise a new import would look like an earlier import whose
+    // value is unknown.
     let imported_values = holds::combine(record, now, leftovers);
     // The leftovers are known only once all resources of the template have their new values.
     let is_applied = leftovers.is_some();
@@ -196,29 +209,30 @@ fn update_lists(
     read_values::set(record, output_values);
 }
 
-/// Lists what the stack reads now, and of its earlier imports only those whose values these `users` were given. For example, a
-/// function no longer imports the name of a table, but its published version still has that name in its environment.
+/// Records what the stack reads `now`, and keeps an earlier import only if one of the `users` was given its value. For
+/// example, a function no longer imports the name of a table, but its published version still has that name in its
+/// environment.
 fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddress>) {
     let imported_values = holds::combine(record, now, Some(users));
 
     let is_only_captured = |name: &ExportName| {
-        let is_imported = now.imports.iter().any(|import| import.export_name == *name)
+        let is_still_imported = now.imports.iter().any(|import| import.export_name == *name)
             || now.cfn_imports.iter().any(|import| import.export_name == *name);
-        !is_imported && imported_values.get(name).is_some_and(|values| !values.is_empty())
+        !is_still_imported && imported_values.get(name).is_some_and(|values| !values.is_empty())
     };
 
-    // `kept` starts as everything on record. If those lists cannot be read, all their entries stay.
-    let Ok(mut kept) = Reads::from_record(record) else {
+    // `captured` starts with all imports on record. If the lists cannot be read, all their entries stay.
+    let Ok(mut captured) = Reads::from_record(record) else {
         return update_lists(record, now, Some(users), OldEntries::Keep);
     };
-    kept.imports.retain(|import| is_only_captured(import.export()));
-    kept.cfn_imports.retain(|import| is_only_captured(import.export()));
+    captured.imports.retain(|import| is_only_captured(import.export()));
+    captured.cfn_imports.retain(|import| is_only_captured(import.export()));
 
-    merge_list(record, &(&kept.imports | &now.imports), OldEntries::Remove);
-    merge_list(record, &(&kept.cfn_imports | &now.cfn_imports), OldEntries::Remove);
+    merge_list(record, &(&captured.imports | &now.imports), OldEntries::Remove);
+    merge_list(record, &(&captured.cfn_imports | &now.cfn_imports), OldEntries::Remove);
 
-    // The record does not say which resources have read an output, so a snapshot may have captured any of them, and all
-    // old reads stay.
+    // The record does not say which resources have used `Fn::GetStackOutput`. So a snapshot may have captured the value
+    // of any earlier read, and all earlier reads stay.
     merge_output_reads(record, now, OldEntries::Keep);
     holds::set(record, imported_values);
 }
@@ -237,8 +251,9 @@ fn merge_output_reads(record: &mut Record, now: &Reads, old_entries: OldEntries)
     merge_list(record, &now.cfn_output_reads, old_entries);
 }
 
-/// Adds the entries `now` to a list. Existing entries keep their position and the fields that this version of cdkd does
-/// not know, so that an unchanged list stays the same. New entries are appended in sorted order.
+/// Adds the entries `now` to a list, and keeps or removes its other entries as `old_entries` says. Existing entries
+/// keep their position and the fields that this version of cdkd does not know, so that an unchanged list stays the
+/// same. New entries are appended in sorted order.
 fn merge_list<E: Entry>(record: &mut Record, now: &BTreeSet<E>, old_entries: OldEntries) {
     let keeps_old = old_entries == OldEntries::Keep;
     let mut not_yet_listed: BTreeSet<&E> = now.iter().collect();

@@ -5,8 +5,8 @@
 //! use the index at all. It can be rebuilt from the records at any time.
 //!
 //! Since format version 9, a state record lists which of its outputs are exports (`says_exports`), and so *owns* these
-//! names. All outputs of an older record can be imported, but it owns none of their names. So several records can have
-//! the same name, and `precedence` says which of them gives the name its value.
+//! names. All outputs of an older record can be imported, but it owns none of their names. For example, two older
+//! records may both have an output `Url`. `precedence` says which record gives such a name its value.
 //!
 //! The functions get each record as a `RecordReferences`, the part of it that lists its exports and imports.
 
@@ -82,8 +82,8 @@ impl Index {
 
         let version = document.get("indexVersion").unwrap_or(&Value::Null);
         if version.as_u64() != Some(INDEX_VERSION) {
-            // Any number above 1 counts as a newer version, even one that is not written as an integer. No version of
-            // the index has had any other value, so such a document is corrupt.
+            // Any number above 1 counts as a newer version, even `1.5`. Anything else, such as `0` or a string, has
+            // never been a version of the index, so the document is corrupt.
             if version.as_f64().is_some_and(|version| version > 1.0) {
                 return Err(newer_version_error(version, region));
             }
@@ -177,10 +177,11 @@ impl Index {
 
     /// Enters the exports of a stack.
     ///
-    /// A record of version 9 owns the names that it exports, so it takes them over from any other stack. An older
-    /// record gets only the names that are free (requirements E1, E4), so the order of indexing does not matter. A
-    /// *held* export gets its name only if it is free, too: it has left the template, and stays only until its
-    /// consumers are deployed.
+    /// If the index gives a name to another stack, the entry is normally overwritten, because a record of version 9
+    /// owns the names that it exports. Two kinds of exports get a name only if no other stack has it:
+    ///
+    /// - The outputs of an older record, which owns no names (requirements E1, E4).
+    /// - A *held* export, which has left the template and stays only until its consumers are deployed.
     fn add_exports(&mut self, key: &RecordKey, extract: &RecordReferences) {
         for (name, value) in &extract.exports {
             let owner = self.lookup(name).map(|entry| entry.producer);
@@ -254,11 +255,15 @@ impl Serialize for Index {
     }
 }
 
-/// Returns the sort key of a record that exports a name. The record with the lowest key gives the name its value.
-/// Records of version 9, which own their names, come before older ones. A record whose export has left the template,
-/// and stays only until its consumers are deployed, comes after a stack that has taken the name over. The search
-/// through all records for an export that the index lacks uses the same key as `Index::rebuild`, so both choose the
-/// same record.
+/// Returns the sort key of a record that exports a name. The record with the lowest key gives the name its value:
+///
+/// - A record of version 9, which owns its names, comes before an older record.
+/// - If an export moves from `Old` to `New`, and `Old` only holds it until its consumers are deployed, `New` comes
+///   first.
+/// - Otherwise the keys of the records decide.
+///
+/// If the index lacks an export, `resolve` searches all records with this same order. So the search and
+/// `Index::rebuild` choose the same record.
 pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name: &ExportName) -> Rank<'k> {
     Rank { is_below_version_9: !record.says_exports, only_holds_export: record.is_held_export(name), key }
 }

@@ -2,9 +2,9 @@
 //! (`docs/reference/proxy-stacks.md`). It is a small CloudFormation stack with the same name as a stack of cdkd. It has
 //! no resources of the app: only exports and outputs as literal values, and imports.
 //!
-//! cdkd removes an export from the proxy stack before it changes the export's resource, and adds an export only after
-//! the state record has it. CloudFormation refuses to remove an export that one of its stacks imports, so there is no
-//! race with those stacks.
+//! cdkd removes an export from the proxy stack before it changes the export's resource. If a CloudFormation stack
+//! imports the export, even one that has only just begun to, CloudFormation refuses that removal, and the resource
+//! stays untouched. cdkd adds an export to the proxy stack only after the state record has it.
 //!
 //! `Proxy` is the content of the stack, and its methods compute the next content from the present one. The function
 //! `provision` applies `unexporting` before it changes resources, and then `publishing` if the deploy succeeds, or
@@ -31,18 +31,19 @@ use crate::template::analysis::account_readers::{PUBLISHED_OUTPUT_PREFIX, has_re
 
 /// The field in the metadata of a template with which an app asks for a proxy stack.
 pub const REQUEST: &str = "cdkd:proxy-stack";
-/// What a message says to those who have never heard of a proxy stack.
+/// The sentence with which a warning explains that outputs or exports stay in a proxy stack.
 pub(super) const ABOUT_PROXY: &str =
     "cdkd keeps them up to date in a proxy stack, a small CloudFormation stack of the same name";
-/// What a message says about the end of a proxy stack that an adoption has left.
+/// The sentence with which a warning explains how to remove the proxy stack that an adoption has left.
 pub(super) const HOW_TO_END: &str = "No action is needed. To remove the proxy stack, set `exports: false` in the template metadata \
      `cdkd:proxy-stack`";
 /// The field in the metadata of a proxy stack that has the state prefix of its installation.
 const OWNER_KEY: &str = "cdkd:proxy-of";
-/// CloudFormation needs at least one resource.
+/// The logical id of a wait condition handle that does nothing. It exists because CloudFormation needs at least one
+/// resource in a stack.
 const PLACEHOLDER_RESOURCE_ID: &str = "CdkdProxy";
-/// The key that stores [`Proxy::keeps_id`] in the metadata of that resource. CloudFormation would ignore an update that changes only
-/// the metadata of the template.
+/// The key that stores [`Proxy::keeps_id`] in the metadata of the placeholder resource. It is not in the metadata of
+/// the template, because CloudFormation would ignore an update that changes only that.
 const KEEPS_STACK_ID_KEY: &str = "cdkd:keeps-id";
 
 /// What a deploy does with the proxy stack.
@@ -99,9 +100,9 @@ pub fn settings(template: &Template, before: ProxySettings) -> Result<ProxySetti
 
 impl ProxyPlan {
     /// Plans the change from the settings `before` the deploy to the wanted `settings`. `exported` are the exports of
-    /// the whole tree before the run, `difference` says how the deploy changes them, and `root_outputs` is what the
-    /// root stack will publish. `arriving` and `deployed` start empty, and `run::stack::references::proxy_stack` fills
-    /// them.
+    /// the stack and its nested stacks before the run, and `difference` says how the deploy changes them.
+    /// `root_outputs` is what the root stack will publish. The fields `arriving` and `deployed` start empty, and
+    /// `run::stack::references::proxy_stack` fills them.
     pub fn new(
         before: ProxySettings,
         settings: ProxySettings,
@@ -142,14 +143,14 @@ pub struct Proxy {
     pub outputs: BTreeMap<String, ProxyOutput>,
     /// The names of the exports that the stack imports.
     pub imports: BTreeSet<ExportName>,
-    /// Whether resources use the `AWS::StackId` of this stack. It then stays even without outputs and imports, so that
-    /// the resources can be given back to CloudFormation (a *release*) under the same id. Another id would change or
-    /// replace them.
+    /// Whether resources use the `AWS::StackId` of this stack, for example in a name. The proxy stack then stays even
+    /// without outputs and imports. A *release* can so give the resources back to CloudFormation under the same stack
+    /// id. A new stack would have another id, which would change or replace those resources.
     pub keeps_id: bool,
 }
 
-/// Returns the state prefix of the installation to which a proxy stack belongs. The template also has it while a
-/// release gives the resources back to CloudFormation, when `is_proxy` is already false.
+/// Returns the state prefix of the installation to which a proxy stack belongs. A result does not prove `is_proxy`:
+/// during a release, the template has both the prefix and the resources of the app.
 pub fn owner(template: &Value) -> Option<&str> {
     template["Metadata"][OWNER_KEY].as_str()
 }
@@ -215,7 +216,7 @@ impl Proxy {
         template
     }
 
-    /// Returns the template of the stack with the resources and the metadata of another template.
+    /// Returns the template of the proxy stack, extended by the resources and the metadata of the template `other`.
     pub fn template_with(&self, prefix: &str, other: &Value) -> Value {
         let mut template = self.template(prefix);
         for section in ["Metadata", "Resources"] {
@@ -272,7 +273,7 @@ impl Proxy {
 
     /// Adds the current values of the outputs that CloudFormation stacks may read with `Fn::GetStackOutput`, except
     /// secrets. The first of `records` is that of the root stack, which lists these outputs as `proxy_outputs`. The
-    /// proxy stack keeps them only for as long as it has the exports, so nothing is added if `exports` is off.
+    /// setting `exports` also governs these outputs, so nothing is added if it is off.
     #[must_use]
     pub fn with_read_outputs(mut self, plan: &ProxyPlan, records: &[&Record]) -> Self {
         let Some(root) = records.first() else { return self };
@@ -314,15 +315,15 @@ impl Proxy {
         let mut exports: Vec<_> =
             records.iter().flat_map(|record| plain_texts(record, record.importable())).collect();
 
-        // A retired export, which has left the template, is not added: it gets no new importers, and another tool may
-        // have stored its value.
+        // A retired export, which has left the template, stays if the proxy stack has it already, but is never added.
+        // It must not get new importers, and another tool may have stored a secret as its value.
         let retired = records.first().map(|root| root.retired_exports()).unwrap_or_default();
         exports.retain(|(name, _)| {
             present_exports.contains_key(name.as_str()) || !retired.contains_key(name.as_str())
         });
 
-        // An export that is already present may be in use, and has to keep its output name. So these exports come
-        // first.
+        // A CloudFormation stack may import an export that is already present, and CloudFormation then refuses to move
+        // the export to another output. So the present exports are sorted first, and keep their output names.
         exports.sort_by_key(|(name, _)| !present_exports.contains_key(name.as_str()));
 
         let mut outputs: BTreeMap<String, ProxyOutput> = BTreeMap::new();
@@ -341,15 +342,18 @@ impl Proxy {
         outputs
     }
 
-    /// Returns the content after a rollback. Values of the records are published only if the last successful deploy has
-    /// asked for that, because another tool may have stored a secret there in plain text.
+    /// Returns the content after a rollback. The values in `records` are published with the settings of the last
+    /// successful deploy, not with those of the failed deploy. Suppose that another tool has written the record, and
+    /// the failed deploy was the first to switch `exports` on. The record may then have a secret in plain text, which
+    /// must not reach CloudFormation.
     #[must_use]
     pub fn rolled_back(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
         // Only tests switch a safeguard off.
         if !Safeguard::RollBackProxyStack.is_on() {
             return self.publishing(plan, records);
         }
-        let mut next = if plan.deployed.exports || plan.deployed.outputs {
+        let has_published_before = plan.deployed.exports || plan.deployed.outputs;
+        let mut next = if has_published_before {
             self.publishing(&ProxyPlan { settings: plan.deployed, ..plan.clone() }, records)
         } else {
             self.clone()
