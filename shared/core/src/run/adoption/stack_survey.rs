@@ -57,11 +57,13 @@ pub struct StackSurvey<'d> {
     record: Record,
     /// The resources that any invocation has read, divided into those that exist in AWS and those that are missing there.
     pub readings: Readings,
-    /// The resources that `next_reads` has already returned in this invocation.
+    /// The resources that `next_reads` has already returned in this invocation. Unlike `readings`, this set starts
+    /// empty, because the attributes that an earlier invocation has read are gone.
     requested: BTreeSet<ResourceAddress>,
     /// The resources whose identifiers cannot be determined, although all of their properties are known.
     unidentified: BTreeSet<&'d ResourceAddress>,
-    /// The attributes that an evaluation needed but did not find, each with the address of its resource.
+    /// The attributes that an evaluation needed but did not find, each with the address of its resource. This is a
+    /// cell, because the evaluator calls `Resources::attribute` with a shared reference.
     missing_attributes: RefCell<BTreeSet<(ResourceAddress, String)>>,
 }
 
@@ -134,8 +136,8 @@ impl<'d> StackSurvey<'d> {
 
     /// Returns the resources to read next, or an empty list when the survey is complete.
     ///
-    /// If an identifier contains attributes of other resources, those resources are returned first, even if an
-    /// earlier invocation has read them, because `readings` does not keep their values.
+    /// The identifier of `B` may contain `A.Id`. `A` is then returned in an earlier round than `B`. That holds even if
+    /// an earlier invocation has read `A`, because `readings` does not keep its attributes.
     pub fn next_reads(&mut self) -> Vec<ResourceRead> {
         let mut steps_to_visit: Vec<&'d Step> =
             self.steps.values().copied().filter(|step| !self.was_read(&step.id)).collect();
@@ -165,6 +167,7 @@ impl<'d> StackSurvey<'d> {
                 // No further read can help to identify the resource.
                 self.unidentified.insert(&step.id);
             }
+            // The resources with the needed attributes are read first, and a later round tries this step again.
             steps_to_visit.extend(needed_attributes.iter().filter_map(|(id, _)| self.steps.get(&id)));
         }
         self.requested.extend(reads.iter().map(|read| read.id.clone()));
@@ -245,8 +248,9 @@ impl<'d> StackSurvey<'d> {
             properties.iter().map(|(address, value)| (*address, value.preview())).collect();
 
         let unidentified = self.unidentified.iter().filter_map(|address| self.steps.get(address));
-        let mut errors: Vec<Error> = unidentified.map(|step| self.no_identifier(step)).collect();
+        let mut errors: Vec<Error> = unidentified.map(|step| self.error_of_unidentified(step)).collect();
 
+        // `evaluate_templates` has just filled `missing_attributes`.
         for (address, attribute_name) in self.missing_attributes.take() {
             let Some(step) = self.steps.get(&address) else { continue };
             let Some(resource_properties) = properties.get(&address) else { continue };
@@ -309,12 +313,13 @@ impl<'d> StackSurvey<'d> {
             return true;
         }
 
-        // If the property of the same name has a secret, the attribute repeats that secret, and is derived from the property.
+        // For example, the property `Password` is a dynamic reference, and the template uses the attribute `Password`.
+        // cdkd takes that attribute from the property, so CloudFormation is not asked for the secret.
         let same_named_property = properties.pointer(&json::member_pointer("", attribute_name));
         same_named_property.is_none_or(|property| property.secrets().is_empty())
     }
 
-    fn no_identifier(&self, step: &Step) -> Error {
+    fn error_of_unidentified(&self, step: &Step) -> Error {
         let physical_id = match step.existing_id() {
             Ok(physical_id) => physical_id,
             Err(error) => return error,
@@ -329,8 +334,11 @@ impl<'d> StackSurvey<'d> {
         format!("{}.{address}", self.deployment.stack.key().stack)
     }
 
-    /// Whether the resource at `address` needs the plain text of an attribute, so that a reference to a secret cannot stand in for it.
-    /// `placeholder` is how the attribute appears in `properties`. `is_split` says that the templates split its value.
+    /// Whether the resource at `address` needs the plain text of another resource's attribute, so that a reference to a
+    /// secret cannot stand in for that attribute.
+    ///
+    /// `placeholder` is the text by which the attribute appears in `properties`. `is_split` says that the templates
+    /// pass the attribute to `Fn::Split`.
     fn needs_plain_text(
         &self,
         address: &ResourceAddress,
@@ -343,8 +351,9 @@ impl<'d> StackSurvey<'d> {
             return false;
         }
 
-        // CloudFormation resolves no references to secrets in the properties of a custom resource, or in the user data and metadata of
-        // an instance. That matters only for the resources that cdkd will change through a CloudFormation stack.
+        // cdkd leaves some resources to a CloudFormation stack. CloudFormation resolves no references to secrets in the
+        // properties of a custom resource, or in the user data and metadata of an instance. So an attribute in one of
+        // these places has to be plain text if CloudFormation deploys the resource.
         if schema::is_custom(&step.type_name) {
             return stays_in_cloudformation(step);
         }
@@ -354,7 +363,8 @@ impl<'d> StackSurvey<'d> {
             return true;
         }
 
-        // If one part of a split value names a resource, the physical id shows that part anyway. The other parts can stay secret.
+        // An attribute that names a resource is visible in the physical id anyway. But a split attribute may be
+        // `name,password`, of which only the first part is a name. Its other parts can stay secret.
         !is_split && self.is_in_name_or_identifier(step, properties, placeholder)
     }
 
@@ -371,8 +381,8 @@ impl<'d> StackSurvey<'d> {
         identifiers.iter().any(|(_, identifier)| identifier.contains(placeholder))
     }
 
-    /// Decides whether an attribute is recorded as plain text or as a secret. `previews` has the properties of all
-    /// resources.
+    /// Describes the attribute `name` of the resource of `step` for the probes. Above all, it decides whether the value
+    /// is recorded as plain text or as a secret. `previews` has the properties of all resources.
     fn describe_use(
         &self,
         step: &Step,
@@ -395,7 +405,7 @@ impl<'d> StackSurvey<'d> {
         // `minted_secrets` are the secrets that AWS generates, such as an access key.
         let visibility = if schema::minted_secrets(&step.type_name).contains(&name) {
             Visibility::Secret
-        } else if has_no_unknown_secrets(step) || is_needed_as_text || is_in_dynamic_reference {
+        } else if has_only_known_secrets(step) || is_needed_as_text || is_in_dynamic_reference {
             Visibility::Plain
         } else if is_credential(&step.desired, name, &attribute_values) {
             Visibility::Secret
@@ -416,7 +426,7 @@ impl<'d> StackSurvey<'d> {
 }
 
 /// Whether cdkd knows which attributes of a resource are secret, so that all others are public.
-fn has_no_unknown_secrets(step: &Step) -> bool {
+fn has_only_known_secrets(step: &Step) -> bool {
     if schema::is_custom(&step.type_name) {
         // Only CDK's own custom resources have to stay in CloudFormation, and their attributes are not secret.
         stays_in_cloudformation(step)

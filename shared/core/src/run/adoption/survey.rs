@@ -60,9 +60,11 @@ document!(ProbedAttributes, "attributes.json", execution);
 
 /// The progress of probing the attributes of one stack.
 ///
-/// One failing probe fails the whole stack update. Probes can fail because nobody knows beforehand whether a handler
-/// has returned a string or a list, and because a deleted resource may have no attributes. So a failed batch is
-/// halved, and a single probe is tried both as a string and as a list.
+/// A probe can fail for two reasons. Nobody knows beforehand whether a handler has returned a string or a list. And a
+/// deleted resource may have no attributes.
+///
+/// One failing probe fails the whole stack update. So a failed batch is halved until one probe is left. That probe is
+/// tried as a string, then as a list, and then given up.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Probing {
@@ -73,8 +75,8 @@ pub struct Probing {
     /// The probes that failed both as a string and as a list, and were given up.
     #[serde(rename = "untold")]
     given_up: Vec<Probe>,
-    /// The probes of the last update, until `next_probes` has looked at its outcome. An empty list stands for an update
-    /// that only creates the secret.
+    /// The probes of the last update. `next_probes` resets this field to `None` when it looks at the outcome. An empty
+    /// list stands for an update that only creates the secret.
     sent: Option<Vec<Probe>>,
 }
 
@@ -103,7 +105,8 @@ impl Probing {
                 return Err(cannot_create_secret());
             }
             // An update without probes shows whether the secret or the probes are the cause.
-            return Ok(Some(Vec::new()));
+            let no_probes = Vec::new();
+            return Ok(Some(no_probes));
         }
 
         // A probe of the last update has failed if the template does not have it now.
@@ -117,8 +120,9 @@ impl Probing {
         Ok(if remaining.is_empty() { None } else { Some(remaining) })
     }
 
-    /// Returns the probes to send again, if any: the first half of a failed batch, or a single probe as a list. A probe that has failed
-    /// as a list too is given up.
+    /// Returns the probes to send again, if any. Of a failed batch, that is the first half. `remaining_probes` brings
+    /// the second half back later. A single probe is sent again as a list, and is given up if it has failed as a list
+    /// too.
     fn retry_or_give_up(&mut self, mut failed: Vec<Probe>) -> Option<Vec<Probe>> {
         if failed.len() > 1 {
             failed.truncate(failed.len() / 2);
@@ -156,7 +160,7 @@ impl Probing {
         self.sent = Some(probes);
     }
 
-    /// Returns the attributes of a resource that were probed.
+    /// Returns the wanted attributes of a resource, including those whose probes were given up.
     pub fn attributes(&self, logical_id: &LogicalId) -> Vec<&UsedAttribute> {
         self.wanted.iter().filter(|attribute| attribute.logical_id == logical_id).collect()
     }
@@ -176,6 +180,7 @@ fn cannot_create_secret() -> Error {
 /// The probed attributes of one resource, whose values are in the temporary secret.
 #[derive(Clone)]
 pub struct ProbedResource<'p> {
+    /// The name of the temporary secret.
     pub secret: &'p str,
     pub attributes: Vec<&'p UsedAttribute>,
     /// The ARNs of the CloudFormation stacks whose outputs may show the values.
@@ -186,8 +191,10 @@ pub struct ProbedResource<'p> {
 
 impl ProbedResource<'_> {
     /// Returns the attributes for the state record. Values that may be secret go into `store`, and the record gets
-    /// references to them. `content` is the value of the temporary secret. An attribute that it lacks, because its
-    /// probe was given up, is recorded as a mask.
+    /// references to them.
+    ///
+    /// `content` is the value of the temporary secret. If the probe of an attribute was given up, `content` lacks that
+    /// attribute, and the record gets a mask.
     pub fn conceal(&self, content: &str, store: &mut AttributeStore) -> Map<String, Value> {
         let mut attributes = Map::new();
         for used_attribute in &self.attributes {
@@ -211,7 +218,8 @@ impl ProbedResource<'_> {
     }
 }
 
-/// Fails with one error whose message lists all obstacles of an adoption, each with its hint.
+/// Fails if an adoption has obstacles. Several obstacles become one error whose message lists all of them, each with
+/// its hint.
 ///
 /// # Errors
 /// The error has the code of the first obstacle.

@@ -58,8 +58,9 @@ impl KnownResources {
         self.0.get(name)?.as_deref()
     }
 
-    /// Returns the holders of a policy with the known construct paths in the place of their names. Returns an empty
-    /// list if no holder has a known path.
+    /// Returns the holders of a policy with the known construct paths in the place of their names. For example, the
+    /// generated name of a role becomes `Api/Handler/ServiceRole`. Returns an empty list if no holder has a known path.
+    /// The JSON of the view then leaves that list out.
     fn paths_of_holders(&self, holders: &[Value]) -> Vec<Value> {
         let mut paths = Vec::new();
         let mut has_known_path = false;
@@ -97,14 +98,17 @@ impl KnownResources {
     }
 }
 
-/// Whether the id of a resource may be that of another one. A policy or a custom resource may be identified by the resource to
-/// which it belongs.
+/// Whether the physical id of a resource may be the id of another resource. For example, a bucket policy is identified
+/// by the name of its bucket, and the handler of a custom resource may return the id of what it has looked up. Such an
+/// id must not get the construct path of the policy or of the custom resource.
 pub(super) fn may_borrow_identifier(state: &ResourceState) -> bool {
     facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name())
 }
 
-/// Returns the construct path of a resource. A template that CDK has not made has no paths. A resource whose physical
-/// id tells nothing, such as `sg-…`, then gets its logical id, and any other resource gets `None`.
+/// Returns the name that a plan shows in the place of a resource's physical id. That is normally the construct path.
+///
+/// A template that CDK has not made has no construct paths. The logical id then stands in if the physical id tells
+/// nothing, such as `sg-…`. For any other resource, the result is `None`, and the plan shows the physical id.
 pub(super) fn name_for_people<'n>(
     id: &'n str,
     state: &ResourceState,
@@ -121,7 +125,7 @@ pub(super) fn add_construct_paths(view: &mut StackView, context: &ViewContext) {
     name_resources(view, &context.paths);
     name_permissions(view, &context.paths, &context.known);
     describe_outputs(view, &context.paths);
-    // An unknown value says which resource it waits for.
+    // For example, ``(known after `Queue4A7E3555.Arn`)`` becomes ``(known after `Jobs/Queue.Arn`)``.
     replace_unknown(view, &|reason| reason_with_construct_path(reason, &context.paths));
 }
 
@@ -150,8 +154,8 @@ fn name_permissions(
         permission.who_paths = known_resources.paths_of_holders(&permission.who);
         permission.on_paths = known_resources.paths_of_holders(&permission.on);
 
-        // `what` is the whole statement or rule, and keeps the exact values. `gained` is the part of it that is new, and is shown
-        // with construct paths.
+        // `what` is the whole statement or rule, and keeps the exact values. People see `new_part`: `gained` if it is
+        // set, and otherwise `what`. So the construct paths go into `gained`, even if the whole statement is new.
         let mut gained = permission.new_part().clone();
         replace_texts(vec![&mut gained], &|text| known_resources.with_construct_path(text));
         if gained != permission.what {
@@ -182,7 +186,7 @@ fn reason_with_construct_path(reason: &Reason, paths: &BTreeMap<ResourceAddress,
     Some(reason.mark())
 }
 
-/// Returns the values of resources that are marked as unknown in some properties, such as `Queue` or `Queue.Arn`.
+/// Returns the `Ref`s and attributes that the unknown parts of `properties` wait for, such as `Queue` or `Queue.Arn`.
 pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
     unknowns(properties).filter_map(|reason| reason.pending_value()).collect()
 }
@@ -193,8 +197,9 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
 /// For example, `Api` imports the ARN of a bucket that `Data` creates in the same run. The view of `Api` says only that
 /// the value is known after the deploy of `Data`. It gets the text from the view of `Data`, which names the bucket.
 pub(crate) fn fill_in_planned_imports(views: &mut [StackView]) {
-    // The planned values of the outputs of the stacks so far. An import that is not known yet has a reason such as "known after the
-    // deploy of {stack} as {name}". `later_value` builds the same text for each output, and that text is the key.
+    // This map has the planned outputs of the stacks that the loop has passed. Each key is the reason that a consumer
+    // shows for the unknown import, such as "known after the deploy of {stack} as {name}". `later_value` builds that
+    // text for both sides.
     let mut planned_outputs = BTreeMap::<String, String>::new();
     for view in views {
         fill_in_imports(view, &planned_outputs);
@@ -205,14 +210,15 @@ pub(crate) fn fill_in_planned_imports(views: &mut [StackView]) {
 fn fill_in_imports(view: &mut StackView, planned_outputs: &BTreeMap<String, String>) {
     // An import may turn out to be a secret. Its earlier value then has to be masked.
     let may_import_secret = planned_outputs.values().any(|value| secrets::has_secret(value));
-    let view_before = may_import_secret.then(|| view.clone());
+    let without_imports = may_import_secret.then(|| view.clone());
 
     replace_unknown(view, &|reason| planned_outputs.get(&reason.to_string()).cloned());
-    if let Some(view_before) = view_before {
-        secrets::mask_imported(view, &view_before);
+    if let Some(without_imports) = without_imports {
+        secrets::mask_imported(view, &without_imports);
     }
 }
 
+/// Adds the changing outputs and exports of a stack to `planned_outputs`, if their new values are texts.
 fn add_planned_outputs(view: &StackView, planned_outputs: &mut BTreeMap<String, String>) {
     let Ok(root) = RecordKey::parse(&view.stack, &view.region) else { return };
     for output in view.published() {
@@ -223,7 +229,8 @@ fn add_planned_outputs(view: &StackView, planned_outputs: &mut BTreeMap<String, 
     }
 }
 
-/// Replaces each unknown part in the values of a view for whose reason `replacement_for` returns a text.
+/// Calls `replacement_for` with the reason of each unknown part in the values of a view. If it returns a text, that
+/// text replaces the unknown part.
 fn replace_unknown(view: &mut StackView, replacement_for: &dyn Fn(&Reason) -> Option<String>) {
     replace_texts(view.values_mut(), &|text| Some(Preview::parse(text).replace(replacement_for)));
 }

@@ -148,7 +148,7 @@ impl StackOfLevel {
 pub struct StackConfig {
     pub stack: StackName,
     pub region: Region,
-    /// Why the stack is in the run. It *leaves* the app if it is gone after the run: it is pruned, or its resources move away.
+    /// Why the stack is in the run, for example because the input selects it, or because it is pruned.
     pub reason: StackReason,
     pub parameters: GivenParameters,
     pub tags: Map<String, Value>,
@@ -161,7 +161,7 @@ pub struct StackConfig {
     pub depends_on: BTreeSet<RecordKey>,
     /// The existing CloudFormation stack, if the run adopts it.
     pub adopted: Option<AdoptedStack>,
-    /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
+    /// The resources that the run imports: the physical id of an existing resource, by the address that it gets.
     pub existing: IndexMap<ResourceAddress, PhysicalId>,
     /// The physical or logical ids of the [leftovers](crate::stack_plan::removal::leftovers) (resources that an
     /// earlier run failed to delete) that the stack stops trying to delete.
@@ -169,8 +169,10 @@ pub struct StackConfig {
     /// The digest of the stored revision that the run [deploys again](crate::run::stack::redeploy). It is `None` if
     /// the templates come from an app.
     pub repeated_revision: Option<Digest>,
-    /// The revision that the record named when a rollback or a prune was decided. This run fails if another run has
-    /// deployed the stack since. An empty string expects a record without a revision, and `None` expects nothing.
+    /// The revision that the record named when a rollback or a prune was decided. If another run has deployed the stack
+    /// since, the record names another revision, and this run fails.
+    ///
+    /// An empty string expects a record without a revision. With `None`, nothing is checked.
     pub expected_revision: Option<String>,
     /// In a rollback, the resources to which the stack goes back.
     pub rollback_resources: Option<RollbackResources>,
@@ -294,8 +296,8 @@ impl RunConfig {
 
     /// Returns the lookups for planning a stack before the run has deployed anything.
     ///
-    /// If the stack waits for others of the run, one of them may yet create an SSM parameter that it uses. So these
-    /// lookups treat a missing parameter as an unknown value.
+    /// For example, `Data` creates an SSM parameter in this run, and `Api` waits for `Data` and reads that parameter.
+    /// So for a stack that waits for any other, these lookups treat a missing parameter as an unknown value.
     pub fn early_lookups(&self, key: &RecordKey) -> Lookups {
         if self.reads_from_run(key) { Lookups::allowing_missing_parameters() } else { Lookups::default() }
     }
@@ -337,8 +339,8 @@ impl DestroyTask {
 }
 
 impl DeployTask {
-    /// Whether the run deploys an app and has *followers*: stacks that are redeployed only to get new values from the
-    /// others. The run then also watches the alarms of the followers that change.
+    /// Whether the run also watches the recorded alarms of its *followers*: the stacks that it redeploys only to give
+    /// them new values. It does so in a deploy of an app, but not in a rollback, a redeploy or an adoption.
     pub fn watches_followers(&self) -> bool {
         let has_followers = self.stacks.iter().any(|stack| stack.reason == StackReason::Follower);
         let has_templates_from_app = self.stacks.iter().any(|stack| stack.repeated_revision.is_none());
@@ -351,7 +353,8 @@ impl DeployTask {
         self.refusals.iter().map(Cause::to_error).collect()
     }
 
-    /// Whether the run needs the step `prepare` even if it has a single stack, because later steps depend on what that decides.
+    /// Whether the run needs the step `prepare` even if it has a single stack. That step plans the run before any
+    /// change, and later steps depend on what it decides, such as an approval or the moves of resources.
     pub fn needs_preparing(&self) -> bool {
         let has_guards = self.guards != Guards::default();
         let has_requests = self.requests != ResourceRequests::default();
@@ -369,8 +372,9 @@ impl DeployTask {
 
     /// Returns the edges of the deploy `order` that the clean-up has to follow too.
     ///
-    /// These are the edges whose consumer leaves the app in a run with moves. The consumer may move resources to the
-    /// producer, and has to give them up before the producer may delete any.
+    /// For example, the stack `Old` is gone after the run, waits for `New`, and moves a table to `New`. `Old` has to
+    /// give up that table before `New` may delete anything. So in a run with moves, each edge counts whose consumer is
+    /// gone after the run. A run without moves has no such edges.
     pub fn edges_of_emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
         if !self.has_moves() {
             return Vec::new();
@@ -438,8 +442,10 @@ impl StackConfig {
         RecordKey::new(self.stack.clone(), self.region.clone())
     }
 
-    /// Returns the settings that must stay the same between saving a plan and deploying it. Saved plans have a digest
-    /// of exactly this JSON, so a change of its form invalidates them.
+    /// Returns the settings that must stay the same between saving a plan and deploying it. These are all settings except
+    /// `expiry`, `rollback_resources` and `depends_on`.
+    ///
+    /// Saved plans have a digest of exactly this JSON, so a change of its form invalidates them.
     pub fn planned_part(&self) -> Value {
         // A stack gets the same plan whether it is selected or included as a dependency.
         let reason = if self.reason == StackReason::Dependency { StackReason::Chosen } else { self.reason };
@@ -453,11 +459,12 @@ impl StackConfig {
         })
     }
 
-    /// Returns which parameter values must match those with which the macros were expanded. Macros run when the
-    /// assembly is read, so a value may have changed by the time that the stack is deployed.
+    /// Returns which parameter values the deploy compares with the values that the macros have got. Macros run when the
+    /// assembly is read. An earlier stack of the run may change an SSM parameter after that.
     ///
-    /// A rollback or an adoption deploys the earlier result as it is. A redeploy checks only the values that were
-    /// unknown to the macros, such as imports.
+    /// - A deploy of an app checks all values.
+    /// - A redeploy checks only the values that were unknown to the macros, such as imports.
+    /// - A rollback or an adoption checks nothing, and deploys the earlier result of the macros as it is.
     pub const fn macro_check(&self) -> MacroCheck {
         if self.rollback_resources.is_some() || self.adopted.is_some() {
             MacroCheck::Nothing
@@ -468,8 +475,9 @@ impl StackConfig {
         }
     }
 
-    /// Returns the alarms that the stack has after the deploy, or `None` if it has none. An empty list in the input
-    /// removes the recorded alarms.
+    /// Returns the alarms that the stack has after the deploy, or `None` if it has none. They come from the input, or
+    /// else from the adopted CloudFormation stack, or else from the record. An empty list in the input removes the
+    /// recorded alarms.
     pub fn rollback_triggers(&self, record: &Record) -> Option<RollbackTriggers> {
         if let Some(from_input) = &self.new_triggers {
             return from_input.clone().if_any();
@@ -510,16 +518,18 @@ impl StackConfig {
         self.adopted.is_some() || has_imported_resources || has_moved_resources
     }
 
-    /// Returns the later expiry that the step `begin` records at once, before the stack is deployed.
+    /// Returns the later expiry that the step `begin` records at once, before the stack is deployed. For example, a
+    /// stack expires in an hour, and the input asks for a lifetime of a day.
     ///
-    /// Unlike `expires_at`, this returns `None` unless the stack already has an expiry, and the one from the input
-    /// takes its place.
+    /// Unlike `expires_at`, this returns `None` for a stack without an expiry on record, and if the recorded expiry is
+    /// later than the requested one.
     pub fn extended_expiry(&self, record: &Record) -> Option<Timestamp> {
         let ExpiryRequest { lifetime, requested_at } = self.expiry?;
 
-        // The requested expiry by itself: the one that a new stack without an earlier expiry would get.
+        // `requested` is the time of the request plus the lifetime. That is the expiry which a new stack would get.
+        let no_earlier_expiry = None;
         let as_new_stack = true;
-        let requested = lifetime.expiry_after_deploy(None, as_new_stack, requested_at)?;
+        let requested = lifetime.expiry_after_deploy(no_earlier_expiry, as_new_stack, requested_at)?;
 
         let replaces_recorded_expiry =
             record.expiry().is_some() && self.expires_at(record) == Some(requested);

@@ -13,9 +13,10 @@ use super::pieces::{Pieces, has_secret};
 use crate::schema;
 use crate::value::{MASK, strictly_equal};
 
-/// A shorter text, such as `1` or `dev`, is masked only where it has become a secret. Elsewhere it is most likely something else.
+/// The shortest text that is masked in the whole run. A shorter text, such as `1` or `dev`, is masked only in the
+/// resource in which it has become a secret. Elsewhere it is most likely something else.
 const MIN_PLAINTEXT_LENGTH: usize = 4;
-/// A shorter text is not searched for inside of other texts.
+/// The shortest text that is also masked inside of other texts. A shorter text has to match a whole value.
 const MIN_SUBSTRING_LENGTH: usize = 6;
 /// The fields by which the items of a list, such as tags or environment variables, are told apart.
 const NAMING_FIELDS: [&str; 4] = ["Name", "Key", "name", "key"];
@@ -64,8 +65,8 @@ impl Plaintexts {
         });
     }
 
-    /// Masks the plaintexts in a text. Dynamic references stay intact, even if one contains an earlier password such as
-    /// `password`.
+    /// Masks the plaintexts in a text, except inside of dynamic references. For example, the earlier password may be
+    /// the word `password`, which also occurs in `{{resolve:ssm-secure:/db/password}}`.
     pub(super) fn mask_text(&self, text: &mut String) {
         if self.0.contains(text) {
             MASK.clone_into(text);
@@ -75,7 +76,8 @@ impl Plaintexts {
             plaintext.chars().count() >= MIN_SUBSTRING_LENGTH && text.contains(plaintext.as_str())
         };
         let mut contained_plaintexts: Vec<&String> = self.0.iter().filter(occurs_in_text).collect();
-        // The longest is masked first. If it contains a shorter one, its other characters would otherwise stay visible.
+        // The longest plaintext is masked first. If `hunter22` were masked before `hunter22-prod`, `-prod` would stay
+        // visible.
         contained_plaintexts.sort_by_key(|plaintext| std::cmp::Reverse(plaintext.len()));
         for plaintext in contained_plaintexts {
             *text = Pieces::split(text).with_literals(|literal| literal.replace(plaintext.as_str(), MASK));
@@ -102,7 +104,8 @@ impl EarlierSecrets {
         }
         let mut comparison = Comparison { found: self, removed: Vec::new(), has_new_secret: false };
         comparison.compare_values(before, after);
-        // A value that is removed in one property may be the secret that is new in another one.
+        // For example, `Environment.PASSWORD` is removed, and `Auth.Token` is new and has a secret. The walk cannot
+        // pair the two, but the removed value may be that secret.
         if comparison.has_new_secret {
             for value in comparison.removed {
                 self.local.extend(possible_secrets(&value));
@@ -134,7 +137,7 @@ impl EarlierSecrets {
         self.local.is_empty()
     }
 
-    /// Masks a value from before the plan.
+    /// Masks the `local` values in `before`, which is a part of the earlier state of the same resource or stack.
     pub(crate) fn mask(&self, before: &mut Value) {
         if self.is_empty() {
             return;
@@ -146,8 +149,7 @@ impl EarlierSecrets {
         });
     }
 
-    /// Adds a whole value to `local`, and to `everywhere` if it is distinctive enough. A part of a text is added only
-    /// to `everywhere`, because `local` does not match parts.
+    /// Adds a whole value to `local`. It is added to `everywhere` too, unless `Plaintexts::add` rejects it.
     fn add(&mut self, text: String) {
         self.everywhere.add(&text);
         self.local.insert(text);
@@ -157,9 +159,9 @@ impl EarlierSecrets {
 /// Walks through a value before and after the plan, and adds what it finds to `found`.
 struct Comparison<'f> {
     found: &'f mut EarlierSecrets,
-    /// The values that have no counterpart afterwards.
+    /// The earlier values that have no counterpart afterwards, such as the value of a removed variable.
     removed: Vec<Value>,
-    /// Whether a secret has no counterpart before.
+    /// Whether a field or a list item with a secret is new. Any of the `removed` values may then be that secret.
     has_new_secret: bool,
 }
 
@@ -175,6 +177,7 @@ impl Comparison<'_> {
         }
     }
 
+    /// Pairs the fields by their keys. A field that is gone may have been renamed to a new field with a secret.
     fn compare_objects(&mut self, before: &Map<String, Value>, after: &Map<String, Value>) {
         let added = after.iter().filter(|(key, _)| !before.contains_key(*key)).map(|(_, value)| value);
         let new_secrets: Vec<&Value> = added.filter(|value| contains_secret(value)).collect();
@@ -189,21 +192,23 @@ impl Comparison<'_> {
         }
     }
 
-    /// Pairs the items that are equal or have the same name. Each other item may have become any of the new ones with a secret.
+    /// Pairs the items that are equal or have the same name, such as two tags with the same `Key`. Each old item that
+    /// is left over may have become any of the leftover new items that have a secret.
     fn compare_lists(&mut self, before: &[Value], after: &[Value]) {
         let mut unpaired_old: Vec<&Value> = before.iter().collect();
         let mut unpaired_new: Vec<&Value> = after.iter().collect();
         self.compare_and_remove_pairs(&mut unpaired_old, &mut unpaired_new, strictly_equal);
         self.compare_and_remove_pairs(&mut unpaired_old, &mut unpaired_new, have_same_name);
 
-        // If a new item has a secret, the loop below compares each unpaired old item with it. Otherwise a list that has
-        // shrunk has lost one of them, which may have become a secret in another property.
+        // If no unpaired new item has a secret, a shorter list has simply lost an item. Each unpaired old item may be
+        // the lost one, and may have become a secret in another property.
         let has_shrunk = unpaired_old.len() > unpaired_new.len();
         let new_with_secrets: Vec<&Value> =
             unpaired_new.into_iter().filter(|item| contains_secret(item)).collect();
         if has_shrunk && new_with_secrets.is_empty() {
             self.removed.extend(unpaired_old.iter().map(|item| (*item).clone()));
         }
+        // With more new secrets than unpaired old items, at least one secret has no counterpart in this list.
         self.has_new_secret |= new_with_secrets.len() > unpaired_old.len();
 
         for item in unpaired_old {
@@ -231,12 +236,16 @@ impl Comparison<'_> {
     fn compare_texts(&mut self, before: &str, after: &str) {
         let old_pieces = Pieces::split(before);
         let new_pieces = Pieces::split(after);
-        // No plain text has become a secret if only the text around the same secrets changes, or if secrets only replace other
-        // secrets.
-        if new_pieces.has_only_secrets_of(&old_pieces) || new_pieces.literals == old_pieces.literals {
+        // For example, only the host in `app:{{resolve:…}}@host` changes.
+        let adds_no_secret = new_pieces.has_only_secrets_of(&old_pieces);
+        // For example, only the name of the secret in that text changes.
+        let keeps_all_plain_text = new_pieces.literals == old_pieces.literals;
+        if adds_no_secret || keeps_all_plain_text {
             return;
         }
 
+        // The earlier text is masked as a whole. The rest of this function looks for the part that is the secret, so that
+        // it is masked in other texts too. Such a part goes only to `everywhere`, because `local` matches whole values.
         self.found.add(before.to_owned());
         if let Some(old_document) = as_document(before)
             && let Some(new_document) = as_document(after)
@@ -244,7 +253,7 @@ impl Comparison<'_> {
             return self.compare_values(&old_document, &new_document);
         }
 
-        // The text around the secrets is the same, so the secrets replace exactly what stood in their places.
+        // If the text around the secrets is the same, the secrets replace exactly what stood in their places.
         if let Some(gaps) = new_pieces.gaps_in(before) {
             for gap in gaps {
                 self.found.everywhere.add(gap);
@@ -271,8 +280,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// Compares a field that is gone with the new fields that have secrets, because it may have been renamed to one of
-    /// them. Its values are masked in this resource in any case.
+    /// Compares a field that is gone with the new fields of the same object that have secrets. For example, the
+    /// variable `DB_PASS` is gone, and `DB_PASSWORD` is new. The old values are masked in this resource in any case.
     fn compare_renamed(&mut self, old: &Value, candidates: &[&Value]) {
         let texts = possible_secrets(old);
         if texts.is_empty() {

@@ -45,8 +45,9 @@ pub fn mask_secrets(views: &mut [StackView]) {
     }
 }
 
-/// A run with the action `Rollback` may replace a secret with the plain text of an earlier template. This adds such
-/// texts to `view.plaintexts`. It masks nothing itself, so [`mask_secrets`] has to run afterwards.
+/// Adds to `view.plaintexts` the plain texts that a rollback to an earlier deploy puts in the place of secrets. For
+/// example, the earlier template has a password where the current template has a dynamic reference. This function masks
+/// nothing itself, so [`mask_secrets`] has to run afterwards.
 pub(crate) fn collect_restored_plaintexts(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
         let Some(state) = &step.before else { continue };
@@ -58,7 +59,8 @@ pub(crate) fn collect_restored_plaintexts(view: &mut StackView, plan: &Plan) {
     }
 }
 
-/// Returns the values of the outputs that leave one stack, and that are secrets under the same name in another.
+/// Returns the earlier values of the outputs that move to another stack and become secrets there. For example, `Data`
+/// loses the plain output `DbPassword`, and `Auth` gets an output of that name with a dynamic reference.
 fn secrets_in_moved_outputs(views: &[StackView]) -> Plaintexts {
     let outputs: Vec<&OutputView> = views.iter().flat_map(StackView::published).collect();
 
@@ -87,9 +89,11 @@ pub(crate) fn mask_output_values<'v>(steps: &[Step], values: impl Iterator<Item 
     }
 }
 
-/// Masks the earlier secrets in the steps of all stacks of a run. The steps cannot be carried out afterwards. Returns
-/// the plaintexts that the caller has to mask in the outputs and imports too.
+/// Masks, in the steps of all stacks of a run, the plain values that become secrets. The masked steps are only for
+/// reading, and cannot be carried out. Returns the plaintexts that the caller has to mask in the outputs and imports
+/// too.
 pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
+    // These steps are copied, because the loop changes each step while it compares that step with them.
     let with_secrets = steps.iter().filter(|step| contains_secret(&step.desired));
     let steps_with_secrets: Vec<Step> = with_secrets.map(|step| Step::clone(step)).collect();
 
@@ -111,8 +115,11 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
     plaintexts
 }
 
-/// If a step removes a resource, adds the values that have become secrets in a possible successor among the `candidates`. A
-/// successor is a new resource under another id, or the replacement from an earlier run.
+/// If a step removes a resource, adds to `secrets` its values that are secrets in a possible successor. For example, a
+/// function gets another logical id, and its password becomes a dynamic reference in the same deploy.
+///
+/// A successor is one of the `candidates` with the same type. Either it is created, or it has the same address. The
+/// latter happens if the step deletes the old resource of an earlier replacement.
 fn compare_with_successors(step: &Step, candidates: &[Step], secrets: &mut EarlierSecrets) {
     let Some(state) = &step.before else { return };
     if !matches!(step.operation, Operation::Delete | Operation::Retain) {
@@ -135,8 +142,8 @@ fn mask_plaintexts_in_step(step: &mut Step, plaintexts: &Plaintexts) {
     }
 }
 
-/// Masks the values that the plan of a new view turns into secrets. They are kept in `view.plaintexts`, so that [`mask_secrets`]
-/// can mask them in the other views too.
+/// Masks in the view of one stack the values that its `plan` turns into secrets. The distinctive values are kept in
+/// `view.plaintexts`, so that [`mask_secrets`] can mask them in the other views too.
 pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
         let secrets = earlier_secrets_in_step(step);
@@ -172,16 +179,17 @@ pub(super) fn mask_imported(view: &mut StackView, without_imports: &StackView) {
     mask_outputs(view);
 }
 
+/// Returns the recorded plain values that a step turns into secrets.
 fn earlier_secrets_in_step(step: &Step) -> EarlierSecrets {
     let mut secrets = EarlierSecrets::default();
     if let Some(state) = &step.before {
         secrets.compare(state.properties(), &step.desired);
-        // Only a step of the apply phase keeps the resource, and so can remove single properties or variables.
+        // A step of the clean-up removes the whole resource, so its properties do not count as removed one by one.
         if step.phase == Phase::Apply {
             secrets.add_removed(state.properties(), &step.desired);
             secrets.add_fetched(state.properties(), &step.desired);
         }
-        // The record also has what a failed update has tried to set.
+        // A failed update may have tried to set another plain password, and the record has that value too.
         for (name, attempted) in state.attempted() {
             secrets.compare(attempted, &step.desired[name]);
         }
@@ -189,7 +197,7 @@ fn earlier_secrets_in_step(step: &Step) -> EarlierSecrets {
     secrets
 }
 
-/// Changes the values in the resource state from before a step.
+/// Calls `change` for each field of `step.before` that may have values of the app.
 fn edit_state_before(step: &mut Step, change: &dyn Fn(&mut Value)) {
     let Some(state) = &step.before else { return };
     let mut document = state.to_value();
@@ -238,7 +246,8 @@ fn mask_settings(view: &mut StackView) {
     for prefix in SETTINGS_WITH_VALUES {
         let mut sides = BeforeAndAfter::default();
         for setting in view.settings.iter().filter(|setting| setting.path.starts_with(prefix)) {
-            // Each item of a list has a difference of its own. They are compared together, because they may have been reordered.
+            // Each item of a list parameter has a difference of its own. The items may have been reordered, so they are
+            // compared as one list.
             sides.add(without_list_index(&setting.path), setting.before.as_ref(), setting.after.as_ref());
         }
         let secrets = sides.compare();
@@ -284,8 +293,8 @@ fn mask_everywhere(view: &mut StackView, plaintexts: &Plaintexts) {
     }
 }
 
-/// Named values before and after a plan, which are compared together because a name may have changed. Each side has a JSON list of
-/// values for each name.
+/// The parameters, tags or outputs of a stack before and after a plan. Each side becomes one JSON object, so that the
+/// comparison also finds a parameter that is renamed while it becomes a secret. Each name has a JSON list of values.
 #[derive(Default)]
 struct BeforeAndAfter {
     before: Map<String, Value>,
