@@ -38,7 +38,7 @@ use crate::state::{Change, DeletionPolicy, Origin, ProvisionedBy, ResourceState}
 
 /// The name that a resource gets if its template has none.
 pub(super) enum Name {
-    /// No resource has ever had it.
+    /// A generated name that no resource has ever had.
     New(String),
     /// The name of a resource that is gone. It is used again, so that references by name reach the new resource. Unlike
     /// a `New` name, it does not prove that the name is free.
@@ -77,13 +77,14 @@ impl Deploy<'_> {
             return engine.reuse(target, earlier, old).await;
         }
 
-        // Only the provider of custom resources `takes_all_properties`. For these, the remains of failed creates
-        // (*tainted* resources) are deleted first. After the create, that delete could hit the new resource.
-        if target.provider_of_type.takes_all_properties() {
+        // A handler may use the same name for the new resource as in an earlier, failed create. A later delete of the
+        // remains of that create (a *tainted* resource) would then hit the new resource. So the remains go first.
+        let is_custom_resource = target.provider_of_type.takes_all_properties();
+        if is_custom_resource {
             return_if_unfinished!(Box::pin(engine.discard_tainted(target.address)).await?);
         }
 
-        let (mut state, name) = self.new_resource(step, target, old)?;
+        let (mut state, name) = self.new_state_and_name(step, target, old)?;
         // An API deployment that takes over a stage remembers which deployment that stage has served so far.
         Box::pin(engine.remember_served_deployment(&mut state)).await?;
         let changes_on_success: Vec<Change> =
@@ -93,7 +94,8 @@ impl Deploy<'_> {
             Err(refusal) => refusal,
         };
 
-        // Lambda refuses a version that equals the last one. If the stack has retained that, it reuses it.
+        // Lambda refuses to publish a version that equals the function's last version. If this stack has retained that
+        // version, the stack reuses it.
         match Box::pin(self.retained_version(target, &refusal)).await? {
             Some(version) => Box::pin(engine.reuse(target, version, old)).await,
             None => Err(refusal),
@@ -101,7 +103,10 @@ impl Deploy<'_> {
     }
 
     /// Whether a resource has moved away from the target's logical id, and this run rolls back to a deploy in which
-    /// that id did not have this resource. The move then does not block a create, and the moved resource is not reused.
+    /// that id did not have this resource.
+    ///
+    /// For example, the logical id `Table` had table A, later got table B, and B has moved to another stack. A rollback
+    /// to the deploy with A does not want B back. So the move of B does not block a create, and B is not reused.
     fn is_displaced_by_rollback(&self, target: &Target<'_>, state: &ResourceState) -> bool {
         let Some(rollback_resources) = self.rollback_resources else { return false };
         state.destination().is_some() && !rollback_resources.had_at(target.address, state)
@@ -123,14 +128,14 @@ impl Deploy<'_> {
             return true;
         }
 
-        // A *spared leftover* is a resource whose delete has failed, and is not tried again. It is reused only if the
-        // plan has a step for it.
+        // A *spared leftover*, such as a bucket that an earlier deploy has failed to delete, is a resource whose delete
+        // this run does not try again. It is reused only if the plan has a delete step for it.
         self.plan.spared_leftovers.has(target.address, state)
             && self.plan.delete_of(target.address, state).is_none()
     }
 
     /// Returns the state to record for a new resource, and its name if cdkd has to generate one.
-    fn new_resource(
+    fn new_state_and_name(
         &self,
         step: &Step,
         target: &Target<'_>,
@@ -165,18 +170,19 @@ impl Deploy<'_> {
         // A stack policy protects a logical id, whichever resource has it.
         state.set_protected(step.before.as_ref().is_some_and(ResourceState::is_protected));
 
-        // The `mark` of the origin identifies the resource even if an update changes its physical id. Despite its name,
-        // it is not the tag `cdkd:token`. The resources of Cloud Control and of direct calls (`can_import`) do not get
-        // it.
-        let mark = if target.provider_of_type.can_import() {
+        // An update may change the physical id of a custom resource, for example. So its origin gets a digest that
+        // identifies the resource regardless. The resources of Cloud Control and of direct calls (`can_import`) get no
+        // digest.
+        let identifying_digest = if target.provider_of_type.can_import() {
             None
         } else {
             Some(digest(&json!([nonce, stack.key.stack, logical_id, generation])))
         };
-        state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark }));
+        state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark: identifying_digest }));
 
-        // A snapshot stores a digest of what it captures. An API deployment notes that it is the last one to take its stage.
+        // A snapshot, such as a Lambda version, stores a digest of what it captures.
         self.set_source_digests(target, &mut state);
+        // Of several API deployments for one stage, the newest gets the highest rank, because the stage serves it.
         engine.outrank_deployments(&mut state);
         // A type that cdkd splits into parts, such as `AWS::IAM::Policy`, gets no physical id from AWS.
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
@@ -190,9 +196,11 @@ impl Deploy<'_> {
         let mut lowest_unused = 0;
 
         for recorded in self.engine.resources_of(target.address) {
-            // Each entry counts, except a tainted one of another type. The failed create of a part (such as an inline
-            // policy) leaves such an entry, which is no generation of this logical id.
-            if recorded.taint().is_none() || recorded.state.type_name() == target.type_name() {
+            // The failed create of an `AWS::IAM::Policy` leaves a tainted entry of another type, for one inline policy.
+            // That entry is only a part, and no generation of this logical id.
+            let is_tainted_part =
+                recorded.taint().is_some() && recorded.state.type_name() != target.type_name();
+            if !is_tainted_part {
                 lowest_unused = lowest_unused.max(recorded.state.generation() + 1);
             }
         }
@@ -245,18 +253,21 @@ impl Engine<'_> {
         name: Option<Name>,
         changes_on_success: Vec<Change>,
     ) -> Result<End> {
-        // Some types are made of several parts in AWS, and others are a setting that several resources share.
+        // An `AWS::IAM::Policy` is made of several parts in AWS, one for each role. A new resource has no part yet.
         if target.provider_of_type.has_parts() {
             state.set_parts(Vec::new());
             return self.write_parts(target, &state, changes_on_success).await;
         }
+        // Several resources of the stack may write the same setting, such as the policy of one bucket.
         if let Some(shared) = self.shared_attachment(target, &state) {
             return self.write_shared_attachment(target, &state, &shared, changes_on_success).await;
         }
 
+        // The changes of the record are set below, once `state` is complete.
+        let no_changes_yet = Vec::new();
         let mut request = Request {
             wait: target.wait,
-            ..target.request(Operation::Create, target.body.clone(), Vec::new())
+            ..target.request(Operation::Create, target.body.clone(), no_changes_yet)
         };
         let provider = self.provider_for(&request, None);
 
@@ -270,11 +281,12 @@ impl Engine<'_> {
         });
         // A custom resource is created by its handler.
         if provider.takes_all_properties() {
-            return self.ask_handler(target, None, state, changes_on_success).await;
+            let no_earlier_state = None;
+            return self.ask_handler(target, no_earlier_state, state, changes_on_success).await;
         }
 
-        // The generated name goes into the request, unless the provider is CloudFormation. That names a resource
-        // itself, and would replace it if its template had another name later.
+        // The generated name goes into the request, unless the provider is CloudFormation. CloudFormation names a
+        // resource itself, and would replace the resource if its template had another name later.
         let mut new_ids = target.new_ids.clone();
         if let Some(naming) = &target.schema.name
             && let Some(name) = name
@@ -305,18 +317,18 @@ impl Engine<'_> {
         return_if_unfinished!(Box::pin(self.delete_colliding_tainted(&request, wanted.as_ref())).await?);
         let mut provider = Box::pin(self.provider_for_create(&request, new_ids)).await?;
 
-        // A create must not overwrite a resource, or collide with one. `unused_name` records the proof that no resource
-        // had the name, so the clean-up after a failed create may delete what has it. If the identifier is not known
-        // yet, `PhysicalId::unknown()` says that any identifier is new. The check is skipped for an opaque provider,
+        // A create must not overwrite a resource, or collide with one. The check is skipped for an opaque provider,
         // which chooses the name by itself.
         if !provider.is_opaque()
             && let Some(wanted) = wanted
         {
             let name = wanted.identity.name.to_lowercase();
-            // A name that contains an id from this run cannot have existed before, which saves the existence
-            // check.
+            // A name that contains an id from this run cannot have existed before, such as `/aws/lambda/<new
+            // function>`. That saves the existence check.
             let is_new = new_ids.iter().any(|id| name.contains(&id.to_lowercase()));
             if is_new || self.check_vacancy(&request.address, &wanted, provider, state).await? {
+                // No resource had the name, so the clean-up after a failed create may delete what has the name now.
+                // If the identifier is not known yet, `PhysicalId::unknown()` says that any identifier is new.
                 request.unused_name =
                     Some(wanted.identifier.as_ref().unwrap_or(PhysicalId::unknown()).clone());
             }
@@ -329,8 +341,8 @@ impl Engine<'_> {
             request.unused_name = self.new_id_in_body(&request.body, new_ids, state);
         }
 
-        // Some services answer a create with their latest existing resource. The call needs its identifier to notice
-        // that.
+        // Lambda may answer the create of a version with the latest existing version. The call needs the identifier of
+        // that version to notice that nothing was created.
         if provider == ProviderKind::Service && direct_calls::may_return_latest(&request.type_name) {
             let properties = request.placeholders.stored(&request.body);
             match self.find_existing(&request.type_name, &properties).await {
@@ -366,8 +378,9 @@ impl Engine<'_> {
             return Ok(ProviderKind::CloudControl);
         }
 
-        // Most types are safe to create directly. Some children of an API (`needs_vacancy`) are safe only if no other
-        // child has the same place, such as a path. That is certain in a new parent, and otherwise takes a read.
+        // Most types are safe to create directly. An API method, for example, is not (`needs_vacancy`): it has no tag,
+        // so a repeated create takes any method in the same place for its own. So the place has to be vacant. That is
+        // certain in a new API, and otherwise takes a read.
         if !direct_calls::children::needs_vacancy(&request.type_name) {
             return Ok(provider);
         }
@@ -396,8 +409,8 @@ impl Engine<'_> {
                 Err(error)
                     if error.code() == Code::ProvisioningFailed && !self.has_open_call(&entry.address) =>
                 {
-                    // With `wanted`, the name certainly collides, so the create fails. Without it, the create is tried,
-                    // and the delete is left to the clean-up.
+                    // If the identity of the new resource is known (`wanted`), the name certainly collides, so the
+                    // create fails. Otherwise the create is tried, and the delete is left to the clean-up.
                     if wanted.is_some() {
                         return Err(error.hint(
                             "a failed create in an earlier deploy left this resource in AWS. cdkd tried \
@@ -457,7 +470,8 @@ impl Engine<'_> {
     ) -> Result<bool> {
         let Described { identity, type_name, identifier, properties } = wanted;
         let schema = schema::lookup(type_name).unwrap_or_default();
-        // cdkd has an existence check for the types whose create does not refuse an existing resource.
+        // Some creates do not refuse an existing resource. `PutRolePolicy`, for example, overwrites an inline policy.
+        // cdkd has an existence check for these types.
         let create_would_overwrite = direct_calls::has_existence_check(type_name);
 
         if !Safeguard::CheckBeforeCreate.is_on() {
@@ -483,8 +497,9 @@ impl Engine<'_> {
             return Ok(false);
         };
 
-        // A type without a name may be a setting of an account or of another resource, which can be read even if nobody has set it.
-        // So a successful read proves nothing, and Cloud Control decides whether the setting is taken.
+        // A type without a name may be a setting of an account or of another resource. AWS may return such a setting
+        // even if nobody has set it. So finding the setting proves nothing, and Cloud Control decides whether it is
+        // taken.
         let is_read_conclusive = create_would_overwrite || schema.name.is_some();
         if exists && is_read_conclusive {
             return Err(self.name_is_taken(address, identity, "it already exists"));
@@ -492,7 +507,8 @@ impl Engine<'_> {
         Ok(!exists)
     }
 
-    /// Returns the identifier of what a create would overwrite.
+    /// Returns the identifier of the existing resource that a direct create with these properties would overwrite,
+    /// collide with or return. Returns `None` if there is none.
     pub(super) async fn find_existing(
         &self,
         type_name: &ResourceType,
@@ -527,8 +543,8 @@ fn is_colliding_tainted(entry: &RecordedResource, request: &Request, wanted: Opt
         return identity::identities(&entry.address, &entry.state).contains(&wanted.identity);
     }
 
-    // The name is not known yet, so any remains of the same logical id and type may have it. They stay if another try
-    // of their delete needs the user's consent.
+    // The name is not known yet, so any remains of the same logical id and type may have it. If AWS has refused to
+    // delete the remains before, and they may hold data, they stay until the user asks for another try.
     let is_earlier_try = entry.address == request.address && entry.state.type_name() == request.type_name;
     is_earlier_try && !needs_consent(&entry.state)
 }

@@ -100,9 +100,8 @@ impl Engine<'_> {
             || self.pending_deletes().iter().any(|recorded| recorded.address.is_inside(nested_stack))
     }
 
-    /// Calls `delete_tainted_if_owned` for a tainted resource, and tolerates a failure, unless that ends the invocation. `None`
-    /// means that the delete has failed: this has warned of it, and the resource stays in the record for a later
-    /// clean-up.
+    /// Does the same as `delete_tainted_if_owned`, but turns a failure into a warning and returns `None`. The resource
+    /// then stays in the record for a later clean-up. Only an error that ends the invocation is returned.
     pub(super) async fn delete_tainted_or_warn(&self, tainted: &RecordedResource) -> Result<Option<End>> {
         let error = match self.delete_tainted_if_owned(tainted).await {
             Ok(end) => return Ok(Some(end)),
@@ -126,8 +125,10 @@ impl Engine<'_> {
         Ok(None)
     }
 
-    /// Deletes the tainted resources of a logical id, except those whose delete was refused before. This has to precede
-    /// the next create, because afterwards the delete could hit the new resource.
+    /// Deletes the tainted resources of a logical id, except those whose delete was refused before.
+    ///
+    /// This precedes the create of a custom resource. Its handler may use the same name again, so a later delete could
+    /// hit the new resource.
     pub(super) async fn discard_tainted(&self, address: &ResourceAddress) -> Result<End> {
         for recorded in self.resources_of(address) {
             if recorded.taint().is_some() && recorded.state.failed_delete().is_none() {
@@ -137,9 +138,11 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
-    /// Deletes a tainted resource, and, unlike `delete_tainted_or_warn`, fails if AWS refuses. Without proof that this stack has
-    /// created the resource, it stays in AWS, and is recorded as retained, so that the result names it even if this
-    /// invocation dies.
+    /// Deletes a tainted resource, and fails if AWS refuses.
+    ///
+    /// The resource is deleted only with proof that this stack has created it. For example, a create may have failed
+    /// because somebody else has a role of the same name. Without proof, the resource stays in AWS. It is recorded as
+    /// retained, so that the run's result names it even if this invocation dies.
     pub(super) async fn delete_tainted_if_owned(&self, tainted: &RecordedResource) -> Result<End> {
         let mut tainted = tainted.clone();
         let physical = self.physical_resources(&tainted.address, &tainted.state).pop();
@@ -189,13 +192,16 @@ impl Engine<'_> {
         let is_deleted = stack_plan::is_deleting(policy, recorded.state.type_name());
 
         if is_deleted {
-            // An API deployment first passes its stage on, and a custom resource leaves its adopted CloudFormation
-            // stack. These calls do nothing for other resources.
+            // If a stage still serves this API deployment, the stage first gets another deployment. A custom resource
+            // first leaves its adopted CloudFormation stack. These calls do nothing for other resources.
+            let no_returning_deployment = None;
             return_if_unfinished!(
-                Box::pin(self.hand_stage_over(&recorded.address, &recorded.state, None)).await?
+                Box::pin(self.hand_stage_over(&recorded.address, &recorded.state, no_returning_deployment))
+                    .await?
             );
             return_if_unfinished!(Box::pin(self.take_out_of_stack(&recorded.state)).await?);
 
+            // An unadopted resource is deleted directly if its CloudFormation stack no longer has it.
             if let Some(state) =
                 Box::pin(self.state_if_stack_has_lost_it(&recorded.state, Operation::Delete)).await?
             {
@@ -212,12 +218,13 @@ impl Engine<'_> {
         }
 
         let mut physical_resources = self.physical_resources(&recorded.address, &recorded.state);
-        // The step reports what it has done with its last part. So the parts that other entries share, and which stay
-        // in AWS, go first (`false` sorts before `true`).
+        // The step reports only what it has done with its last part. A part that another entry shares stays in AWS, and
+        // would not be reported as a delete. So the shared parts go first (`false` sorts before `true`).
         let is_unshared =
             |physical: &PhysicalResource| self.other_entries_for(&physical.identity, &recorded).is_empty();
         physical_resources.sort_by_cached_key(is_unshared);
 
+        // A nested stack has nothing in AWS to delete, and only leaves the record.
         let last_part = if recorded.state.type_name() == NESTED { None } else { physical_resources.pop() };
         let Some(last_part) = last_part else {
             let work = if is_deleted { Work::Delete } else { Work::Retain };
@@ -240,7 +247,7 @@ impl Engine<'_> {
         self.dispose_physical(&recorded, &last_part, policy, recorded.changes_to_remove()).await
     }
 
-    /// Ends the claim of a recorded resource to one physical resource, and then applies the changes `then` to the
+    /// Deletes or retains one physical resource of a recorded resource, and then applies `changes_on_success` to the
     /// record. The physical resource is deleted only if the policy says so, no other entry of the record uses it
     /// (requirement P11), and this stack owns it (requirement P2).
     pub(super) async fn dispose_physical(
@@ -248,11 +255,12 @@ impl Engine<'_> {
         recorded: &RecordedResource,
         physical: &PhysicalResource,
         policy: DeletionPolicy,
-        then: Vec<Change>,
+        changes_on_success: Vec<Change>,
     ) -> Result<StepEnd> {
         let RecordedResource { address: logical_id, state, .. } = recorded;
 
-        let mut request = Request::new(Operation::Delete, logical_id, &physical.type_name, then);
+        let mut request =
+            Request::new(Operation::Delete, logical_id, &physical.type_name, changes_on_success);
         request.identifier = Some(physical.identifier.clone());
         if Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read() {
             // `otherwise` is applied to the record if the call fails. The delete may have taken effect all the same, so
@@ -260,6 +268,7 @@ impl Engine<'_> {
             request.otherwise = recorded.changes_to_store(after_failed_delete(state, physical));
         }
 
+        // For example, two resources of the template write the policy of the same bucket, and only one is removed.
         if Safeguard::KeepSharedResources.is_on()
             && !self.other_entries_for(&physical.identity, recorded).is_empty()
         {
@@ -269,8 +278,8 @@ impl Engine<'_> {
 
         if !stack_plan::is_deleting(policy, state.type_name()) {
             if state.is_incomplete() {
-                // Only an incomplete resource (one that may be partly written) gets a warning with the part's
-                // identifier, because its physical id may not name this part.
+                // An *incomplete* resource may be only partly written, such as an `AWS::IAM::Policy` that has reached
+                // one of its two roles. Its physical id may not name this part, so a warning does.
                 self.warn_that_it_stays(recorded, physical, "its removal policy retains it");
             }
             return Ok(self.change_record(request.then).await?.did(Work::Retain));
@@ -285,7 +294,8 @@ impl Engine<'_> {
         Box::pin(self.check_former_stack(recorded)).await?;
         match Box::pin(self.ownership_for_delete(recorded, physical)).await? {
             Ownership::Own => {
-                // If other custom resources write the same setting as this one, their states mark it as changed.
+                // The delete of a `Custom::S3BucketNotifications` also undoes the notifications that its neighbours
+                // have set on the same bucket. So they are marked, and the next deploy updates them.
                 Box::pin(self.mark_neighbours_for_update(logical_id, state)).await?;
                 let takes_snapshot = policy == DeletionPolicy::Snapshot;
                 Ok(Box::pin(self.send_delete(state, request, takes_snapshot)).await?.did(Work::Delete))
@@ -311,9 +321,10 @@ impl Engine<'_> {
             return Ok(Ownership::Own);
         }
 
-        // Nobody else can get an id that was generated. A name from a template may have been freed and taken again. So
-        // the record alone does not prove that a tainted resource, or a *doubtful* one (which may be gone), is this
-        // stack's.
+        // Nobody else can get a generated id, such as that of a VPC. But a name from a template, such as a `RoleName`,
+        // may have been freed and taken again. That can have happened if the create has failed (the resource is
+        // tainted), or if the resource may be gone (it is *doubtful*). The record alone then does not prove that the
+        // resource is this stack's.
         let is_id_generated = has_generated_id(state);
         let is_unproven_taint = taint == Some(Taint::Unproven);
         let is_tainted_or_doubtful = taint.is_some() || state.is_doubtful();
@@ -321,9 +332,9 @@ impl Engine<'_> {
         let needs_more_than_record = is_unproven_taint || name_may_be_taken_over;
 
         let schema = schema::lookup(&physical.type_name).unwrap_or_default();
-        // `token` is the value of the tag `cdkd:token` that the create has set. A resource that has the tag and no
-        // generated id is read even if nothing else is in doubt, because the tag shows whether somebody else has taken
-        // the name.
+        // `token` is the value of the tag `cdkd:token` that the create has set. A tagged resource with a name from the
+        // template is read even if nothing is in doubt. For example, somebody may have deleted a queue by hand, and
+        // another stack may have created a queue of the same name.
         let has_marks = can_be_marked(&schema, state.properties()) && state.token().is_some();
         let has_marked_name = has_marks && !is_id_generated;
         let is_worth_reading = needs_more_than_record || has_marked_name;
@@ -362,8 +373,10 @@ impl Engine<'_> {
         state: &ResourceState,
         physical: &PhysicalResource,
     ) -> Result<Ownership> {
-        // Two concurrent runs may both have written a setting of a resource that belongs to neither stack, such as the
-        // policy of an external bucket. For that, and for a doubtful resource, all stacks are searched, not only those of this run.
+        // Normally only the stacks of this run are searched. All stacks are searched in two cases:
+        // - The resource is a setting of a resource outside of this stack, such as the policy of an external bucket. A
+        //   concurrent run may have written the same setting.
+        // - The resource is doubtful, so another stack may have taken its name.
         let reach = if self.is_setting_of_external_resource(state, physical) || state.is_doubtful() {
             Reach::StackCatalog
         } else {
@@ -376,8 +389,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Whether a physical resource is an attachment that a create overwrites, and belongs to none of the resources on
-    /// which it depends in this stack.
+    /// Whether a physical resource is an attachment that a create overwrites, and its parent is not among the
+    /// resource's dependencies in this stack. An example is an inline policy on an imported role.
     fn is_setting_of_external_resource(&self, state: &ResourceState, physical: &PhysicalResource) -> bool {
         if !physical.identity.is_attachment() || !direct_calls::has_existence_check(&physical.type_name) {
             return false;
@@ -403,6 +416,7 @@ impl Engine<'_> {
         }
 
         let body = delete_body(state, takes_snapshot);
+        // Only the last call of a delete changes the record, so the calls before it have no changes.
         let request_by_physical_id = |operation: Operation, body: Value| Request {
             identifier: Some(state.id().to_owned()),
             body,
@@ -410,7 +424,7 @@ impl Engine<'_> {
         };
 
         // `body` is an object only for a delete with options, such as a final snapshot. Some of these deletes need an
-        // update first.
+        // update first: an RDS cluster has to leave its global database.
         if body.is_object()
             && let Some(patch) = deletes::preparation(state.type_name(), state.properties())
         {
@@ -429,10 +443,12 @@ impl Engine<'_> {
             return self.call(request, Some(state)).await;
         }
 
-        // Some options of a delete work only through CloudFormation. If the delete would go to Cloud Control (`patches_live_model`),
-        // the resource is then deleted in a temporary stack. The request has another type than the state if it is for one part.
+        // The request for one part, such as one inline policy, has another type than the state.
         let is_for_whole_resource = request.type_name == state.type_name();
         let request = Request { body, ..request };
+
+        // Cloud Control passes only the identifier to a delete, and not an option from the template that forces the
+        // delete. CloudFormation passes such an option, so the resource is then deleted in a temporary stack.
         if is_for_whole_resource
             && self.provider_for(&request, Some(state)).patches_live_model()
             && let Some(delete) = DeleteWithTemplate::find(state, takes_snapshot)
@@ -442,6 +458,7 @@ impl Engine<'_> {
 
         let changed_state = if is_for_whole_resource { Some(state) } else { None };
         match self.call(request.clone(), changed_state).await {
+            // Only the refusal shows that an API deployment still serves its stage, and so needs the template too.
             Err(error) => match DeleteWithTemplate::after_refusal(state, error.message()) {
                 Some(delete) => Box::pin(self.delete_in_stack(state, request, &delete)).await,
                 None => Err(error),

@@ -37,7 +37,9 @@ struct ComparedPointers {
 impl Deploy<'_> {
     /// Respells the recorded values that stand for the same value as in the target.
     ///
-    /// Fails if a value that may only be masked would replace the resource, or generate a new secret.
+    /// Fails if a masked value alone would replace the resource or generate a new secret, and the plan has not
+    /// announced that. For example, the record has `***` for the user name of a database, and cdkd cannot find out
+    /// whether the template still has the same name.
     pub(super) async fn compare_masked_values(&self, step: &Step, target: &Target<'_>) -> Result<()> {
         let engine = self.engine;
         let Some(mut state) = engine.resource(target.address) else { return Ok(()) };
@@ -97,9 +99,11 @@ impl Deploy<'_> {
         Ok(())
     }
 
-    /// Sorts masked values by the results of their comparisons, and warns of each that is only assumed to be unchanged.
-    /// `SameToday` means that a reference resolves to the same value now, which says nothing about the time of the last
-    /// deploy.
+    /// Groups masked values by the results of their comparisons, and warns of each that is only assumed to be
+    /// unchanged.
+    ///
+    /// `SameToday` means that the recorded and the desired text resolve to the same value now. The secret may have been
+    /// rotated since the last deploy, so the resource may still have another value.
     fn group_by_comparison(
         &self,
         address: &ResourceAddress,
@@ -112,9 +116,10 @@ impl Deploy<'_> {
         let mut pointers = ComparedPointers::default();
         for (value, comparison) in undecided.into_iter().zip(comparisons) {
             match comparison {
-                // The record has a reference to a secret that the template no longer has (`drops_reference`), and the
-                // last deploy has sent that reference. A handler got it as text, and any other resource got a possibly
-                // older value of the secret. So today's value proves nothing.
+                // For example, the record refers to secret A, and the template now refers to secret B instead
+                // (`drops_reference`). The last deploy has sent the reference to A. A custom resource's handler got
+                // that reference as text, and any other resource got the value that A had then. So it proves nothing
+                // that A and B are equal today.
                 Comparison::SameToday if value.drops_reference() && were_references_sent => {
                     pointers.unknown.push(value.pointer);
                 }
@@ -134,8 +139,9 @@ impl Deploy<'_> {
 }
 
 impl Engine<'_> {
-    /// Deletes the stored secret attributes of a custom resource that is about to leave the record. The store stays if
-    /// a replacement shares it.
+    /// Deletes the Secrets Manager secret (the *attribute store*) with the secret attributes of a custom resource that
+    /// is about to leave the record. The store stays if another entry uses it too, as the old and the new resource of a
+    /// replacement do.
     pub(super) async fn delete_attribute_store(&self, state: &ResourceState) -> Result<()> {
         let Some(store) = state.attribute_store() else { return Ok(()) };
         let entries_with_store = all_recorded(&self.record())
@@ -148,7 +154,10 @@ impl Engine<'_> {
     }
 
     /// Begins a rollback by recording the plain texts from before the run again, so that the rollback's calls send
-    /// these texts. A reference would be resolved anew, and its secret may have been rotated since.
+    /// these texts.
+    ///
+    /// For example, the run has respelled a plain password as a dynamic reference to the same password. If the rollback
+    /// sent that reference, it would be resolved anew, and the secret may have been rotated since.
     pub(super) async fn restore_plain_texts(&self, plan: &Plan) -> Result<()> {
         let nonce = self.nonce_of_run();
         if self.record().resource_states().all(|(_, state)| state.respelled_by(nonce).is_empty()) {
@@ -163,6 +172,7 @@ impl Engine<'_> {
         let mut changes = Vec::new();
         for (step, respelled_step) in plan.applies.iter().zip(respelled_plan.applies) {
             let (Some(before), Some(respelled)) = (&step.before, respelled_step.before) else { continue };
+            // `before` has the forms from before the run. `respelled` is the same state with this run's references.
             let mut after_rollback = respelled.clone();
 
             if let Some(current) = self.resource(&step.id)
@@ -183,8 +193,8 @@ impl Engine<'_> {
         self.change_record(changes).await.map(drop)
     }
 
-    /// Returns the plan with this run's respellings applied to the earlier states, so that a rollback sends no mask to
-    /// AWS.
+    /// Returns the plan with this run's respellings applied to each `step.before`, which is the state that a rollback
+    /// restores. If `before` has `***` for a password, the rollback then sends the run's reference, and not the mask.
     pub(super) fn with_respelled_values(&self, plan: &Plan) -> Plan {
         let nonce = self.nonce_of_run();
         let mut plan = plan.clone();
@@ -219,8 +229,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Returns the changes that put a respelled state on record, and keep the snapshots of it up to date. `is_wanted` says whether a
-    /// resource stays on record.
+    /// Returns the changes that put a respelled state on record, and update the digests in the snapshots of that
+    /// resource, such as the versions of a function. `is_wanted` says whether a resource stays on record.
     fn put_with_snapshots(
         &self,
         address: &ResourceAddress,
@@ -252,8 +262,9 @@ fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {
 fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<UndecidedValue> {
     let mut pointers = undecided_pointers(state.properties(), &target.desired);
 
-    // Each response of a custom resource's handler is treated as a new secret. That must not cause a replacement if the
-    // value is the same. `texts` has, by JSON pointer, the notes about secrets that the recorded values alone do not show.
+    // For example, a resource is named after a secret attribute of a custom resource, and the handler has responded
+    // again. The attribute counts as a new secret, although its mask looks the same and its value may be the same. That
+    // must not cause a replacement, so these values are compared too. `texts` lists their JSON pointers.
     if let Some(Value::Object(notes)) = &state.cdkd_metadata().texts
         && matches!(target.required_change(state), RequiredChange::Replace { .. })
     {
@@ -275,7 +286,8 @@ fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<Undecided
     values.collect()
 }
 
-/// Fails if the values at these pointers are the only reason for a replacement or for a newly generated secret.
+/// Fails if the values at these pointers are the only reason for a replacement or for a newly generated secret. `why`
+/// says in the error what is known about these values.
 fn refuse_if_only_cause_of_loss(
     step: &Step,
     target: &Target<'_>,
@@ -308,7 +320,7 @@ fn refuse_if_only_cause_of_loss(
     Err(Error::new(Code::ProvisioningFailed, message).hint(hint).detail("logicalId", id))
 }
 
-/// Returns the harm that a change from `before` to the target would do, in words that follow "A change would".
+/// Returns the loss that a change from `before` to the target would cause, in words that follow "A change would".
 fn loss_from_change(step: &Step, target: &Target<'_>, before: &Value) -> Option<&'static str> {
     let desired = &target.desired;
     let change = PropertyChange { provider: step.provisioner, schema: &target.schema, before, desired };

@@ -1,9 +1,10 @@
 //! Stops waiting for running calls after a cancellation or for a rollback, which is called *giving up* a call.
 //!
 //! cdkd stops waiting for custom resource handlers and direct creates, and asks Cloud Control to cancel its creates.
-//! Cancelling stops only Cloud Control, not the service (AWS Cloud Control API User Guide, "Canceling resource
-//! operation requests"). So most updates keep running: only their request tells, for every type, when the service has
-//! finished.
+//!
+//! Most updates are not cancelled. Cancelling stops only Cloud Control, not the service (AWS Cloud Control API User
+//! Guide, "Canceling resource operation requests"). RDS, for example, would go on changing a database, and cdkd could
+//! no longer tell from the request when RDS has finished.
 //!
 //! `Engine::cancel` and `Engine::give_up_calls_made_until` only set the times that select the calls. At each poll of a selected
 //! call, `calls` passes its status through `Engine::give_up_call`, which may turn it into a failure.
@@ -21,7 +22,8 @@ use crate::provider::{CANCELLED, Intent, Progress, ProviderKind, ProviderResult,
 use crate::resource_types::facts;
 use crate::timestamp::Timestamp;
 
-/// The minimum time that a handler gets. Most respond within it, and the rollback would otherwise overtake their work.
+/// The minimum time that a custom resource's handler gets to respond. Most handlers respond within this time. Without
+/// it, the rollback's request could reach a handler that still works on the first request.
 const HANDLER_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Which calls an invocation gives up.
@@ -31,7 +33,8 @@ pub(crate) struct GivingUp {
     pub is_applying: Cell<bool>,
     /// When a cancellation has interrupted the apply.
     pub interrupted_at: Cell<Option<Timestamp>>,
-    /// Whether the calls are those of an earlier run. Nothing is planned until they have outcomes.
+    /// Whether `Engine::recover` is running, so the open calls are those of an earlier run. This run is not planned
+    /// until they have outcomes.
     pub is_recovering: Cell<bool>,
     /// The calls that were made until this time are given up.
     calls_until: Cell<Option<Timestamp>>,
@@ -47,17 +50,17 @@ impl GivingUp {
 
     /// Whether this call is to be given up.
     pub fn concerns(&self, intent: &Intent, provider: ProviderKind) -> bool {
-        let was_made_by = |limit: Option<Timestamp>| limit.is_some_and(|limit| intent.at <= limit);
-        if was_made_by(self.calls_until.get()) {
+        let was_made_until = |limit: Option<Timestamp>| limit.is_some_and(|limit| intent.at <= limit);
+        if was_made_until(self.calls_until.get()) {
             return true;
         }
-        provider.responds_by_callback() && was_made_by(self.handlers_until.get())
+        provider.responds_by_callback() && was_made_until(self.handlers_until.get())
     }
 }
 
 /// What becomes of a call that is given up while AWS works on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+enum Treatment {
     /// The provider is asked to cancel the call.
     Cancel,
     /// The call is followed to its end, and the other resources are restored meanwhile.
@@ -69,30 +72,34 @@ enum Ending {
 
 impl GivingUp {
     /// Decides what becomes of a call that is still in progress.
-    fn ending(&self, intent: &Intent, provider: ProviderKind, progress: &Progress) -> Ending {
-        // A create without an identifier has to be awaited, because its resource could not be found later.
+    fn treatment(&self, intent: &Intent, provider: ProviderKind, progress: &Progress) -> Treatment {
+        // A create is awaited until AWS has named its resource. Otherwise cdkd could not find the resource later to
+        // delete it.
         let can_be_found = intent.operation == Operation::Create && progress.identifier.is_some();
 
         match intent.operation {
             // Only the polls keep a direct create going, so there is nothing to cancel.
-            Operation::Create if can_be_found && provider == ProviderKind::Service => Ending::Abandon,
-            // Any other call that is not with Cloud Control is awaited, because only Cloud Control finishes a call by
-            // itself and tells a later run the outcome. The arms below are all for Cloud Control.
-            _ if !provider.works_unattended() => Ending::Await,
-            Operation::Create if can_be_found => Ending::Cancel,
-            Operation::Update if facts(&intent.type_name).update.takes_overlapping_updates => Ending::Cancel,
-            // Waiting for the update of an earlier run would delay the plan. An update of only a part of a resource is
-            // awaited all the same: `note_given_up_request` records only requests for a whole resource, so the next
-            // call would not wait for it.
-            Operation::Update if self.is_recovering.get() && intent.part.is_empty() => Ending::Abandon,
-            _ => Ending::Await,
+            Operation::Create if can_be_found && provider == ProviderKind::Service => Treatment::Abandon,
+            // Only Cloud Control finishes a call by itself and tells a later run the outcome (`works_unattended`). So
+            // any other call of another provider is awaited, and the arms below are all for Cloud Control.
+            _ if !provider.works_unattended() => Treatment::Await,
+            Operation::Create if can_be_found => Treatment::Cancel,
+            // An ECS service, for example, accepts the next update at once, and drops this one.
+            Operation::Update if facts(&intent.type_name).update.takes_overlapping_updates => {
+                Treatment::Cancel
+            }
+            // Waiting for the update of an earlier run would delay the plan. So the update is abandoned, and the next
+            // call for the resource waits instead. That works only for a whole resource, because
+            // `record_given_up_request` records no request for a part.
+            Operation::Update if self.is_recovering.get() && intent.part.is_empty() => Treatment::Abandon,
+            _ => Treatment::Await,
         }
     }
 }
 
 impl Engine<'_> {
-    /// Handles a cancellation of the run. An apply is interrupted. A rollback continues, but no longer waits for the
-    /// handlers that had not responded by `requested_at`.
+    /// Handles a cancellation of the run. An apply is interrupted, and a rollback continues. Neither waits any longer
+    /// for a handler that was called at least `HANDLER_GRACE_PERIOD` before `requested_at`.
     pub fn cancel(&self, requested_at: Timestamp) {
         let giving_up = &self.giving_up;
         giving_up.handlers_until.set(Some(requested_at - HANDLER_GRACE_PERIOD));
@@ -133,14 +140,14 @@ impl Engine<'_> {
             });
         }
 
-        match self.giving_up.ending(intent, provider, &progress) {
-            Ending::Cancel if *is_cancelled => {}
-            Ending::Cancel => {
+        match self.giving_up.treatment(intent, provider, &progress) {
+            Treatment::Cancel if *is_cancelled => {}
+            Treatment::Cancel => {
                 *is_cancelled = true;
                 self.host.provider(provider).cancel(&progress.request_token).await;
             }
-            Ending::Await => self.log.begin_wait_for_service(&intent.address),
-            Ending::Abandon => {
+            Treatment::Await => self.log.begin_wait_for_service(&intent.address),
+            Treatment::Abandon => {
                 *is_cancelled = true;
                 let message = format!(
                     "cdkd stopped waiting for the {}, which AWS may still finish",
@@ -198,31 +205,34 @@ mod tests {
             retry_after: None,
         };
         let table = [
-            ("AWS::ECS::Service", Operation::Update, [Ending::Cancel, Ending::Cancel]),
-            ("AWS::RDS::DBInstance", Operation::Update, [Ending::Await, Ending::Abandon]),
-            ("AWS::ElastiCache::ReplicationGroup", Operation::Update, [Ending::Await, Ending::Abandon]),
-            ("AWS::RDS::DBInstance", Operation::Create, [Ending::Cancel, Ending::Cancel]),
-            ("AWS::ECS::Service", Operation::Delete, [Ending::Await, Ending::Await]),
+            ("AWS::ECS::Service", Operation::Update, [Treatment::Cancel, Treatment::Cancel]),
+            ("AWS::RDS::DBInstance", Operation::Update, [Treatment::Await, Treatment::Abandon]),
+            ("AWS::ElastiCache::ReplicationGroup", Operation::Update, [Treatment::Await, Treatment::Abandon]),
+            ("AWS::RDS::DBInstance", Operation::Create, [Treatment::Cancel, Treatment::Cancel]),
+            ("AWS::ECS::Service", Operation::Delete, [Treatment::Await, Treatment::Await]),
         ];
 
         for (type_name, operation, [in_own_run, in_later_run]) in table {
             let intent = Intent { type_name: type_name.into(), ..intent("1", operation) };
             let giving_up = GivingUp::default();
-            assert_eq!(giving_up.ending(&intent, ProviderKind::CloudControl, &progress), in_own_run);
+            assert_eq!(giving_up.treatment(&intent, ProviderKind::CloudControl, &progress), in_own_run);
 
             giving_up.is_recovering.set(true);
-            assert_eq!(giving_up.ending(&intent, ProviderKind::CloudControl, &progress), in_later_run);
-            assert_eq!(giving_up.ending(&intent, ProviderKind::TemporaryStack, &progress), Ending::Await);
+            assert_eq!(giving_up.treatment(&intent, ProviderKind::CloudControl, &progress), in_later_run);
+            assert_eq!(
+                giving_up.treatment(&intent, ProviderKind::TemporaryStack, &progress),
+                Treatment::Await
+            );
         }
     }
 
     #[test]
     fn a_direct_create_is_left_once_its_resource_can_be_found() {
         let table = [
-            (Operation::Create, Some("f"), Ending::Abandon),
-            (Operation::Create, None, Ending::Await),
-            (Operation::Update, Some("f"), Ending::Await),
-            (Operation::Delete, Some("f"), Ending::Await),
+            (Operation::Create, Some("f"), Treatment::Abandon),
+            (Operation::Create, None, Treatment::Await),
+            (Operation::Update, Some("f"), Treatment::Await),
+            (Operation::Delete, Some("f"), Treatment::Await),
         ];
 
         for (operation, identifier, expected) in table {
@@ -233,9 +243,9 @@ mod tests {
                 model: None,
                 retry_after: None,
             };
-            let ending =
-                GivingUp::default().ending(&intent("1", operation), ProviderKind::Service, &progress);
-            assert_eq!(ending, expected, "{operation:?}, {identifier:?}");
+            let treatment =
+                GivingUp::default().treatment(&intent("1", operation), ProviderKind::Service, &progress);
+            assert_eq!(treatment, expected, "{operation:?}, {identifier:?}");
         }
     }
 }

@@ -25,14 +25,16 @@ use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::ResourceState;
 use crate::template::DeletionPolicy;
 
-/// Returns the result of a delete that is left to a later deploy. `Postponed` makes the deletes of its dependencies
-/// wait too. A custom resource gets `Unchanged`, which lets them go on, as CloudFormation does.
+/// Returns the result of a delete that is left to a later deploy. Normally that is `Postponed`, so the deletes of the
+/// resource's dependencies wait too: a subnet that cannot be deleted keeps its VPC. A custom resource gets `Unchanged`,
+/// so its dependencies are deleted, as in CloudFormation.
 fn end_of_postponed_delete(leftover: &RecordedResource) -> StepEnd {
     if leftover.state.is_custom_leftover() { StepEnd::Unchanged } else { StepEnd::Postponed }
 }
 
 impl Engine<'_> {
-    /// Carries out a step of the clean-up of a deploy.
+    /// Carries out a step of the clean-up of a deploy. The first run in which the delete is refused fails. A later run
+    /// only warns, and postpones the delete, or abandons the resource if no later deploy could delete it.
     pub(crate) async fn delete_or_postpone(&self, step: &Step, plan: &Plan) -> Result<StepEnd> {
         if let Some(leftover) = self.tainted_refused_in_this_run(step, plan) {
             let description = format!(
@@ -61,8 +63,8 @@ impl Engine<'_> {
             return Err(error.hint(self.hint_of_leftover(&leftover)));
         }
 
-        // No later deploy could repeat the delete if the stack goes away, or if the handler of the custom resource
-        // does.
+        // A later deploy could not repeat the delete if this deploy removes the whole stack, or removes the Lambda
+        // function that handles the custom resource.
         let loses_handler =
             leftover.state.is_custom_leftover() && !plan.keeps_handler_of(&leftover.state, &self.record());
         if self.removes_whole_stack() || loses_handler {
@@ -74,9 +76,12 @@ impl Engine<'_> {
         Ok(end_of_postponed_delete(&leftover))
     }
 
-    /// Returns the remains of a failed create if their delete was refused after the plan was made, and another try
-    /// could lose something. The user has not agreed to that try, so the delete must not be repeated. `None` means that
-    /// the step may go on.
+    /// Returns the resource of a step if its delete must not be repeated in this run. `None` means that the step may go
+    /// on.
+    ///
+    /// For example, the create of a custom resource has failed, and its handler has refused to delete the remains after
+    /// the plan was made. Another try could delete what the handler has created since under the same name. The plan has
+    /// not shown that try, so the user has not agreed to it. A deploy that removes the whole stack tries anyway.
     fn tainted_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
         let leftover = self.latest_entry(&RecordedResource::from_delete_step(step)?)?;
         let is_tainted_delete = step.operation == Operation::Delete && leftover.taint().is_some();
@@ -106,8 +111,9 @@ impl Engine<'_> {
         self.abandon(&leftover, &error).await
     }
 
-    /// Like [`Self::ownership`], but asks for a proof before the delete of a stateful leftover is sent again. In the meantime, somebody
-    /// may have deleted the resource, and created another one under its name.
+    /// Like [`Self::ownership`], but asks for a proof before the delete of a stateful leftover is sent again. For
+    /// example, an earlier run has failed to delete a bucket. Since then, somebody may have deleted the bucket and
+    /// created another one under its name.
     pub(crate) async fn ownership_for_delete(
         &self,
         recorded: &RecordedResource,
@@ -116,19 +122,22 @@ impl Engine<'_> {
         let state = &recorded.state;
         let ownership = self.ownership(recorded, physical).await?;
 
-        let is_stateful =
+        // `needs_consent` is true only if a delete has failed before, and the type may hold data.
+        let is_stateful_leftover =
             needs_consent(state) && !state.is_custom_leftover() && !physical.identity.is_attachment();
-        let has_failed_in_earlier_run = state.failed_delete() != Some(self.nonce_of_run());
-        if ownership == Ownership::Own && is_stateful && has_failed_in_earlier_run {
+        let has_first_failed_in_this_run = state.failed_delete() == Some(self.nonce_of_run());
+        if ownership == Ownership::Own && is_stateful_leftover && !has_first_failed_in_this_run {
             return self.prove_ownership(state, physical).await;
         }
         Ok(ownership)
     }
 
-    /// Counts a resource as the stack's own only if something proves that it is still the recorded one.
+    /// Counts a resource as the stack's own only if more than its name proves that it is still the recorded resource,
+    /// such as the tag `cdkd:token` or the `DbiResourceId` of a database.
     async fn prove_ownership(&self, state: &ResourceState, physical: &PhysicalResource) -> Result<Ownership> {
         let provider = choose(Subject::Existing(state));
-        // `live` stays null if cdkd cannot read the resource. A handler or CloudFormation manages an opaque one.
+        // `live` stays null if cdkd cannot read the resource, as when CloudFormation or a handler manages it (an
+        // *opaque* provider). Only the recorded id can then be a proof.
         let mut live = Value::Null;
         if !provider.is_opaque() && provider.can_read_type(&physical.type_name) {
             let Some(found) = self.read(state, &physical.type_name, &physical.identifier).await? else {

@@ -39,8 +39,13 @@ pub fn needs_recovery(record: &Record) -> bool {
     !addresses_to_check(record).is_empty() || !exposed_credentials::resources_to_repair(record).is_empty()
 }
 
-/// Returns the resources whose recorded state has to be checked against AWS. They include the retained resources that only failed
-/// deploys have had (`left_by_failed_deploys`), because users delete those by hand before they try again.
+/// Returns the resources whose recorded state has to be checked:
+///
+/// - A failed deploy has created the resource, such as a bucket, and its policy has retained it in the rollback. Users
+///   often delete such a resource by hand before they try again.
+/// - An earlier version of cdkd has noted that the resource's handler has not answered an update.
+/// - The resource is doubtful.
+/// - AWS was still creating the resource when its run ended.
 fn addresses_to_check(record: &Record) -> BTreeSet<ResourceAddress> {
     let mut addresses = left_by_failed_deploys(record);
     addresses.extend(record.unanswered_updates().into_iter().map(|(address, _)| address));
@@ -75,27 +80,30 @@ impl Engine<'_> {
             self.fail_create_if_taken(intent).await?;
         }
 
-        let from_failed_deploys = left_by_failed_deploys(&self.record());
+        let retained_by_failed_deploys = left_by_failed_deploys(&self.record());
         let mut ids = addresses_to_check(&self.record());
         ids.extend(open_intents.iter().map(|intent| intent.address.clone()));
 
         // Each address is a step of its own, which waits for no other. All steps have the same weight in the schedule.
-        let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
+        let steps = ids.into_iter().map(|id| {
+            let (no_needs, weight) = (Vec::new(), 1);
+            (id, no_needs, weight)
+        });
         let end = self.run_steps(OtherSteps::Stop, steps, async |id| {
-            self.recover_address(id, &open_intents, &from_failed_deploys).await
+            self.recover_address(id, &open_intents, &retained_by_failed_deploys).await
         });
 
         let planned_deletes = 0;
         Ok(Worked::from_end(end.await?, planned_deletes))
     }
 
-    /// Recovers the open calls of one address, and corrects its entries in the record. `from_failed_deploys` has the
-    /// retained resources that only failed deploys have had.
+    /// Recovers the open calls of one address, and corrects its entries in the record. `retained_by_failed_deploys` has
+    /// the resources that a failed deploy has created, and that their policy has kept through its rollback.
     async fn recover_address(
         &self,
         id: &ResourceAddress,
         open_intents: &[Intent],
-        from_failed_deploys: &BTreeSet<ResourceAddress>,
+        retained_by_failed_deploys: &BTreeSet<ResourceAddress>,
     ) -> Result<StepEnd> {
         // If a handler has never answered an update, the record is changed so that the next deploy sends it again.
         let repeat_update = self.record().repeat_of_unanswered_update(id);
@@ -116,7 +124,7 @@ impl Engine<'_> {
         let was_interrupted = open_intents.iter().any(|intent| intent.address == id)
             || self.resource(id).is_some_and(|state| state.is_unfinished());
         if !was_interrupted {
-            if from_failed_deploys.contains(id) {
+            if retained_by_failed_deploys.contains(id) {
                 self.remove_from_record_if_gone(id).await?;
             }
             return Ok(StepEnd::Unchanged);
@@ -140,8 +148,9 @@ impl Engine<'_> {
         }
     }
 
-    /// Marks an open create as failed if somebody else has created the resource in the meantime. Sending it again would
-    /// overwrite theirs.
+    /// Marks an open create as failed if somebody else has created the resource in the meantime. For example, a run
+    /// dies before it sends the create of a queue policy, and then another stack sets a policy on the same queue.
+    /// Sending the create again would overwrite that policy.
     async fn fail_create_if_taken(&self, intent: &Intent) -> Result<()> {
         // Cloud Control needs no check, because it refuses to create a resource that exists.
         if intent.operation != Operation::Create
@@ -149,7 +158,8 @@ impl Engine<'_> {
         {
             return Ok(());
         }
-        // These types have no tag of cdkd, so a repeated create takes any resource in its place for its own.
+        // An API method, for example, has no tag of cdkd. So a repeated create takes any method in the same place for
+        // its own.
         if direct_calls::children::needs_vacancy(&intent.type_name) {
             return self.fail_create_if_child_exists(intent).await;
         }
@@ -172,8 +182,9 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Whether an existing resource is an attachment, such as a bucket policy, that lacks the `wanted` properties. A
-    /// single call writes an attachment, so the open create has not written this one.
+    /// Whether an existing resource is an attachment, such as a queue policy, that lacks the `wanted` properties. A
+    /// single call writes a whole attachment. So if the content differs, somebody else has written it, and not the open
+    /// create.
     async fn is_attachment_with_other_content(
         &self,
         wanted: &Described,
@@ -222,7 +233,8 @@ impl Engine<'_> {
     /// [Rechecks](Self::recheck_if_doubtful) all resources of a logical id. A failed read is only logged, because a step that needs
     /// the resource reads it again.
     pub(crate) async fn recheck_all_doubtful(&self, address: &ResourceAddress) -> Result<()> {
-        // A protected resource that is gone stays on record until its successor has inherited the protection.
+        // A stack policy protects a logical id. So a protected resource stays on record even if it is gone, until its
+        // successor has inherited the protection.
         let can_leave = |recorded: &RecordedResource| recorded.is_pending || !recorded.state.is_protected();
         for recorded in self.resources_of(address).into_iter().filter(can_leave) {
             match self.recheck_if_doubtful(&recorded).await {
@@ -252,7 +264,9 @@ impl Engine<'_> {
             // `Unproven` marks the remains of a failed create that may belong to somebody else. They stay on record
             // here, because their delete checks the ownership, and warns if they stay in AWS.
             let is_unproven = recorded.taint() == Some(Taint::Unproven);
-            if exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own) {
+            let stays_on_record =
+                exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own);
+            if stays_on_record {
                 continue;
             }
 
@@ -270,8 +284,8 @@ impl Engine<'_> {
         Ok(Some(state))
     }
 
-    /// Whether a physical resource exists or cannot be read. A resource has to stay on record until it is deleted, so
-    /// only a read that does not find it counts against it.
+    /// Whether a physical resource exists, or cdkd has no way to read it. A resource has to stay on record until it is
+    /// deleted, so this is false only if a read does not find the resource.
     async fn may_exist(&self, state: &ResourceState, physical: &PhysicalResource) -> Result<bool> {
         // A resource that has stayed in an adopted CloudFormation stack is read through that stack, and may exist
         // although the stack no longer lists it.
@@ -295,7 +309,8 @@ impl Engine<'_> {
             Stabilization::No | Stabilization::Unknown => return Ok(()),
             Stabilization::Yes => {}
             Stabilization::Failed => {
-                // The exports keep their values until a deploy succeeds, although the resource is about to be deleted.
+                // The resource is about to be deleted, but its exports keep their values until a deploy succeeds. The
+                // mark makes a stack that imports one of these values fail (see `wait_for_imports`).
                 self.host.record().borrow_mut().mark_failed_origins(&fingerprint(&state));
                 state.set_unfinished();
             }
@@ -305,8 +320,11 @@ impl Engine<'_> {
         self.change_record(vec![put(address, state)]).await.map(drop)
     }
 
-    /// Deletes a resource whose create has failed after other steps were allowed to use it (requirement P30). The
-    /// delete is left to a later clean-up if other resources still use it, or if a rollback would have to wait for it.
+    /// Deletes a resource whose create has failed after other steps were allowed to use it (requirement P30). Does
+    /// nothing for any other resource.
+    ///
+    /// The resource stays a pending delete for a later clean-up if AWS refuses the delete, as when other resources
+    /// still use the resource. It also stays if this invocation gives up calls.
     pub(crate) async fn discard_unfinished(&self, address: &ResourceAddress) -> Result<End> {
         let Some(mut state) = self.resource(address) else { return Ok(End::Done) };
         if !state.is_unfinished() || state.type_name() == NESTED || self.has_open_call(address) {
@@ -318,7 +336,7 @@ impl Engine<'_> {
         let remove = Change::Remove { address: address.to_owned() };
         self.change_record(vec![remove, Change::Later(pending(address, &state))]).await?;
 
-        // An invocation that gives calls up must not wait for a new one, so it leaves the delete to a clean-up.
+        // An invocation that gives up calls, as after a cancellation, must not wait for a new call.
         if self.giving_up.is_on() {
             return Ok(End::Done);
         }
