@@ -1,14 +1,14 @@
 //! Reads the stored documents of stacks and runs, and collects the secrets that they *mention* through dynamic
 //! references. The scrub then searches the documents for the values of exactly these secrets.
 //!
-//! A stack may also contain the secrets of its *producers*, the stacks from which it imports. For example, `Db` exports a
-//! password and `Api` imports it. Only the template of `Db` has the reference, but the record of `Api` may have the value.
-//! So the documents of producers are read too. A producer may itself be examined in this batch, and a cache saves the
+//! A stack may also contain the secrets of its *producers*, the stacks from which it imports. For example, `Db` exports
+//! a password and `Api` imports it. Only the template of `Db` has the reference, but the record of `Api` may have the
+//! value. So the documents of producers are read too. `Db` may itself be examined in this batch, and a cache saves its
 //! second read.
 //!
 //! A *unit* is all objects of one stack or run, and a *batch* is the units that are examined together. An object is
-//! *known* if an earlier scrub found it clean. The *recent* objects of a unit are those of the current deploy, and as
-//! many others as fit into a size limit.
+//! *known* if an earlier scrub found it clean. The *recent* objects of a unit are the objects of the current deploy,
+//! and as many others as fit into a size limit. The search itself is in `unit.rs`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +45,8 @@ pub(crate) type Body = (StoredObject, Vec<u8>);
 pub(crate) struct Mentions {
     /// The references to secrets, each with the region in which it is read.
     pub secrets: BTreeSet<Secret>,
-    /// The plaintexts of secrets that AWS has generated.
+    /// The plaintexts of secrets that AWS or a custom resource has generated, such as the `SecretAccessKey` of an IAM
+    /// access key. No dynamic reference leads to them, so they are taken from the records.
     pub generated: Vec<(Secret, Zeroizing<String>)>,
     /// The stacks from which secrets may come.
     pub producers: BTreeSet<RecordKey>,
@@ -101,8 +102,9 @@ impl Mentions {
 
 /// What was read of a stack.
 struct ReadStack {
-    /// The stack's recent objects that are not known, cached until the stack itself is examined. This is `None` once
-    /// that examination has taken them, or if `read_deployed` has read the stack.
+    /// The contents of the stack's recent objects that are not known. They wait here until the stack itself is
+    /// examined, and that examination takes them out to free the memory. This is `None` from then on. It is also `None`
+    /// if `read_deployed` has read the stack, which keeps no contents.
     bodies: RefCell<Option<Vec<Body>>>,
     mentions: Mentions,
     /// Whether the stack has any document.
@@ -115,10 +117,11 @@ pub(crate) struct Documents<'d> {
     run: &'d Run,
     /// The units of the batch by their stacks.
     units_by_stack: BTreeMap<&'d RecordKey, &'d Unit>,
-    /// What has been read of each stack. The cell lets concurrent readers share one read.
+    /// What has been read of each stack. If several consumers ask for one producer at once, the `OnceCell` lets them
+    /// share one read. The `Rc` around it lets them await that read without keeping the map borrowed.
     read_cache: RefCell<BTreeMap<RecordKey, Rc<OnceCell<Rc<ReadStack>>>>>,
     /// How many bytes of producers have been cached so far. See `MAX_BYTES_READ_AHEAD`.
-    bytes_ahead: Cell<u64>,
+    bytes_read_ahead: Cell<u64>,
 }
 
 impl<'d> Documents<'d> {
@@ -130,7 +133,13 @@ impl<'d> Documents<'d> {
             }
         }
 
-        Self { invocation, run, units_by_stack, read_cache: RefCell::default(), bytes_ahead: Cell::new(0) }
+        Self {
+            invocation,
+            run,
+            units_by_stack,
+            read_cache: RefCell::default(),
+            bytes_read_ahead: Cell::new(0),
+        }
     }
 
     /// Returns the recent objects of a unit that no earlier search has found clean, and what they and the unit's
@@ -139,8 +148,8 @@ impl<'d> Documents<'d> {
         if let Owner::Stack(key) = &unit.owner {
             let cell = self.cache_cell(key);
             let stack = cell.get_or_try_init(|| self.read_and_repair_stack(unit, region)).await?;
-            // If a consumer has read this stack first through `read_deployed`, the cache has no bodies, and the unit is
-            // read below.
+            // A consumer may have read this stack first, through `read_deployed`. The cache then has no contents, and
+            // the unit is read below.
             if let Some(bodies) = stack.bodies.take() {
                 return Ok((bodies, stack.mentions.clone()));
             }
@@ -149,7 +158,9 @@ impl<'d> Documents<'d> {
         self.read_unit(unit, region).await
     }
 
-    /// Like [`Self::read_unit`], and also repairs the credentials that the stack has exposed.
+    /// Reads a stack like [`Self::read_unit`]. If the stack mentions any secret, this also calls `repair.rs`, which
+    /// moves plaintext credentials of custom resources to Secrets Manager. That is a write, unless the scrub is a dry
+    /// run. The references to the moved credentials are added to the mentions.
     async fn read_and_repair_stack(&self, unit: &Unit, region: &Region) -> Result<Rc<ReadStack>> {
         let (bodies, mut mentions) = self.read_unit(unit, region).await?;
         let has_secrets = !mentions.generated.is_empty() || !mentions.secrets.is_empty();
@@ -211,8 +222,8 @@ impl<'d> Documents<'d> {
         Ok(found.map(|found| (object.clone(), found.body)))
     }
 
-    /// Whether a stack has documents, or could not be read. A name without documents must not be reported, because it
-    /// may contain a secret.
+    /// Whether a producer has documents, or could not be read. The report names only such producers. Any other name is
+    /// just a text from the consumer's record, and may contain a secret.
     pub async fn stack_may_exist(&self, key: &RecordKey) -> bool {
         match self.read_producer(key).await {
             Ok(stack) => stack.exists,
@@ -220,7 +231,8 @@ impl<'d> Documents<'d> {
         }
     }
 
-    /// Adds the secrets that other stacks may have passed on, also through further stacks.
+    /// Adds the secrets of the producers in `mentions`, and of their producers in turn. For example, `Web` imports from
+    /// `Api`, which passes on a password that it imports from `Db`.
     pub async fn add_secrets_of_producers(&self, mentions: &mut Mentions) -> Result<()> {
         let mut visited_producers = BTreeSet::new();
 
@@ -254,8 +266,8 @@ impl<'d> Documents<'d> {
     async fn read_uncached_producer(&self, key: &RecordKey) -> Result<Rc<ReadStack>> {
         if let Some(unit) = self.units_by_stack.get(key) {
             let size: u64 = recent_objects_not_known(unit).iter().map(|object| object.size).sum();
-            if self.bytes_ahead.get() + size <= MAX_BYTES_READ_AHEAD {
-                self.bytes_ahead.set(self.bytes_ahead.get() + size);
+            if self.bytes_read_ahead.get() + size <= MAX_BYTES_READ_AHEAD {
+                self.bytes_read_ahead.set(self.bytes_read_ahead.get() + size);
                 return self.read_and_repair_stack(unit, &key.region).await;
             }
         }

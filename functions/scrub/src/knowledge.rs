@@ -29,7 +29,7 @@ pub(crate) struct Knowledge {
     /// The facts that tell a real leak from a value that equals a secret by chance.
     pub evidence: Evidence,
     /// For each record, the values that its template gives to the properties, with their dynamic references.
-    wanted: BTreeMap<RecordKey, TemplateValues>,
+    template_values: BTreeMap<RecordKey, TemplateValues>,
 }
 
 /// The result of [`Knowledge::clean`].
@@ -52,17 +52,19 @@ impl Knowledge {
         let records = current_records(bodies, &settings.prefix);
         let lookups = Lookups::default();
         let mut secrets = mentions.secrets.clone();
-        let mut wanted = BTreeMap::new();
+        let mut template_values = BTreeMap::new();
 
-        // Evaluating and reading depend on each other, so they alternate for up to three rounds. Only evaluating a
-        // template reveals the references that it assembles from parts. Only reading an `ssm` reference reveals whether
-        // it is a secret, and the next evaluation gets that answer.
+        // Evaluating the templates and reading the secrets depend on each other, so they alternate for up to three
+        // rounds.
+        // - A template may assemble a reference with `Fn::Join`. Only the evaluation reveals that reference.
+        // - `{{resolve:ssm:name}}` may be a secret or an ordinary setting. Only the read reveals which, and the next
+        //   evaluation gets that answer.
         for _ in 0..3 {
-            wanted.clear();
+            template_values.clear();
             for (key, RecordWithTemplate { record, template }) in &records {
                 let evaluated = template::template_values(template, record, key, account, &lookups)?;
                 secrets.extend(evaluated.secrets());
-                wanted.insert(key.clone(), evaluated);
+                template_values.insert(key.clone(), evaluated);
 
                 // A deploy that failed may have sent secrets that the deployed template does not have.
                 let attempted_key = key.attempted_template(&settings.prefix);
@@ -75,8 +77,8 @@ impl Knowledge {
                 }
             }
 
-            // `template::wanted` cannot call AWS, so it has noted in `lookups` what it could not answer. A `Token`
-            // among these is a dynamic reference to `ssm`, which is read like a secret.
+            // `template::template_values` cannot call AWS, so it has noted in `lookups` what it could not answer. A
+            // `Token` among these is a dynamic reference to `ssm`, which is read like a secret.
             let unanswered_lookups = lookups.take_unanswered();
             for lookup in &unanswered_lookups {
                 if let Lookup::Token(token) = lookup {
@@ -85,7 +87,8 @@ impl Knowledge {
             }
 
             // This read only fills the cache from which `answer_ssm_lookups` answers.
-            values.read_all(&secrets, region, &[]).await?;
+            let no_generated_secrets = &[];
+            values.read_all(&secrets, region, no_generated_secrets).await?;
 
             let answers = values.answer_ssm_lookups(&unanswered_lookups, region);
             if answers.is_empty() {
@@ -95,18 +98,18 @@ impl Knowledge {
         }
 
         let secrets = values.read_all(&secrets, region, &mentions.generated).await?;
-        Ok(Self { secrets, evidence: Evidence::new(account, region), wanted })
+        Ok(Self { secrets, evidence: Evidence::new(account, region), template_values })
     }
 
-    /// Whether there is no secret to search for. The redactor has the values that were read, and `lost` has the secrets whose
-    /// values cannot be read any more.
+    /// Whether there is no secret to search for. The redactor has the values that were read, and `lost` has the secrets
+    /// whose values cannot be read any more.
     pub fn has_no_secrets(&self) -> bool {
         self.secrets.redactor.is_empty() && self.secrets.lost.is_empty()
     }
 
     /// Returns what could not be evaluated in the templates.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        self.wanted.values().flat_map(|wanted| wanted.warnings.clone())
+        self.template_values.values().flat_map(|values| values.warnings.clone())
     }
 
     /// Finds the secrets in an object, and replaces them in a copy of its content.
@@ -125,12 +128,15 @@ impl Knowledge {
         };
 
         let no_template_values = TemplateValues::default();
-        let wanted = record_key.and_then(|key| self.wanted.get(key)).unwrap_or(&no_template_values);
+        let template_values =
+            record_key.and_then(|key| self.template_values.get(key)).unwrap_or(&no_template_values);
         let fields: Map<String, Value> =
             serde_json::from_slice(body).map_err(|error| damaged_record_error(object, &error))?;
-        let (findings, new_fields) = record::clean(&fields, wanted, redactor, lost, &self.evidence);
+        let (findings, new_fields) = record::clean(&fields, template_values, redactor, lost, &self.evidence);
         let Some(mut new_fields) = new_fields else { return Ok(Cleaned { findings, new_body: None }) };
 
+        // The record's checksum has to match its new content. `renew_checksum` leaves a checksum alone that was already
+        // wrong.
         if let Some(key) = record_key {
             revision::renew_checksum(key, body, &mut new_fields);
         }
@@ -186,11 +192,13 @@ fn current_objects<'b>(bodies: &'b [Body], prefix: &str) -> Vec<CurrentObject<'b
     objects
 }
 
-/// Returns the revision (the stored templates) that the record names, or else the newest. Plaintext comes from other
-/// tools, and a record that they have rewritten may no longer name its revision.
+/// Returns the revision (the stored templates) that the record names, or else the newest revision. The fallback is for
+/// a record that another tool has rewritten. Such a record is where plaintext comes from, and it may no longer name its
+/// revision.
 fn deployed_revision(objects: &[CurrentObject<'_>], prefix: &str) -> Option<Revision> {
     let revisions: Vec<_> =
         objects.iter().filter(|object| matches!(object.kind, Kind::Revision(_))).collect();
+    // With a single revision there is no choice, so the records need not be parsed.
     let named_key = if revisions.len() > 1 {
         objects.iter().find_map(|object| key_of_named_revision(object, prefix))
     } else {

@@ -31,9 +31,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Finds the stacks that a destroy names, fails if outside consumers still use them (requirement E34), and writes the
 /// run's configuration. Returns the run with the digest of that document, and the configuration.
 ///
-/// A dry run does not check the consumers here. It stores the locks that a real destroy would meet as refusals or
-/// warnings, and continues. `awaited` are the stacks of the deploys that are queued before this run, which may be named
-/// although they do not exist yet.
+/// A dry run does not check the consumers here. It checks the locks instead, and does not fail on them. A lock that a
+/// real destroy would meet is stored as a refusal, or as a warning if the destroy may wait for it.
+///
+/// `awaited` are the stacks of the deploys that are queued before this run. The input may name such a stack although it
+/// does not exist yet.
 pub(super) async fn write_run_documents(
     invocation: &Invocation,
     run: &Run,
@@ -41,8 +43,9 @@ pub(super) async fn write_run_documents(
     awaited: &[RecordKey],
 ) -> Result<(Run, RunConfig)> {
     let documents = invocation.runs.documents(run);
-    // If an earlier try of this step holds locks, continue with the stacks that it found, even if some have been
-    // deleted since. A queued run holds no locks, and others may change the stacks, so it looks them up again.
+    // This step may be a retry. If the first try holds locks, the run continues with the stacks that the first try
+    // found. A run that waits in line holds no locks, so other runs may have created or destroyed stacks meanwhile.
+    // Such a run looks its stacks up again.
     if let Ok(Some(earlier)) = documents.read_own::<RunConfig>().await
         && matches_input(&earlier, &input)
         && holds_any(invocation, run, &earlier.stacks()).await?
@@ -82,7 +85,7 @@ pub(super) async fn write_run_documents(
     // Order the stacks in levels, so that a stack is destroyed before those from which it imports.
     let readable = records.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
     let uses = Uses::on_record(keys.iter().cloned(), readable, RunOperation::Destroy);
-    // A stack may also depend on another one through a third stack that is not destroyed.
+    // Indirect imports count too: A imports from a stack that is not destroyed, and that stack imports from B.
     let uses = uses.with_edges(indirect_dependencies_among(&view, &keys).await);
 
     let describe_level = |level: Vec<Needs<'_>>| {
@@ -105,8 +108,8 @@ pub(super) async fn write_run_documents(
     Ok((documents.write(&config).await?, config))
 }
 
-/// Whether a stored configuration contains only what the input asks for (requirement U1). Only then can it come from an
-/// earlier try.
+/// Whether a stored configuration has the options of the input, and only stacks that the input names (requirement U1).
+/// Any other configuration cannot come from an earlier try, and must not decide what is destroyed.
 fn matches_input(earlier: &RunConfig, input: &DestroyInput) -> bool {
     let is_named = |key: &RecordKey| {
         input.stacks.contains(&key.stack) && input.region.as_ref().is_none_or(|region| *region == key.region)
@@ -127,8 +130,9 @@ struct FoundStacks {
     notices: Vec<String>,
 }
 
-/// Finds the stacks that a destroy names. It skips those that an earlier destroy has removed, so that a destroy that
-/// ended half way can be started again with the same input. The error combines everything that is wrong with the names.
+/// Finds the stacks that a destroy names. For example, a destroy of A and B has removed A and failed in B. The same
+/// input can be used again, because A is skipped with a notice. The error combines everything that is wrong with the
+/// names.
 async fn find_stacks(
     invocation: &Invocation,
     catalog: &StackCatalog,
@@ -157,8 +161,8 @@ async fn find_stacks(
 
     let mut notices = Vec::new();
     for (name, error) in not_found_errors {
-        // A stack that an earlier destroy has removed is skipped only if another named stack is left. If none is left,
-        // the names may be wrong, even if such stacks once existed, and so each is an error.
+        // A destroyed stack is skipped only if at least one named stack still exists. If none exists, the user may have
+        // given the wrong names, so each name is an error.
         if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
             notices.push(format!(
                 "stack `{name}` is no longer in the state, so it is skipped: an earlier command has \
@@ -175,8 +179,8 @@ async fn find_stacks(
     Ok(FoundStacks { keys, notices })
 }
 
-/// Whether a stack was ever on record. The bucket keeps old versions of its record, whereas a mistyped name
-/// never had one.
+/// Whether a stack once had a record that is now deleted. The state bucket keeps the old S3 versions of a deleted
+/// record, whereas a mistyped name never had a record.
 async fn was_destroyed(
     invocation: &Invocation,
     name: &StackName,
@@ -238,8 +242,9 @@ async fn find_stack(
     }
 }
 
-/// Returns the regions in which a stack has a record, or else a journal (the write-ahead log of AWS calls) or a lock.
-/// These may be other regions than `asked_region`.
+/// Returns the regions in which a stack has a record. It also returns `asked_region` (by default the installation's
+/// region) if the stack has only a journal there, the write-ahead log of AWS calls. If that finds nothing, it returns
+/// the regions with a journal, or else the regions with a lock. The caller has to filter by `asked_region`.
 async fn regions_of_stack(
     invocation: &Invocation,
     catalog: &StackCatalog,
@@ -248,8 +253,8 @@ async fn regions_of_stack(
 ) -> Result<Vec<Region>> {
     let records_with_name = catalog.records.iter().filter(|(key, _)| key.stack == *name);
     let mut regions: Vec<Region> = records_with_name.map(|(key, _)| key.region.clone()).collect();
-    // The catalog lacks stacks whose first deploy died before it saved a record. What such a deploy created is
-    // in its journal.
+    // The catalog lacks a stack whose first deploy died before it saved a record. The resources that this deploy has
+    // created are only in the journal.
     let likely_region = asked_region.unwrap_or(&invocation.settings.region);
     if !regions.contains(likely_region)
         && invocation
@@ -305,8 +310,9 @@ async fn read_records(
     invocation.state.records().read_all(all_keys.into_iter().collect()).await.into_iter().collect()
 }
 
-/// Fails if stacks outside the run import from these stacks. Returns warnings about stacks that only read their
-/// outputs. The check is repeated under the locks, but failing here leaves everything untouched.
+/// Fails if stacks outside the run import from the stacks in `keys`. Returns warnings about the stacks that only read
+/// their outputs with `Fn::GetStackOutput`. The check is repeated under the locks, but a failure here leaves everything
+/// untouched.
 async fn check_other_stacks(
     invocation: &Invocation,
     view: &View<'_>,
@@ -321,11 +327,14 @@ async fn check_other_stacks(
         let retained = Retained { listed: &input.retain, all: input.retain_all };
         let producers = intents_of_producers(keys, records, &retained)?;
         let has_outputs = records.values().flatten().any(|record| !record.outputs().is_empty());
-        // Other stacks are read only if they can be affected. The locks matter because another tool that holds one may
-        // be about to record an import. Outputs cannot stop the destroy, but their readers get a warning.
-        let locks = if producers.is_empty() { Vec::new() } else { view.locks().await? };
+
+        // Other stacks are read only if the destroy can affect them. Their locks matter because another tool that holds
+        // a lock may be about to record an import.
+        let may_have_consumers = !producers.is_empty();
+        let locks = if may_have_consumers { view.locks().await? } else { Vec::new() };
+        // A stack that only reads an output cannot stop the destroy, but its record is needed for a warning.
         let extracts_by_region =
-            if has_outputs || !producers.is_empty() { view.all_extracts().await? } else { Vec::new() };
+            if has_outputs || may_have_consumers { view.all_extracts().await? } else { Vec::new() };
         let external = ExternalState {
             records: extracts_by_region.iter().flat_map(|region| region.iter()).collect(),
             locks,
@@ -348,8 +357,8 @@ async fn check_other_stacks(
     Ok(warnings)
 }
 
-/// Returns what the destroy would remove from each stack whose exports or resources other stacks may use. Fails if the
-/// record of a top-level stack cannot be read.
+/// Returns the *intent* (the exports and resources that the destroy would remove) of each stack that other stacks may
+/// use. Fails if the record of a top-level stack cannot be read.
 fn intents_of_producers(
     keys: &[RecordKey],
     records: &BTreeMap<RecordKey, Result<Record>>,

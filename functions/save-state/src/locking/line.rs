@@ -5,8 +5,9 @@
 //! [`cdkd_core::run::queue::line`] decides whose turn it is. This module reads and writes the documents of the
 //! waiting runs, and takes the locks.
 //!
-//! A deploy calls `reserve_position` before it reads its assembly, `Line::join` once it knows its stacks, and `Line::take_turn`
-//! in each try of the action `begin`. With the locks, it calls `Line::leave`. A destroy starts at `Line::take_turn`.
+//! A deploy calls `reserve_position` before it reads its assembly, `Line::join` once it knows its stacks, and
+//! `Line::take_turn` in each try of the action `begin`. Once it has the locks, it calls `Line::leave`. A destroy starts
+//! at `Line::take_turn`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,11 +33,12 @@ pub(crate) enum Attempt<T> {
     Locked(T),
     /// The run holds no lock, and stands in line. It tries again after so many seconds.
     Waits { seconds: u32 },
-    /// It is the run's turn, but the runs before it may have changed which stacks it needs. It holds no lock, and keeps its place.
+    /// It is the run's turn, but it has to select its stacks again first: see `Line::has_stale_selection`. The run
+    /// holds no lock, and keeps its place in line.
     SelectsAgain,
 }
 
-/// The runs that wait, as far as they matter to one run.
+/// The line as one run sees it: that run's own document, and the waiting runs that were started before it.
 pub(crate) struct Line {
     /// The place of this run.
     position: Position,
@@ -46,8 +48,8 @@ pub(crate) struct Line {
     own_document_etag: Option<String>,
     /// The runs that were started before it.
     earlier_runs: Vec<EarlierRun>,
-    /// Whether the run selected its stacks while other runs held them or were ahead in line, so that the selection may
-    /// be outdated. This is false until `begin` sets it from `hasWaited`.
+    /// Whether other runs held this run's stacks, or were ahead in line, when this run selected its stacks. Those runs
+    /// may since have changed which stacks this run needs. This is false until `begin` sets it from `hasWaited`.
     pub has_stale_selection: bool,
 }
 
@@ -79,7 +81,8 @@ impl Line {
         };
         for object in reads.await {
             let Some(object) = object? else { continue };
-            // A document that cannot be read may be one of a newer version. It only costs that run its place.
+            // A newer version of cdkd may have written a document that this version cannot read. Skipping the document
+            // is safe: at worst this run overtakes the other run.
             let Ok(waiting_run) = format::read::<WaitingRun>(&object.body) else { continue };
             if waiting_run.position == line.position {
                 line.own_document = Some(waiting_run);
@@ -91,7 +94,9 @@ impl Line {
         Ok(line)
     }
 
-    /// Records which stacks a deploy needs, so that only runs on those stacks wait while it publishes its assets.
+    /// Records which stacks a deploy needs. While the deploy publishes its assets, only the runs that need the same
+    /// stacks then wait for it.
+    ///
     /// Returns whether other runs hold its stacks or are ahead of it. The state machine passes that answer to `begin`
     /// as `hasWaited`.
     pub async fn join(&self, invocation: &Invocation, run: &Run, stacks: Vec<RecordKey>) -> Result<bool> {
@@ -119,8 +124,8 @@ impl Line {
     /// Locks all stacks if it is this run's turn and they are free. Otherwise the run stands in line, if it
     /// may wait.
     ///
-    /// Fails with `StackLocked` if it may not wait any longer, and with `Superseded` if another run has
-    /// replaced it.
+    /// Fails with `StackLocked` if it may not wait any longer, and with `Superseded` if a newer run has
+    /// superseded it.
     pub async fn take_turn(
         &self,
         invocation: &Invocation,
@@ -128,13 +133,14 @@ impl Line {
         stacks: Vec<RecordKey>,
         timeout: LockTimeout,
     ) -> Result<Attempt<HeldLocks>> {
-        let fresh_entry =
+        let fresh_document =
             WaitingRun::new(self.position.clone(), run.operation, stacks, timeout, settings::now());
-        // Each try of `begin` computes a new deadline. `merged_with_stored` keeps the stored one if the run has already waited
-        // for locks, and also keeps the mark that a newer run has superseded this one.
+        // Each try of `begin` computes a new deadline, which would let the run wait forever. So `merged_with_stored`
+        // keeps the stored deadline if the run has already waited for locks. It also keeps the mark that a newer run
+        // has superseded this run.
         let this_run = match &self.own_document {
-            Some(earlier) => fresh_entry.merged_with_stored(earlier),
-            None => fresh_entry,
+            Some(stored) => fresh_document.merged_with_stored(stored),
+            None => fresh_document,
         };
 
         let mut earlier_runs: Vec<WaitingRun> =
@@ -146,12 +152,11 @@ impl Line {
         // an earlier run in the line is still alive. With `TakeLocks`, it is whether the locks are free. If they are
         // not, `refusal` gets the `StackLocked` error, and the next round answers `Wait` or `End`.
         loop {
+            let is_first_question = liveness_by_run.is_empty();
             match decide(&this_run, &earlier_runs, &liveness_by_run, refusal.as_ref(), settings::now()) {
-                Turn::Ask(_)
-                    if liveness_by_run.is_empty() && holds_any(invocation, run, &this_run.stacks).await? =>
-                {
-                    // Before it asks about the first earlier run, the run checks whether it already holds a lock. If
-                    // so, an earlier try of this step has had its turn, and the line no longer matters.
+                Turn::Ask(_) if is_first_question && holds_any(invocation, run, &this_run.stacks).await? => {
+                    // This run already holds a lock, so an earlier try of this step has had its turn. The runs ahead of
+                    // it no longer matter.
                     earlier_runs.clear();
                 }
                 Turn::Ask(other) => {
@@ -190,7 +195,9 @@ impl Line {
         }
     }
 
-    /// Keeps the run in line. Whenever the reason for waiting changes, writes it for the user to see.
+    /// Keeps the run in line, and marks the runs that it supersedes. If the run's document has changed, for example
+    /// because another run now holds the lock, this stores the document and a notice that tells the user why the run
+    /// waits.
     async fn stay_in_line(
         &self,
         invocation: &Invocation,
@@ -201,7 +208,8 @@ impl Line {
         this_run.waits_for = holder(&reason).map(str::to_owned);
 
         if self.own_document.as_ref() != Some(&this_run) {
-            // A newer run may just have noted in the document that it replaces this one. That must not be overwritten.
+            // A newer run may just have marked this document as superseded. The condition keeps that mark from being
+            // overwritten.
             let condition = self.own_document_etag.as_deref().map_or(Condition::Always, Condition::Matches);
             write_waiting_run(invocation, &this_run, condition).await?;
 
@@ -212,12 +220,12 @@ impl Line {
         self.supersede(invocation, &this_run).await
     }
 
-    /// Marks the waiting runs that this run supersedes. The mark goes into their own documents, because this run may
-    /// have finished before they poll again.
+    /// Marks the waiting runs that this run supersedes. The mark goes into the document of each superseded run, because
+    /// this run may have finished and left the line before that run polls again.
     async fn supersede(&self, invocation: &Invocation, this_run: &WaitingRun) -> Result<()> {
-        let replaced: Vec<_> =
+        let superseded: Vec<_> =
             self.earlier_runs.iter().filter(|other| this_run.supersedes(&other.document)).collect();
-        let writes = each(&replaced, |other| {
+        let writes = each(&superseded, |other| {
             mark_superseded(invocation, other.document.clone(), other.etag.clone(), &this_run.position)
         });
         all_of(writes.await)
@@ -236,7 +244,7 @@ pub(crate) async fn reserve_position(invocation: &Invocation, position: Position
         .await
 }
 
-/// Notes in the document of a waiting run that a newer one replaces it, unless it has left the line.
+/// Notes in the document of a waiting run that `newer_run` supersedes it, unless the waiting run has left the line.
 async fn mark_superseded(
     invocation: &Invocation,
     mut waiting: WaitingRun,
@@ -367,7 +375,7 @@ async fn first_lock_refusal(
     Ok(refusals.into_iter().flatten().next())
 }
 
-/// Whether a lock was refused because of a run that holds it only for a moment.
+/// Whether a scrub or a drift check holds the lock that was refused. Both hold a lock only briefly.
 fn is_soon_free(refused: &Error) -> bool {
     [RunOperation::Scrub, RunOperation::Drift]
         .iter()
@@ -376,9 +384,9 @@ fn is_soon_free(refused: &Error) -> bool {
 
 /// Takes all locks or none.
 ///
-/// They are usually free, so all are tried at once. If any is not, those that were taken are removed, and
-/// all are taken in the order of their keys. So two runs that need the same stacks cannot block each other,
-/// and the refusal names the first locked stack.
+/// The locks are usually free, so all are tried at once. If that fails for any lock, the others are given up again, and
+/// the locks are taken one by one in the order of their keys. In that order, two runs that need the same stacks cannot
+/// block each other, and the refusal names the first locked stack.
 async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> Result<HeldLocks> {
     if keys.len() > 1 {
         let attempts = each(&keys, |key| lock_one(invocation, run, key)).await;

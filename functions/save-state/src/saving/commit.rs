@@ -82,8 +82,9 @@ pub(crate) async fn publish_in_session(session: &Session, stack: &StackRef) -> R
     let mut records = session.record().await?;
     let (PlannedStack { plan, .. }, evaluation) = evaluate(session, &config, stack, &records).await?;
 
-    // If the plan changes no resource and publishes nothing, `commit` writes the outputs and the revision. It reports the stack as
-    // changed only if its own write changes the record, so writing them here would hide a changed setting.
+    // A plan may change no resource, output or export, but still a setting such as the termination protection. `commit`
+    // reports a stack as changed only if its own write changes the record. So the outputs and the revision are left for
+    // `commit` to write.
     if !plan.has_steps() && !plan.publishes {
         return records.save().await.map(drop);
     }
@@ -125,8 +126,9 @@ pub(crate) async fn evaluate(
     Ok((planned, evaluation))
 }
 
-/// Refuses to publish an export whose name another stack has. The plan reserves export names in advance, but cannot if
-/// a nested stack builds the name from a new resource.
+/// Refuses to publish an export whose name another stack has. The plan reserves export names in advance. But a nested
+/// stack may build a name from a resource that the run creates, such as the id of a new VPC. Such a name is known only
+/// now, and is checked here.
 async fn check_unclaimed_exports(
     invocation: &Invocation,
     records: &StackRecordStore,
@@ -135,16 +137,19 @@ async fn check_unclaimed_exports(
     let reserved: Vec<ExportName> =
         records.all_records().flat_map(|(_, record)| record.reserved_names()).collect();
     let view = View::new(invocation);
+    // Unlike the plan, this check makes no exception for a name that another stack of the run drops.
+    let no_dropped_exports = DroppedExports::new();
 
     for (path, stack) in evaluation.stacks.iter().filter(|(path, _)| !path.is_root()) {
         let mut unclaimed = stack.published.export_names.clone();
         unclaimed.retain(|name| !reserved.contains(name));
-        view.check_claims(&records.key_of(path), &unclaimed, &DroppedExports::new()).await?;
+        view.check_claims(&records.key_of(path), &unclaimed, &no_dropped_exports).await?;
     }
     Ok(())
 }
 
-/// Saves a stack's revision and record, and unlocks it. A stack that was rolled back gets no new revision.
+/// Saves a stack's revision and record, and unlocks it. After a destroy, it deletes them instead. If an alarm has
+/// interrupted or rolled back the deploy, the stack ends as in `abort`, and gets no new revision.
 pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitResponse> {
     let Payload { run, stack, cleaned, turn } = payload;
     if let Some(error) = cause_of_rollback(invocation, &run, &stack).await? {
@@ -197,11 +202,13 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     });
 
     // The stacks that wait for this one are woken once the record is saved, and need not wait until it is unlocked. If
-    // this fails, the step `signal` tells them. `cleaned` is sent as the success of this stack, because without a
-    // clean-up it may still use what they would delete.
+    // this fails, the step `signal` tells them.
     let wake_waiting_stacks = async {
         if let (Ok(()), Some(turn)) = (on_record_saved.await, &turn) {
-            let _signalled = Box::pin(turn.signal(invocation, &run, &stack, cleaned)).await;
+            // If this stack has skipped its clean-up, its old resources may still use what the waiting stacks would
+            // delete. So that counts as a failure for them.
+            let succeeded = cleaned;
+            let _signalled = Box::pin(turn.signal(invocation, &run, &stack, succeeded)).await;
         }
     };
 
@@ -214,7 +221,8 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
 
     let (ended, stack) = match committed {
         Err(error) if error.code() == Code::LockLostError => {
-            // An earlier try has finished the commit, or nearly, but its response was lost.
+            // An earlier try may have stored its result and begun to unlock the stack, and its response was lost. That
+            // result then counts. Without such a result, the lock is really lost.
             let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? else { return Err(error) };
             let nonce = stack.nonce.as_deref().unwrap_or_default();
             unlock_stack(invocation, &key, &run.execution, nonce).await?;
@@ -238,8 +246,11 @@ async fn cause_of_rollback(invocation: &Invocation, run: &Run, stack: &StackRef)
     Ok(None)
 }
 
-/// Saves the records after a deploy. Returns how the stack has ended, and the revisions and templates that it no longer needs.
-/// `revision_listing` gives those that are stored for the stack itself, without its nested stacks.
+/// Saves the records after a deploy, or deletes them if the stack has left the app and is empty. Returns how the stack
+/// has ended, and the stored revisions and templates that it no longer needs.
+///
+/// `revision_listing` lists the revisions and templates that are stored for the stack itself, without its nested
+/// stacks.
 ///
 /// `cleaned` says whether the clean-up has taken place or was not needed.
 async fn commit_deploy(
@@ -280,6 +291,7 @@ async fn commit_deploy(
 
     // The revision has to exist before the record names it.
     let revisions = session.invocation.state.revisions(key);
+    // This is a text such as `8→9` if the run raises the record to the current format version.
     let migrated = begun.version_change_text();
     let saving = async {
         if let Some(revision) = evaluation.revision_to_write(plan, &records, begun.revision.as_ref()) {
@@ -288,11 +300,13 @@ async fn commit_deploy(
         save_and_index(session, &mut records, migrated.is_some(), &mut warnings).await
     };
 
-    // The listing finds the stored templates that are no longer needed. Nested stacks have templates of their own only
-    // from earlier versions of cdkd and from deploys that have failed. Their folders are listed only if the stack had
-    // nested stacks, and either has no stored revision or has deletes in its plan.
-    let needs_listing_of_nested =
-        begun.nested().next().is_some() && (plan.stored_templates.is_empty() || !plan.deletes.is_empty());
+    // The listings find the stored templates that are no longer needed. The templates of nested stacks are normally
+    // part of the root's revision. Only earlier versions of cdkd and failed deploys store them in the folders of the
+    // nested stacks, so these folders are rarely listed.
+    let had_nested_stacks = begun.nested().next().is_some();
+    let had_no_stored_revision = plan.stored_templates.is_empty();
+    let may_delete_nested_stack = !plan.deletes.is_empty();
+    let needs_listing_of_nested = had_nested_stacks && (had_no_stored_revision || may_delete_nested_stack);
     let listing_of_nested =
         async { if needs_listing_of_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
     let (changed, root_objects, nested_objects) = futures::join!(saving, revision_listing, listing_of_nested);
@@ -323,8 +337,8 @@ async fn save_and_index(
     let exports_before = stored_exports(records);
     let records_before = records.all_stored().clone();
 
-    // List the resources that have not stabilized yet in a document, for the scheduled check. This comes before the
-    // save, because a retry after the save would find no change.
+    // AWS may still be creating some resources. They are listed in a document, for the scheduled check. This comes
+    // before the save, because a retry after the save would find no change.
     stabilization::write_stabilizing_resources(&session.invocation, &session.key, &records.record).await?;
     let changed = records.save().await?;
     if is_migrated && !changed {
@@ -376,7 +390,8 @@ async fn commit_destroy(
 
 /// Deletes the revisions and records of an empty stack. Returns a warning if the index still has its exports.
 async fn delete_records(session: &Session, records: &mut StackRecordStore) -> Result<Option<String>> {
-    // The revisions are deleted before the record, because a next run finds them through it.
+    // The revisions are deleted first. If this invocation dies in between, the record is still there and leads the next
+    // run to the remaining revisions.
     let revisions = session.invocation.state.revisions(&session.key);
     if session.run.operation == RunOperation::Destroy {
         revisions.delete(&revisions.list_all().await?).await?;

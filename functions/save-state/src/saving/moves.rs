@@ -32,8 +32,8 @@ pub(crate) async fn make_moves(invocation: &Invocation, run: &Run, stacks: &[Sta
     depart_and_arrive(invocation, run, &prepared, &involved, &prepared.moves).await
 }
 
-/// Takes the moves of the run back if each of their stacks is rolled back or was never started. Otherwise the
-/// moves stay unfinished.
+/// Reverses the moves of the run if `may_move_back` holds for every stack that takes part in one. Otherwise no move is
+/// reversed, and all stay unfinished.
 pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
     let reversed_moves: &Vec<Move> = &prepared.moves.iter().map(Move::reversed).collect();
@@ -45,8 +45,8 @@ pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[Stac
     }
     Box::pin(depart_and_arrive(invocation, run, &prepared, &involved, reversed_moves)).await?;
 
-    // A normal move is finished by the deploy of its stacks. A reversed one is finished here without a deploy, because
-    // the deployed templates still have the resources at their original logical ids.
+    // A normal move is finished by the deploy of its stacks. A reversed move needs no deploy, because the deployed
+    // templates still have the resources at their original logical ids. So it is finished here.
     let finish_in_records = each(&involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             finish_reversed_moves(session, stack, reversed_moves).await
@@ -65,8 +65,9 @@ async fn finish_reversed_moves(session: &Session, stack: &StackRef, reversed_mov
     let nested_stack_removals = changes::empty_nested_stack_removals(&records.record, &begun);
     session.change(&mut records, nested_stack_removals).await?;
 
-    // A new stack that was never started has a record only because of the moves, and that record is empty now. Such a
-    // stack gets no `abort`, so its record is deleted here.
+    // For example, `Queue` has moved into the new stack `B`, and an alarm fired before `B` was started. `B` has a
+    // record only because of that move, and the record is empty again. A stack that was not started gets no `abort`, so
+    // its record is deleted here.
     let is_gone = !is_started(stack) && records.record.is_empty() && !records.record.was_deployed();
     if is_gone { records.delete().await } else { save(session, &mut records).await }
 }
@@ -76,8 +77,11 @@ fn is_started(stack: &StackRef) -> bool {
     stack.documents.contains_key(PlanDocument::NAME)
 }
 
-/// Whether a stack is rolled back or was never started, had no unfinished moves before this run, and is still locked by
-/// this run.
+/// Whether the moves of a stack may be reversed. All of these must hold:
+///
+/// - The stack was rolled back, or was never started.
+/// - It had no unfinished moves before this run.
+/// - This run still holds its lock.
 async fn may_move_back(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<bool> {
     if is_started(stack) && !stack.documents.contains_key(RolledBackStack::NAME) {
         return Ok(false);
@@ -120,9 +124,11 @@ async fn depart_and_arrive(
     }
     let in_transit = &in_transit;
 
-    // Only moves from another stack need an arrival. `changes::departures` has already completed those within one stack.
-    let is_target = |key: &RecordKey| moves.iter().any(|moved| moved.enters(key) && !moved.leaves(key));
-    let targets: Vec<&StackRef> = involved.iter().copied().filter(|stack| is_target(&stack.key())).collect();
+    // Only a move from another stack needs an arrival. `changes::departures` has already completed the moves within one
+    // stack.
+    let needs_arrival = |key: &RecordKey| moves.iter().any(|moved| moved.enters(key) && !moved.leaves(key));
+    let targets: Vec<&StackRef> =
+        involved.iter().copied().filter(|stack| needs_arrival(&stack.key())).collect();
     let arrivals = each(&targets, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             save_arrivals(session, prepared, in_transit, moves).await
@@ -141,8 +147,8 @@ async fn save_arrivals(
 ) -> Result<()> {
     let mut records = session.record().await?;
 
-    // Arrivals go straight into the record and not into the journal, because other stacks have to see
-    // them.
+    // Other stacks have to see the arrivals, and they read this stack's record. So the arrivals go straight into the
+    // record, and not through the journal.
     for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
         change.apply(&mut records.record);
     }
@@ -154,8 +160,9 @@ async fn save_arrivals(
         set_inherited_expiry(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);
     }
 
-    // A destroy moves resources back to the stack whose record has all their dependencies. The arrivals become
-    // final, so that another destroy does not move them again.
+    // For example, the move of `Queue` from `A` to `B` is unfinished, and both stacks are destroyed. The destroy first
+    // moves `Queue` back to `A`, whose record has all its dependencies. That arrival is made final, so that a second
+    // destroy does not move `Queue` again.
     if session.run.operation == RunOperation::Destroy {
         records.record.mark_arrivals_published();
     }

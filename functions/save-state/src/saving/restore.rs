@@ -2,7 +2,11 @@
 //! has deleted or replaced outside cdkd. Runs refuse such a stack until a person invokes this.
 //!
 //! By default it brings back the version that cdkd wrote last. With `accept`, it declares the present records to be
-//! correct instead. Either way it checks whether the record of another stack has one of the same physical resources by now.
+//! correct instead.
+//!
+//! Either way, another stack may have one of the same physical resources by now: for example, it has imported a bucket
+//! while the record was lost. The core then leaves that bucket out of the restored record, so that two stacks do not
+//! manage it.
 
 use cdkd_aws::store::stack::{take_lock, unlock_stack};
 use cdkd_aws::{Invocation, settings};
@@ -104,10 +108,13 @@ async fn plan_restore(invocation: &Invocation, root: &RecordKey, accept: bool) -
         .iter()
         .filter_map(|lost| if accept { lost.current_record() } else { lost.last_written.as_ref() });
 
-    // Only with `accept` does the search include other stacks whose own records are lost.
-    let includes_lost = accept;
+    // Two stacks may both have lost their records. A plain restore ignores the other stack, so that either can be
+    // restored first. `accept` keeps a record that cdkd has not written, and that may be a copy of another stack's
+    // record. So `accept` compares with all stacks.
+    let counts_lost_stacks = accept;
     let shared_resources =
-        resources_also_in_other_stacks(invocation, root, records_to_keep.collect(), includes_lost).await?;
+        resources_also_in_other_stacks(invocation, root, records_to_keep.collect(), counts_lost_stacks)
+            .await?;
     let is_in_other_stack =
         |state: &ResourceState| shared_resources.iter().any(|other| is_same(other, state));
 
@@ -125,17 +132,18 @@ async fn plan_restore(invocation: &Invocation, root: &RecordKey, accept: bool) -
 
 /// Returns the resources in `records` that another stack of the region also has.
 ///
-/// Without `includes_lost`, other stacks whose records are lost or unreadable are ignored, so that each of them can
-/// still be restored. With it, their present records count, and an unreadable one is an error.
+/// `counts_lost_stacks` concerns other stacks whose own records are lost or unreadable. If it is false, such stacks are
+/// ignored. If it is true, their present records count, and an unreadable record is an error.
 async fn resources_also_in_other_stacks(
     invocation: &Invocation,
     root: &RecordKey,
     records: Vec<&Record>,
-    includes_lost: bool,
+    counts_lost_stacks: bool,
 ) -> Result<Vec<ResourceState>> {
     let current_and_pending_resources =
         |record| Record::resource_states(record).chain(Record::pending_resources(record));
-    // Custom resources are skipped, because handlers may give them the same physical id in several stacks.
+    // Custom resources are skipped. A handler may return the same physical id in several stacks, although the resources
+    // are distinct.
     let own_resources: Vec<&ResourceState> = records
         .into_iter()
         .flat_map(current_and_pending_resources)
@@ -154,7 +162,7 @@ async fn resources_also_in_other_stacks(
     for keys in other_keys.chunks(RECORDS_IN_MEMORY) {
         for (key, record) in invocation.state.other_records().read_all(keys.to_vec()).await {
             let record = match record {
-                Err(error) if !includes_lost && is_unreadable(&error) => continue,
+                Err(error) if !counts_lost_stacks && is_unreadable(&error) => continue,
                 record => record?,
             };
 
@@ -163,7 +171,7 @@ async fn resources_also_in_other_stacks(
             if !own_resources.iter().any(is_in_other_record) {
                 continue;
             }
-            if !includes_lost && is_lost(invocation, &key).await? {
+            if !counts_lost_stacks && is_lost(invocation, &key).await? {
                 continue;
             }
 
@@ -178,12 +186,14 @@ fn is_unreadable(error: &Error) -> bool {
     matches!(error.code(), Code::InvalidState | Code::UnsupportedStateVersion)
 }
 
+/// Whether the record with this key is lost. The key may be that of a nested stack.
 async fn is_lost(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
     let lost_records = invocation.state.lost_records().in_stack(&root_stack_of(key)).await?;
     Ok(lost_records.iter().any(|lost| lost.key == *key))
 }
 
-/// Writes the records, those of nested stacks first.
+/// Writes the replacement of each lost record, the records of nested stacks before those of their parents. Returns a
+/// report for each record.
 async fn write_restored(
     invocation: &Invocation,
     root: &RecordKey,
@@ -191,8 +201,8 @@ async fn write_restored(
 ) -> Result<Vec<RestoreReport>> {
     let mut reports: Vec<RestoreReport> = Vec::new();
 
-    // Repeat until nothing new is lost, because an accepted record may name other nested stacks than the record that
-    // cdkd wrote last.
+    // An accepted record may name a nested stack that the record which cdkd wrote last did not name. The record of that
+    // nested stack may be lost too, which only the next round finds. So this repeats until a round finds nothing new.
     loop {
         let mut planned = plan_restore(invocation, root, accept).await?;
         // A record that has a report was restored in an earlier round.
