@@ -19,7 +19,8 @@ pub(crate) fn is_usable_early(type_name: &ResourceType) -> bool {
 
 /// Whether a resource of the type `dependent` can use one of the type `needed` on which AWS still works.
 pub fn can_use_early(dependent: &ResourceType, needed: &ResourceType) -> bool {
-    // The facts list the types that can use this one early. A type that only stores names can use any such resource early.
+    // For example, the facts of a table list functions as early users. A type that only stores names, such as an IAM
+    // policy, can use every such resource early without being listed.
     let Some(early_user_types) = facts(needed).timing.usable_early_by else { return false };
     early_user_types.contains(&dependent.as_str()) || facts(dependent).timing.only_stores_names
 }
@@ -39,19 +40,20 @@ pub(crate) fn early_needs(
     let mut needs_of_steps = Vec::new();
     for step in applies {
         let in_depends_on: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
-        let serves_live_requests = serves_live_requests(step);
+        let needs_all_done = serves_live_requests(step);
         let referred_to = step.needs.iter().filter(|need| !in_depends_on.contains(*need));
-        let reads_new_queue =
+        let skips_indirect_needs =
             reads_new_queue(step, referred_to.filter_map(|need| steps_by_id.get(need).copied()));
         let may_use_early = |address: &ResourceAddress| {
-            if serves_live_requests || in_depends_on.contains(address) {
+            if needs_all_done || in_depends_on.contains(address) {
                 return false;
             }
             steps_by_id.get(address).is_some_and(|needed| can_use_early(&step.type_name, &needed.type_name))
         };
 
-        // The step waits until the resources in `done` are finished, and until those in `usable` can be used. `not_awaited` has
-        // all resources, also indirect dependencies, that may still be unfinished after the step.
+        // The step waits until the resources in `done` are finished, and until those in `usable` can be used.
+        // `not_awaited` has the direct and indirect dependencies that may still be unfinished after the step, and is
+        // passed on to the steps that depend on it.
         let mut done = BTreeSet::new();
         let mut usable = BTreeSet::new();
         let mut not_awaited = BTreeSet::new();
@@ -63,9 +65,10 @@ pub(crate) fn early_needs(
                 done.insert(need);
             }
 
-            // The dependency may itself have started before its own dependencies were done.
+            // The dependency may itself have started early, as a function does before its table is done. This step then
+            // has to decide whether it waits for the table.
             for indirect_need in unfinished_after_step.get(need).into_iter().flatten() {
-                if may_use_early(indirect_need) || reads_new_queue {
+                if may_use_early(indirect_need) || skips_indirect_needs {
                     not_awaited.insert(*indirect_need);
                 } else {
                     done.insert(*indirect_need);
@@ -92,13 +95,16 @@ fn serves_live_requests(step: &Step) -> bool {
     let facts = facts(&step.type_name);
     // A type with a `served_stage` is the deployment of an API. With a `StageName`, it also serves that stage.
     let deploys_to_stage = facts.update.served_stage.is_some() && step.desired.get("StageName").is_some();
+    // An existing API route, for example, may be in use when the update points it at a new target.
     let may_have_callers = step.operation != Operation::Create && facts.timing.passes_on_requests;
     deploys_to_stage || may_have_callers
 }
 
-/// Whether a step connects a function with a queue that the same plan creates, as an event source mapping does. It need
-/// not wait for its indirect dependencies, such as those of the function, because a new queue is empty, and keeps a
-/// message whose processing fails.
+/// Whether a step creates an event source mapping for a queue that the same plan creates. `referred_to` are the steps
+/// of its dependencies, without those in its `DependsOn`.
+///
+/// Such a mapping need not wait for its indirect dependencies, such as the table of its function. A new queue is empty.
+/// And if a message arrives too early and the function fails, the queue keeps the message.
 fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s Step>) -> bool {
     step.operation == Operation::Create
         && referred_to.any(|needed| {
@@ -107,11 +113,12 @@ fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s St
         })
 }
 
-/// Returns the resources that the run need not wait for, so that AWS may still work on them when it ends. `needs` says
-/// what each step waits for.
+/// Returns the resources that the run need not wait for, so that AWS may still work on them when the run ends. An
+/// example is a new CloudFront distribution, unless a step needs it to be done. `needs` says what each step waits for.
 ///
-/// The `exported` resources have to be finished. The caller passes them only if the stack has a proxy stack, because a
-/// CloudFormation stack that imports from there cannot wait for them, as an importing cdkd stack does.
+/// The `exported` resources have to be finished. An importing cdkd stack waits for a resource by itself, but a
+/// CloudFormation stack that imports from a proxy stack cannot. So the caller passes these resources only if the stack
+/// has a proxy stack.
 pub(crate) fn stabilize_later(
     applies: &[Step],
     needs: &[Needs],

@@ -28,8 +28,8 @@ use crate::value::{MASK, Node, Piece, Secret};
 /// Returns the names of the recorded properties that CloudFormation could not resolve to their real values. Such a property has a
 /// mask, a dynamic reference into another account or region, or a text that only looks like a reference.
 ///
-/// In old records, a mask looks like asterisks that the app has written. They are taken as literal text if `template_properties`,
-/// the properties from the template, has asterisks too.
+/// In old records, a mask cannot be told from asterisks that the app has written. So recorded asterisks count as
+/// literal text if the template has asterisks too, anywhere in `template_properties`.
 pub fn properties_with_placeholders(state: &ResourceState, template_properties: &Value) -> Vec<String> {
     let Node::Map(properties) = state.parsed_properties() else { return Vec::new() };
 
@@ -40,6 +40,12 @@ pub fn properties_with_placeholders(state: &ResourceState, template_properties: 
         }
     }
     names
+}
+
+/// Like `properties_with_placeholders`, but counts every recorded `***` as a mask, even if the app has written it.
+fn properties_with_possible_placeholders(state: &ResourceState) -> Vec<String> {
+    let template_without_asterisks = Value::Null;
+    properties_with_placeholders(state, &template_without_asterisks)
 }
 
 fn has_placeholder(node: &Node, template_properties: &Value) -> bool {
@@ -67,8 +73,12 @@ enum Deviation {
     FailedUpdate,
 }
 
-/// Returns the properties with which a resource is imported before an update to the `desired` ones. `live` is what Cloud Control
-/// has read.
+/// Returns the properties with which a resource is imported before an update to the `desired` ones. `live` is what
+/// Cloud Control has read.
+///
+/// The import starts from `LiveModel::properties`, which has the live values wherever a drift check would find a
+/// difference. The loop below adds the properties that the record marks as drifted or as touched by a failed update,
+/// because that comparison can miss them.
 pub(crate) fn before_update(
     schema: &TypeSchema,
     state: &ResourceState,
@@ -78,8 +88,7 @@ pub(crate) fn before_update(
     let model = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings);
     let mut import = model.properties();
 
-    // `Null` is passed as the template's properties. It has no asterisks, so every mask counts as a placeholder.
-    check_matches_aws(state, &import, &properties_with_placeholders(state, &Value::Null))?;
+    check_matches_aws(state, &import, &properties_with_possible_placeholders(state))?;
 
     let has_desired_value = |name: &str, properties_to_compare: &Value| {
         ValueType::from_schema(schema).member(name).is_same(&properties_to_compare[name], &desired[name])
@@ -87,8 +96,8 @@ pub(crate) fn before_update(
     // These are the properties for which the read does not show that AWS has the desired value.
     let unconfirmed = unconfirmed_properties(schema, desired, live);
 
-    // The update has to set drifted properties again, and those that a failed update has tried to set. CloudFormation does so
-    // only if the template of the import differs from the desired one, so the import gets the live value.
+    // The update has to set each marked property again. CloudFormation sets a property only if the import has another
+    // value than the desired template. So the import must not claim the desired value where AWS may have another one.
     let drifted = state.changed_by_hand().map(|name| (name, Deviation::Drift));
     let attempted = state.attempted().map(|(name, _)| (name, Deviation::FailedUpdate));
     for (name, deviation) in drifted.chain(attempted) {
@@ -98,6 +107,8 @@ pub(crate) fn before_update(
         if !has_desired_value(name, state.properties()) {
             continue;
         }
+        // For example, a failed update has tried to set a new password. Nobody can tell which password the resource has
+        // now.
         if was_attempted && is_write_only(schema, name) {
             return Err(format!(
                 "the import needs the current value of {name}. An earlier failed update may have \
@@ -106,14 +117,16 @@ pub(crate) fn before_update(
             ));
         }
 
-        // A property that is marked as drifted may still be intact, for example after a failed delete. If AWS has the desired
-        // value, the import needs no other one.
+        // A property that is marked as drifted may still be intact, for example after a failed delete. The import needs
+        // no change if the read confirms the desired value. But a read confirms nothing after a failed update, or for a
+        // property that the template does not set, so there the two values have to be equal or both empty.
         let may_differ = was_attempted || desired.get(name).is_none() || unconfirmed.contains(name);
         let are_both_empty = is_nothing(&live[name]) && is_nothing(&desired[name]);
         if !may_differ || are_both_empty || loosely_equal(&live[name], &desired[name]) {
             continue;
         }
-        // From here on, the live value may differ from the desired one, and the update has to set the property.
+        // From here on, the live value may differ from the desired one, and the update has to set the property. For a
+        // drifted property that is create-only, even conditionally, CloudFormation might do that by a replacement.
         if !was_attempted && replacing_paths(schema).any(|path| path.top() == name) {
             return Err(format!(
                 "CloudFormation might replace the resource to revert a manual change of its {name}; undo \
@@ -126,7 +139,8 @@ pub(crate) fn before_update(
             continue;
         }
 
-        // Use the live value, or leave the property out if AWS has none.
+        // Use the live value. If the read has none, the import leaves the property out. That is not possible for a
+        // required property, and not right for a write-only one, which may be set although a read lacks it.
         if live.get(name).is_some() {
             import.properties[name] = model.whole_value(name).ok_or_else(|| why_withheld(name))?;
         } else if is_write_only(schema, name) || schema.required.iter().any(|required| required == name) {
@@ -156,7 +170,7 @@ pub(crate) fn before_delete(
     live: &Value,
 ) -> Result<Value, String> {
     let mut import = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings).properties();
-    let mut unresolvable_properties = properties_with_placeholders(state, &Value::Null);
+    let mut with_placeholders = properties_with_possible_placeholders(state);
 
     // An import resolves dynamic references, and fails if a secret is gone by now. So optional write-only secrets are left out. A
     // resource handler does not change a password that it does not get.
@@ -168,14 +182,17 @@ pub(crate) fn before_delete(
         }
     }
     // A placeholder does no harm if the loop above has removed it.
-    unresolvable_properties.retain(|name| has_hidden_text(&import.properties[name]));
+    with_placeholders.retain(|name| has_hidden_text(&import.properties[name]));
 
-    check_matches_aws(state, &import, &unresolvable_properties)?;
+    check_matches_aws(state, &import, &with_placeholders)?;
     Ok(import.properties)
 }
 
-/// Refuses an import whose template would misstate a live value, and so might overwrite it. A placeholder is always
-/// refused. A withheld property has its recorded value, which is harmless if the import of the type writes nothing.
+/// Refuses an import whose template would misstate a live value, because the import might write the wrong value to the
+/// resource.
+///
+/// A property in `placeholders` is always refused. A withheld property has its recorded value instead of the live one.
+/// That is accepted for a type whose import writes nothing, such as a Lambda function.
 fn check_matches_aws(
     state: &ResourceState,
     import: &LiveProperties,

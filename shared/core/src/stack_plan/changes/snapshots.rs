@@ -32,20 +32,22 @@ use crate::stack_plan::identity::mentions_physical_id;
 use crate::stack_plan::{Operation, Step};
 use crate::state::{Change, Record, ResourceState};
 
-/// Recorded instead of the source digest if the snapshot includes a part that the deploy is about to delete.
+/// Recorded instead of the source digest if the snapshot includes a part that the deploy is about to delete. For
+/// example, a new API deployment still has a method that has left the template, because deletes come last.
 const WITH_LEFTOVERS: &str = "withLeftovers";
-/// Recorded instead of the code digest if the snapshot had no source digest, as after an adoption.
-const UNKNOWN_CODE: &str = "unknown";
-/// The length of the hash that CDK appends to the logical id of a snapshot.
-const CDK_HASH_LENGTH: usize = 32;
-/// The length of the hash that SAM appends. One of [`SAM_KINDS`] comes before it.
-const SAM_HASH_LENGTH: usize = 10;
-const SAM_KINDS: [&str; 2] = ["Version", "Deployment"];
 /// Recorded instead of the source digest if a source was just imported, and does not have the recorded properties yet.
 const AS_IMPORTED: &str = "imported";
 /// Recorded instead of the source digest if the snapshot has an earlier value of a secret, or code that was patched by hand. A
 /// digest of the recorded properties would show neither.
 const MARKED_FOR_RENEWAL: &str = "withOldSecret";
+/// Recorded instead of the code digest if the snapshot had no source digest, as after an adoption.
+const UNKNOWN_CODE: &str = "unknown";
+
+/// The length of the hash that CDK appends to the logical id of a snapshot.
+const CDK_HASH_LENGTH: usize = 32;
+/// The length of the hash that SAM appends. One of [`SAM_KINDS`] comes before it.
+const SAM_HASH_LENGTH: usize = 10;
+const SAM_KINDS: [&str; 2] = ["Version", "Deployment"];
 
 /// Whether a snapshot still matches its sources after the planned steps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,13 +72,16 @@ pub(crate) fn has_sources(type_name: &ResourceType) -> bool {
     snapshot(type_name).is_some_and(|facts| !facts.sources.is_empty())
 }
 
-/// Whether a resource is a snapshot whose logical id ends with a hash of CDK or SAM. Such a snapshot is always meant to
-/// show the current state of its sources. cdkd still has to watch these, because the hash misses changes that come
-/// through references. Only a snapshot without a hash can be [pinned](super::pins).
+/// Whether a resource is a snapshot whose logical id ends with a hash of CDK or SAM. Such a snapshot is meant to show
+/// the current state of its sources, so it is never [pinned](super::pins).
+///
+/// cdkd still has to watch the sources. For example, an environment variable of a function refers to a table. If the
+/// table is replaced, the function changes, but its template and the hash do not.
 pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType) -> bool {
     let id_without_hash = address.trim_end_matches(|letter| matches!(letter, '0'..='9' | 'a'..='f'));
     let hash = &address[id_without_hash.len()..];
-    // Ten decimal digits are more likely to be a date.
+    // A hash of SAM has to contain a letter. Ten decimal digits, as in `Version2024010112`, are more likely to be a
+    // date.
     let is_of_sam = hash.len() == SAM_HASH_LENGTH
         && SAM_KINDS.iter().any(|kind| id_without_hash.ends_with(kind))
         && hash.contains(char::is_alphabetic);
@@ -136,7 +141,8 @@ pub fn published_function<'r>(
     if capture.is_current(state, record) { capture.subject(record) } else { None }
 }
 
-/// Whether a Lambda version is meant to have the recorded code of its function. A version that cdkd has not published may be
+/// Whether a Lambda version is meant to have the recorded code of its function. That holds if cdkd has recorded its
+/// digests when publishing it, or if its logical id has a hash. Any other version, such as an adopted one, may be
 /// pinned to earlier code.
 pub fn follows_code(address: &ResourceAddress, state: &ResourceState) -> bool {
     knows_sources(state) || has_hashed_id(address, state.type_name())
@@ -146,8 +152,8 @@ pub fn follows_code(address: &ResourceAddress, state: &ResourceState) -> bool {
 /// drift function calls this for a snapshot that has captured something which the record does not show, such as an
 /// earlier value of a secret, or code that was patched by hand.
 pub fn marked_for_renewal(state: &ResourceState, record: &Record) -> ResourceState {
-    // A missing code digest can be derived only while the source digest is there, so it is added before that is
-    // overwritten.
+    // `with_missing_digests` needs the real source digest to derive a missing code digest. So it runs before the source
+    // digest is overwritten.
     let needs = state.dependency_list();
     let with_all_digests =
         Capture::for_snapshot(state, &needs).and_then(|capture| capture.with_missing_digests(state, record));
@@ -157,9 +163,10 @@ pub fn marked_for_renewal(state: &ResourceState, record: &Record) -> ResourceSta
     state
 }
 
-/// Whether the digests of a snapshot were recorded when it was created. That is not so for one that cdkd has adopted,
-/// or that an earlier version of cdkd has made. Such a snapshot has no source digest, or has got an assumed one
-/// together with `UNKNOWN_CODE`.
+/// Whether the digests of a snapshot were recorded when it was created.
+///
+/// A snapshot that cdkd has adopted, or that an earlier version of cdkd has made, starts without a source digest.
+/// `with_missing_digests` later gives it an assumed source digest, and marks that with `UNKNOWN_CODE`.
 pub(crate) fn knows_sources(state: &ResourceState) -> bool {
     !state.cdkd_metadata().source_digest.is_absent()
         && state.cdkd_metadata().code_digest.as_str() != Some(UNKNOWN_CODE)
@@ -176,6 +183,7 @@ pub(crate) struct Capture<'c> {
     facts: &'static Snapshot,
     /// The properties of the snapshot itself.
     properties: Value,
+    /// The resources on which the snapshot depends directly.
     needs: &'c [ResourceAddress],
 }
 
@@ -196,7 +204,9 @@ impl<'c> Capture<'c> {
 
     /// Returns the resources of a record that are captured.
     pub fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r ResourceAddress, &'r ResourceState)> {
-        // A part is a source only if the snapshot depends on it. For some types, that may be through other parts.
+        // A part is a source only if the snapshot depends on it. With `has_indirect_parts`, the dependency may lead
+        // through other parts. For example, the deployment of an HTTP API depends on the routes, which depend on their
+        // integrations.
         let needs = reachable(self.needs.iter(), |address: &&ResourceAddress| match record.view(address) {
             Some(state) if self.facts.has_indirect_parts && self.is_part(state) => {
                 state.depends_on().collect()
@@ -224,7 +234,8 @@ impl<'c> Capture<'c> {
         self.sources(record).into_iter().find(|(_, state)| mentions_physical_id(&self.properties, state.id()))
     }
 
-    /// Reduces the properties of a source to what the snapshot captures, with sorted keys.
+    /// Reduces the properties of a source to what the snapshot captures. For example, a Lambda version does not capture
+    /// the `Tags` of its function. The keys are sorted, so that their order does not change a digest.
     fn captured_properties(&self, mut properties: Value) -> Value {
         for ignored_path in self.facts.ignored {
             // The path is `Name` or `Parent.Name`.
@@ -256,8 +267,9 @@ impl<'c> Capture<'c> {
 
     /// Returns the digest of the sources that a snapshot has captured.
     ///
-    /// If its state has no digest, the snapshot is assumed to match its recorded sources. These include sources that were
-    /// dependencies only in an earlier template.
+    /// If its state has no digest, as after an adoption, the snapshot is assumed to match its sources on record. The
+    /// sources are then found by the dependencies in both the template and the record. So a method still counts if only
+    /// an earlier template has made the deployment depend on it.
     fn captured_digest(&self, state: &ResourceState, record: &Record) -> Option<String> {
         if let Some(recorded_digest) = state.cdkd_metadata().source_digest.get() {
             return Some(recorded_digest.clone());
@@ -282,6 +294,12 @@ impl<'c> Capture<'c> {
         Some(Digest::compute(code.as_bytes()).to_string())
     }
 
+    /// Returns the digest of the code that the subject has on record, if its type has code.
+    fn current_code_digest(&self, record: &Record) -> Option<String> {
+        let no_steps = &[];
+        self.code_digest(record, no_steps)
+    }
+
     /// Compares the code that the snapshot `state` has captured with the code that its subject has after `steps`. The
     /// result is also `Same` if the type captures no code, or if the record lacks the subject.
     pub(crate) fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
@@ -301,15 +319,15 @@ impl<'c> Capture<'c> {
     pub fn with_missing_digests(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
         let current_digest = self.current_digest(record)?;
 
-        // Without a source digest, cdkd cannot know which code the snapshot has. With a source digest that still
-        // matches, the snapshot has the present code of its subject. In the last case, the code digest is either there
-        // already, or cannot be computed because the sources have changed.
         let lacks_code_digest = state.cdkd_metadata().code_digest.is_absent();
         let code_digest_to_record = match state.cdkd_metadata().source_digest.get() {
+            // Without a source digest, as after an adoption, cdkd cannot know which code the snapshot has.
             None => UNKNOWN_CODE.to_owned(),
+            // The sources have not changed since the snapshot was made, so it has the present code of its subject.
             Some(captured) if *captured == current_digest && lacks_code_digest => {
-                self.code_digest(record, &[])?
+                self.current_code_digest(record)?
             }
+            // The code digest is there already, or it cannot be computed because the sources have changed.
             Some(_) => return None,
         };
         let captured_digest_to_keep = self.captured_digest(state, record);
@@ -321,8 +339,11 @@ impl<'c> Capture<'c> {
         Some(state)
     }
 
-    /// Returns the source digest for a snapshot that is created now. It is a fixed word if the snapshot captures
-    /// something other than its recorded sources. `is_wanted` says whether the templates have a resource.
+    /// Returns the source digest for a snapshot that is created now. `is_wanted` says whether the templates have a
+    /// resource.
+    ///
+    /// The result is a fixed word if AWS has other sources than the record describes: an imported source that is not
+    /// updated yet, or a part that is not deleted yet.
     fn digest_to_record(
         &self,
         record: &Record,
@@ -346,8 +367,8 @@ impl<'c> Capture<'c> {
             return true;
         }
 
-        // The pending deletes count too, except for a part that has moved to another stack (its `destination`), because
-        // that stays in AWS.
+        // A pending delete, such as the old resource of a replaced method, is still in the API too. But a part with a
+        // `destination` has moved to another stack, and will not be deleted.
         record.pending_resources().any(|(_, state)| self.is_part(state) && state.destination().is_none())
     }
 
@@ -368,13 +389,15 @@ impl<'c> Capture<'c> {
     ) {
         state.change_cdkd_metadata(|metadata| {
             metadata.source_digest.set(self.digest_to_record(record, is_wanted));
-            metadata.code_digest.set(self.code_digest(record, &[]));
+            metadata.code_digest.set(self.current_code_digest(record));
         });
     }
 
     /// Whether a snapshot that is created now would get another source digest than `state` has recorded. Returns
-    /// `false` if `state` has none. Unlike in `is_current`, a fixed word can match: a snapshot with `WITH_LEFTOVERS`
-    /// does not differ while there are still parts to delete.
+    /// `false` if `state` has no source digest.
+    ///
+    /// Unlike in `is_current`, a fixed word can match. For example, a deployment has `WITH_LEFTOVERS`, and the removed
+    /// method is still not deleted. A new deployment would capture that method again, so the result is `false`.
     pub fn would_record_other_digest(
         &self,
         state: &ResourceState,

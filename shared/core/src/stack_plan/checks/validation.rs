@@ -57,7 +57,8 @@ pub fn check_types(
     Ok(first_use_by_type)
 }
 
-/// Refuses properties that are too long for Cloud Control.
+/// Refuses a document that is too long for Cloud Control. `length` counts the characters of the properties of a create,
+/// or of the patch of an update.
 pub(crate) fn check_length(type_name: &ResourceType, length: usize) -> Result<()> {
     // AWS Cloud Control API Reference, `DesiredState` of `CreateResource`, `PatchDocument` of `UpdateResource`.
     const MAX_PROPERTIES_LENGTH: usize = 262_144;
@@ -141,13 +142,20 @@ fn secret_in_name(schema: &TypeSchema, property: &str) -> Error {
     .detail("property", property)
 }
 
-/// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. Such a resource is deployed
-/// through CloudFormation, or by direct calls of its service API. Any other resource passes. `is_unadopted` says that an adoption
-/// leaves the resource in its CloudFormation stack.
+/// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. There are two kinds of
+/// such resources, and any other resource passes:
+/// - CloudFormation deploys the resource, such as an instance with a `CreationPolicy`. The template for it must not
+///   contain a secret in plain text.
+/// - Direct calls of the service API deploy the resource, because Cloud Control lacks its type. They support only the
+///   properties that cdkd knows, and no secrets.
+///
+/// `is_unadopted` says that an adoption leaves the resource in its CloudFormation stack. A resource of the second kind
+/// then belongs to the first.
 pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_unadopted: bool) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
 
-    // Only CloudFormation acts on resource attributes such as `CreationPolicy`.
+    // Only CloudFormation acts on resource attributes such as `CreationPolicy`. cdkd copies them into the properties of
+    // a resource that needs them.
     let has_attributes = cloudformation_only::may_have_attributes(type_name)
         && ATTRIBUTES.iter().any(|name| properties.contains_key(*name));
     let needs_service_api = direct_calls::lacks_cloud_control(type_name);
@@ -165,7 +173,7 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
         return Ok(());
     }
 
-    // The resource is deployed by direct calls, which support only the properties that cdkd knows, and no secrets.
+    // From here on, the resource is deployed by direct calls.
     if let Some(property) = direct_calls::unknown_property(type_name, &desired.preview()) {
         let hint = "check the spelling, or deploy this stack with CloudFormation until a later version of cdkd knows it";
         return Err(cannot_set(type_name, &property, "cdkd does not know this property").hint(hint));
@@ -179,8 +187,11 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
     Ok(())
 }
 
-/// Refuses a secret that would stand in a template as plain text. CloudFormation resolves only the dynamic references of its own
-/// account and region, and none in metadata or Base64.
+/// Refuses a secret that would stand in a template as plain text.
+///
+/// CloudFormation resolves only the dynamic references of its own account and region. It resolves none in `Metadata`,
+/// or in the Base64 of `UserData`. That second rule is applied to a resource that `has_attributes`, such as an instance
+/// with a `CreationPolicy`.
 fn refuse_secret_in_template(
     type_name: &ResourceType,
     property: &str,
@@ -210,6 +221,7 @@ fn cannot_set(type_name: &ResourceType, property: &str, why: &str) -> Error {
     Error::new(Code::UnsupportedResourceType, message).detail("type", type_name).detail("property", property)
 }
 
+/// Returns the location of a resource in the template of a stack, for an error.
 pub(crate) fn location(key: &RecordKey, logical_id: &str) -> TemplateLocation {
     TemplateLocation::stack(key.stack.as_str()).at(logical_id)
 }
@@ -217,9 +229,11 @@ pub(crate) fn location(key: &RecordKey, logical_id: &str) -> TemplateLocation {
 /// Refuses an operation that would need the resource to be in a CloudFormation stack of its own (a single-resource
 /// stack), if it has no such stack, or one with the wrong name.
 ///
-/// There are two cases. If only CloudFormation can provision the type, the separate npm tool `cdkd` may have created
-/// the resource without a stack. For other types, the template may now add signals or `cfn-init`, which need a stack
-/// name that the existing stack does not have.
+/// There are two cases:
+/// - Only CloudFormation can provision the type, but the separate npm tool `cdkd` has created the resource without a
+///   stack.
+/// - The template adds signals or `cfn-init` to a resource, such as an Auto Scaling group, that already has a stack.
+///   The instances would use another stack name than that stack has.
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType`.
@@ -244,13 +258,13 @@ pub(crate) fn check_missing_stack(
     }
 
     if !is_made_by_cloudformation(type_name) {
-        // Here only the attributes call for a stack. Operations other than an update pass. So does a resource without a
-        // stack, because CloudFormation can import it.
-        if operation != Operation::Update || single_resource_stack.is_none() {
+        // Here only the attributes, such as a `CreationPolicy`, call for a stack. A resource without a stack passes,
+        // because CloudFormation can import it into a new one.
+        let updates_misnamed_stack = operation == Operation::Update && single_resource_stack.is_some();
+        if !updates_misnamed_stack {
             return Ok(());
         }
 
-        // This is the update of a resource whose stack has the wrong name.
         let message = format!(
             "cdkd cannot add signals or `cfn-init` configuration to this existing {type_name}. cdkd \
              keeps this resource in a CloudFormation stack of its own. `cfn-signal` and `cfn-init` on \

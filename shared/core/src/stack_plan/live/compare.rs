@@ -44,7 +44,8 @@ pub struct Difference {
 pub struct Differences {
     /// Properties that the template sets, but that have another value in AWS.
     pub deployed: Vec<Difference>,
-    /// Changes that do not count as drift: of properties that no template sets, and of those that AWS or other resources may change.
+    /// Changes that do not count as drift. Either no template sets the property, or AWS or another resource may change
+    /// it, as auto scaling changes the `DesiredCount` of an ECS service.
     pub others: Vec<Difference>,
 }
 
@@ -108,14 +109,15 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, l
 
     let facts = facts(&schema.type_name);
     for (location, change) in changes {
-        // The lenient comparison has reported nothing here. If the earlier check had found drift here, this change has
-        // only undone it.
+        // The lenient comparison accepts the present value. If the earlier check had found drift here, somebody has
+        // only set the value back, and that is not reported.
         if earlier_drift.iter().any(|(_, drift)| change.reverts(drift)) {
             continue;
         }
 
-        // A change is drift if the template has a value at its path, unless AWS itself changes that property
-        // (`changed_by_aws`) or adds items to it (`filled_by_aws`).
+        // The lenient comparison overlooks some changes of values that the template sets, such as a nested member that
+        // AWS no longer returns. Such a change is drift, unless AWS itself changes the property (`changed_by_aws`) or
+        // adds to it (`filled_by_aws`).
         let may_be_changed_by_aws = facts.drift.changed_by_aws.contains(&location.top())
             || facts.drift.filled_by_aws.contains(&location.top());
         if !may_be_changed_by_aws && has_value_at(&comparable, &location.path) {
@@ -128,7 +130,9 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, l
 }
 
 impl Difference {
-    /// Whether this change reverts a drift that an earlier check has found.
+    /// Whether this change reverts a drift that an earlier check has found, as when a timeout goes back from 60 to 30.
+    ///
+    /// The change has to start from the drifted value. It is no revert if it removes a value that the template sets.
     fn reverts(&self, drift: &Self) -> bool {
         let starts_from_drift = self.property == drift.property && self.before == drift.now;
         let removes_deployed_value = self.now.is_none() && drift.before.is_some();
@@ -137,8 +141,11 @@ impl Difference {
 }
 
 impl Differences {
-    /// Counts a difference as drift, unless AWS or another resource may have caused it. It then goes into `others`. An
-    /// addition to a property that AWS always returns with more items (`filled_by_aws`) is not reported at all.
+    /// Sorts a difference between the template and AWS into one of three groups:
+    /// - An addition to a property that AWS fills up, such as `LoadBalancerAttributes`, is not reported at all.
+    /// - A difference that AWS or another resource may have caused goes into `others`. An example is a new
+    ///   `EngineVersion` of a database.
+    /// - Any other difference is drift, and goes into `deployed`.
     fn add_difference_from_template(
         &mut self,
         schema: &TypeSchema,
@@ -153,7 +160,8 @@ impl Differences {
             return;
         }
 
-        // Others add whole items to a list, whose path is `[property, "*"]`. A change inside an item of the template is drift.
+        // AWS and other resources add only whole items to a list. The path of such an item is `[property, "*"]`. A
+        // longer path lies inside an item of the template, and an addition there is drift.
         let is_added_item = is_added && location.path.len() == 2;
         let is_item_of_others = is_added_item && may_get_unknown_items(schema, property);
         if is_item_of_others || facts.drift.changed_by_aws.contains(&property) {
@@ -175,9 +183,12 @@ pub(super) fn is_at_or_below(path: &str, ancestor: &str) -> bool {
     path.strip_prefix(ancestor).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
-/// Whether a list may get items that are no drift: from AWS, or from other resources whose items cdkd cannot recognize.
-/// In a list of resources, cdkd does recognize them, and drift detection removes them with `without_other_resources`
-/// before it compares.
+/// Whether a list may get items that are no drift. AWS adds to some lists, such as the `Volumes` of an instance, and
+/// other resources add to a shared list.
+///
+/// A *list of resources*, such as the `Policies` of a role, does not count. Drift detection recognizes the items of
+/// other resources there, and removes them with `without_other_resources` before it compares. So any further item was
+/// added by hand.
 fn may_get_unknown_items(schema: &TypeSchema, list: &str) -> bool {
     let type_name = &schema.type_name;
     if facts(type_name).drift.extended_by_aws.contains(&list) {
@@ -228,7 +239,7 @@ pub fn changed_properties(differences: &[Difference]) -> impl Iterator<Item = &s
     differences.iter().filter_map(|difference| difference.property.split(['.', '[']).next())
 }
 
-/// Returns the properties that can be compared: those that AWS returns and that can change.
+/// Returns the deployed properties that can drift, which are those that are not read-only, write-only or create-only.
 fn comparable(schema: &TypeSchema, deployed: &Value) -> Value {
     let mut comparable = deployed.clone();
     schema.strip_read_only(&mut comparable);
@@ -257,7 +268,8 @@ fn with_substitutions(deployed: &Value) -> Value {
     properties
 }
 
-/// Whether the properties have a value at a path, in which `*` stands for the items of a list.
+/// Whether the properties have a value at a path, in which `*` stands for the items of a list. An empty list counts as
+/// a value for every path that leads into it.
 fn has_value_at(properties: &Value, path: &[String]) -> bool {
     let Some((segment, rest)) = path.split_first() else { return true };
     match &*parse_embedded_json(properties) {
@@ -397,9 +409,10 @@ impl Comparison<'_> {
 
     /// Whether two values are equal, or are two spellings of the same scalar.
     fn is_equivalent(&self, location: &PropertyLocation, before: &Value, now: &Value) -> bool {
-        // In an event pattern, `7` differs from `"7"`, but `is_same_scalar` takes them for the same, even inside
-        // objects and lists. So a value that may contain a pattern is not equivalent as a whole, and the caller
-        // compares its parts.
+        // In an event pattern, `7` differs from `"7"`. `is_same_scalar` takes them for the same, even inside objects
+        // and lists. So it is not asked about a value that may contain a pattern: the caller compares the parts of an
+        // object or a list, and reports a scalar whose type has changed. An empty path stands for all properties, which
+        // may include a pattern.
         let may_be_pattern = location.path.is_empty() || EVENT_PATTERN_PROPERTIES.contains(&location.top());
         let is_nested = before.is_object() || before.is_array();
         let changes_type = before.is_string() != now.is_string();
@@ -414,7 +427,8 @@ impl Comparison<'_> {
     /// Whether the value at a location is a document: a policy, or JSON inside a text. AWS returns a document whole, so a missing
     /// or added member is a change.
     fn starts_document(&self, location: &PropertyLocation, before: &Value, now: &Value) -> bool {
-        // Some services add defaults even to JSON inside a text, so for them it is no document.
+        // Some services add defaults even to JSON inside a text, as AWS adds a type to each rule of a cost category.
+        // Such a text is no document.
         let is_text = before.is_string() || now.is_string();
         if is_text && !facts(&self.schema.type_name).drift.adds_to_documents {
             return true;
@@ -429,6 +443,8 @@ impl Comparison<'_> {
         now: &Map<String, Value>,
         differences_found: &mut LocatedDifferences,
     ) {
+        // A switch from `{"Allow": {}}` to `{"Block": {}}` is reported as a whole. Member by member, both sides would
+        // look empty, and so equal.
         if !location.path.is_empty() && is_other_choice(before, now) {
             return self.report(
                 location,
@@ -438,8 +454,9 @@ impl Comparison<'_> {
             );
         }
 
-        // AWS adds defaults to most objects, and leaves members out. A missing or added member is a change only where it does
-        // neither: between two reads, in a document, and in a map whose keys the user chooses (`has_free_names`).
+        // AWS adds defaults to most objects, and leaves members out. So a missing or added member is a change only in
+        // three cases: both sides come from AWS, the object is in a document such as a policy, or the user chooses its
+        // keys (`has_free_names`), as for environment variables.
         let must_members_match = self.is_exact
             || location.in_document
             || self.schema.shapes.has_free_names(&location.path) == Some(true);
@@ -476,8 +493,8 @@ impl Comparison<'_> {
         Some(value)
     }
 
-    /// Whether a property that the live model lacks was removed in AWS. That is certain only for a top-level property that the type
-    /// always returns, and whose `value` was not `false` or `0`.
+    /// Whether a member that the live properties lack was removed in AWS. That is certain only for a top-level property
+    /// that the type always returns. And even then, AWS may leave out a `value` of `false` or `0`.
     fn was_removed_in_aws(&self, location: &PropertyLocation, name: &str, value: &Value) -> bool {
         let is_off = scalar(value).is_some_and(|text| ["false", "0"].contains(&text.as_str()));
         location.path.is_empty()
@@ -494,37 +511,38 @@ impl Comparison<'_> {
         differences_found: &mut LocatedDifferences,
     ) {
         // Equal items cancel each other out.
-        let mut unmatched_live: Vec<&Value> = now.iter().filter(|item| !is_system_tag(item)).collect();
+        let mut unmatched_now: Vec<&Value> = now.iter().filter(|item| !is_system_tag(item)).collect();
         let mut unmatched_before = Vec::new();
         for (index, item) in before.iter().enumerate().filter(|(_, item)| !is_system_tag(item)) {
-            match unmatched_live.iter().position(|now| self.is_equal_item(location, item, now)) {
-                Some(position) => drop(unmatched_live.remove(position)),
+            match unmatched_now.iter().position(|now| self.is_equal_item(location, item, now)) {
+                Some(position) => drop(unmatched_now.remove(position)),
                 // If a template has a security group rule twice, AWS keeps it only once.
                 None if item.is_object() && before[..index].contains(item) => {}
                 None => unmatched_before.push(item),
             }
         }
 
-        // An item was edited if a live one has its key, or if just one is left on each side.
-        let is_one_left_on_each_side = unmatched_before.len() == 1 && unmatched_live.len() == 1;
+        // A remaining item counts as edited if a live item has its key, such as the `Key` of a tag. An item without a
+        // key counts as edited only if just one item is left on each side. Otherwise the item was removed.
+        let is_one_left_on_each_side = unmatched_before.len() == 1 && unmatched_now.len() == 1;
         for item in unmatched_before {
             let key = key_of(item);
             let edited_position = match key {
-                Some(_) => unmatched_live.iter().position(|now| key_of(now) == key),
+                Some(_) => unmatched_now.iter().position(|now| key_of(now) == key),
                 None if is_one_left_on_each_side => Some(0),
                 None => None,
             };
             let location = location.item(key.as_deref());
             match edited_position {
                 Some(position) => {
-                    self.compare_values(&location, item, unmatched_live.remove(position), differences_found);
+                    self.compare_values(&location, item, unmatched_now.remove(position), differences_found);
                 }
                 None => self.report_if_relevant(&location, Some(item), None, differences_found),
             }
         }
 
         // The other live items were added.
-        for item in unmatched_live {
+        for item in unmatched_now {
             self.report_if_relevant(
                 &location.item(key_of(item).as_deref()),
                 None,

@@ -4,10 +4,13 @@
 //! item that belongs to no resource of cdkd was added by hand. When the user reverts drift, such an item is *accepted*: it is
 //! written to the state record, so that the next update sees it as removed from the template and deletes it.
 //!
-//! Drift detection writes these items with `accept_items`. Until the update, another stack may declare such an item as
-//! a resource, and the update must then keep it. So `run/steps/turn.rs` calls `leave_to_others`, which takes those
-//! items out of `step.before`. The update itself starts from the recorded state, which still has them, and so
-//! `lifecycle/apply.rs` passes that state through `with_planned_lists`.
+//! Drift detection writes the accepted items with `accept_items`. Before the update runs, another stack may declare an
+//! accepted item as a resource, such as an `AWS::IAM::RolePolicy`. The update must then keep the item, which takes two
+//! calls:
+//!
+//! - `run/steps/turn.rs` calls `leave_to_others`, which takes the item out of `step.before`.
+//! - The update starts from the record, which still has the item. So `lifecycle/apply.rs` calls `with_planned_lists`,
+//!   which copies the lists from `step.before`.
 //!
 //! A `ListedResources` describes one such list of a type: its name, the type of its items, and the property in which an item
 //! names its owner.
@@ -66,9 +69,13 @@ pub fn without_other_resources(resource: &Resource, live: &mut Value, candidate_
     }
 }
 
-/// Adds an empty list to the deployed properties for each list that only other resources fill. The comparison ignores a
-/// property that is not deployed, so an item that was added by hand would otherwise be missed. No default items are
-/// expected in such a list: the first outbound rule of a security group replaces the rule that allows everything.
+/// Adds an empty list to the deployed properties for each list that only other resources fill.
+///
+/// For example, a role declares no `Policies`, but has an `AWS::IAM::RolePolicy`. The comparison ignores a property
+/// that is not deployed, so it would miss a second policy that was added by hand.
+///
+/// Such a list has no default items that would look like drift. For example, the first outbound rule of a security
+/// group replaces the default rule that allows everything.
 pub fn with_lists_of_others(resource: &Resource, candidate_resources: &[Resource]) -> Resource {
     let mut with_lists = resource.clone();
 
@@ -193,6 +200,7 @@ fn item_of(resource_list: &ListedResources, resource: &Resource) -> Value {
         ListedItem::Identifier => resource.identifier.as_str().into(),
         ListedItem::Property(name) => resource.deployed[name].clone(),
         ListedItem::Rule => {
+            // A separate rule names its group, but the same rule in the list of that group does not.
             let mut rule = resource.deployed.clone();
             if let Some(fields) = rule.as_object_mut() {
                 fields.shift_remove(resource_list.owner);
@@ -211,6 +219,8 @@ fn is_same_item(resource_list: &ListedResources, deployed_item: &Value, live_ite
     match resource_list.item {
         ListedItem::Identifier => deployed_item == live_item,
         ListedItem::Property(name) => {
+            // An item is either an object with the property, as an inline policy has its name, or only the value of the
+            // property, as in the `Groups` of a user.
             deployed_item.get(name).unwrap_or(deployed_item) == live_item.get(name).unwrap_or(live_item)
         }
         ListedItem::Rule => {
@@ -222,6 +232,7 @@ fn is_same_item(resource_list: &ListedResources, deployed_item: &Value, live_ite
 /// Whether a security group rule in AWS has every field of the deployed rule, with the same value.
 fn has_deployed_fields(deployed_rule: &Value, live_rule: &Value) -> bool {
     let Some(fields) = deployed_rule.as_object() else { return true };
+    // AWS interprets the fields of a rule, and so may return them in another spelling.
     let is_user_defined = false;
 
     fields.iter().all(|(name, value)| {

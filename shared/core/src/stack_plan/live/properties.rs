@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::compare::{Difference, changed_properties, compare, deployed, is_nothing};
+use super::compare::{Difference, Differences, changed_properties, compare, deployed, is_nothing};
 use super::shown::{HIDDEN, is_harmless, shown};
 use crate::json::{items_or_single, strings};
 use crate::provider::single_resource_stack::without_attributes;
@@ -22,7 +22,8 @@ use crate::stack_plan::shared_lists;
 use crate::state::ResourceState;
 use crate::value::MASK;
 
-/// Which texts that were set outside of the app may go into a template. Any other one may be a secret.
+/// Which texts that were set outside of the app, as in the console, may go into a template. Any other text may be a
+/// secret.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ForeignTexts {
     /// The texts that drift detection shows. This suits a command that shows them to the user and asks first.
@@ -43,8 +44,11 @@ pub(crate) struct LiveProperties {
 }
 
 impl LiveProperties {
-    /// Writes the changed live values into `target`, the properties in another template. Properties named in `skipped` stay as
-    /// they are, and so do the intrinsic functions for unchanged values.
+    /// Writes the live values that differ from the record into `target`, which has the resource's properties in another
+    /// template. For example, `target` gets a timeout that somebody has changed by hand.
+    ///
+    /// The properties named in `skipped` stay as they are. So does every value without a difference, even if `target`
+    /// has an intrinsic function for it.
     pub fn copy_live_changes_into(&self, target: &mut Value, skipped: &[String]) {
         let mut with_live_values = self.recorded.as_object().cloned().unwrap_or_default();
         for name in changed_properties(&self.differences) {
@@ -60,7 +64,8 @@ impl LiveProperties {
     }
 }
 
-/// Applies the differences between `recorded` and `live` to `target`.
+/// Applies the differences between `recorded` and `live` to `target`. Objects are changed member by member. Any other
+/// value that differs is overwritten as a whole, and so is an intrinsic function such as `{"Ref": "Size"}`.
 fn overlay(target: &mut Value, recorded: &Value, live: &Value) {
     if recorded == live {
         return;
@@ -69,6 +74,7 @@ fn overlay(target: &mut Value, recorded: &Value, live: &Value) {
         (Value::Object(target), Value::Object(recorded), Value::Object(live))
             if !is_function_call(target) =>
         {
+            // Drop the members that were removed in AWS.
             target.retain(|name, _| live.contains_key(name) || !recorded.contains_key(name));
             for (name, value) in live {
                 let before = recorded.get(name).unwrap_or(&Value::Null);
@@ -130,7 +136,7 @@ impl<'a> LiveModel<'a> {
         let type_name = self.state.type_name();
         let recorded = without_attributes(type_name, self.state.properties().clone());
         let comparison =
-            compare(self.schema, &without_attributes(type_name, deployed(self.state)), None, &self.model);
+            self.compare_leniently(&without_attributes(type_name, deployed(self.state)), &self.model);
 
         // The template has to match AWS, so differences that are no drift count too.
         let all_differences = [comparison.deployed, comparison.others].concat();
@@ -143,8 +149,9 @@ impl<'a> LiveModel<'a> {
                 all_differences.iter().filter(|difference| is_within(difference, name)).cloned().collect();
             let mut live = self.model.get(name).cloned();
 
-            // Items that were added to a shared list stay out of the template. Their differences have no `before`.
-            if self.has_items_of_others(name) {
+            // Items that others have added to a list, such as a policy that another resource has attached to a role,
+            // stay out of the template. The difference for an added item has no `before`.
+            if self.omits_items_of_others(name) {
                 property_differences.retain(|difference| difference.before.is_some());
                 if let Some(Value::Array(items)) = &mut live {
                     self.remove_items_of_others(name, value, items);
@@ -169,7 +176,8 @@ impl<'a> LiveModel<'a> {
         let mut live_properties =
             LiveProperties { recorded, properties: properties.into(), differences, withheld };
 
-        // An import removes some properties from the resource unless the template has them.
+        // An import removes some properties from the resource unless the template has them, such as the
+        // `LifecyclePolicy` of an ECR repository.
         for name in removed_by_import(type_name) {
             self.add_property_that_import_removes(name, &mut live_properties);
         }
@@ -186,11 +194,14 @@ impl<'a> LiveModel<'a> {
         Some(live.clone())
     }
 
-    /// Adds the live value of a property that an import would remove if the template lacked it. The `cdkd:` tags go into the
-    /// template too, but are not reported as a difference.
+    /// Adds the live value of a property that an import would remove if the template lacked it. For example, somebody
+    /// has given an ECR repository a `LifecyclePolicy` that the app does not declare.
+    ///
+    /// An undeclared property is also reported as a difference, unless it has only the `cdkd:` tags.
     fn add_property_that_import_removes(&self, name: &str, live_properties: &mut LiveProperties) {
         let is_declared = live_properties.recorded.get(name).is_some();
-        // A declared property is in the template already. Only declared tags still lack those that were added to them.
+        // A declared property is in the template already. Declared tags are the exception, because the template may
+        // still lack tags that the comparison ignores, such as the `cdkd:` tags.
         if is_declared && !self.is_tags(name) {
             return;
         }
@@ -226,8 +237,12 @@ impl<'a> LiveModel<'a> {
         self.schema.tagging.as_ref().is_some_and(|tagging| tagging.property.top() == name)
     }
 
-    /// Whether AWS or other resources add items to a property. CloudFormation would take them for its own, and remove them later.
-    fn has_items_of_others(&self, name: &str) -> bool {
+    /// Whether the items that AWS or other resources add to a property have to stay out of the template. CloudFormation
+    /// would take such items for its own, and remove them later.
+    ///
+    /// The `Tags` of an ECR repository, for example, are an exception: the import itself would remove the tags that the
+    /// template lacks.
+    fn omits_items_of_others(&self, name: &str) -> bool {
         let type_name = self.state.type_name();
         let facts = facts(type_name);
         let is_shared = self.is_tags(name)
@@ -253,8 +268,14 @@ impl<'a> LiveModel<'a> {
         }
 
         let comparison =
-            compare(self.schema, &json!({ name: [recorded_item] }), None, &json!({ name: [live_item] }));
+            self.compare_leniently(&json!({ name: [recorded_item] }), &json!({ name: [live_item] }));
         comparison.deployed.is_empty() && comparison.others.is_empty()
+    }
+
+    /// Compares recorded properties with live ones as drift detection does, but without an earlier drift check.
+    fn compare_leniently(&self, recorded: &Value, live: &Value) -> Differences {
+        let earlier_check = None;
+        compare(self.schema, recorded, earlier_check, live)
     }
 
     /// Returns a recorded value with the live values at the paths of the `differences`. A list is replaced as a whole.
@@ -269,12 +290,14 @@ impl<'a> LiveModel<'a> {
         let differs_here = differences.iter().any(|difference| difference.property == location);
 
         match (recorded, live) {
+            // The differences lie further down, so the other members keep their recorded values.
             (Some(Value::Object(recorded)), Some(Value::Object(live))) if !differs_here => {
                 self.merge_members(path, recorded, live, differences)
             }
             (_, Some(live)) if self.may_go_into_template(path, recorded, live) => {
                 LiveValue::Present(live.clone())
             }
+            // The value was removed in AWS. The template leaves it out too, unless it is a required property.
             (_, None) if differs_here && !self.schema.required.contains(&location) => LiveValue::Absent,
             _ => LiveValue::Withheld,
         }
@@ -309,7 +332,8 @@ impl<'a> LiveModel<'a> {
 
     /// Whether a live value can take the place of a recorded one.
     fn may_go_into_template(&self, path: &[String], recorded: Option<&Value>, live: &Value) -> bool {
-        // AWS returns a recorded secret as plain text. A live value with a mask or a dynamic reference cannot be used either.
+        // If the record has a dynamic reference or a mask, the live value may be the secret in plain text. And if the
+        // live value has a mask or a dynamic reference, a template would not reproduce it.
         if recorded.is_some_and(has_hidden_text) || has_hidden_text(live) {
             return false;
         }
@@ -326,7 +350,8 @@ impl<'a> LiveModel<'a> {
         }
 
         // The recorded value has no secret here (see above), so `shown` need not be told of any.
-        let visible = shown(self.schema, &mut path.to_vec(), live, &|_| false);
+        let is_recorded_secret = |_: &[String]| false;
+        let visible = shown(self.schema, &mut path.to_vec(), live, &is_recorded_secret);
         self.has_no_secret(path, live, &visible)
     }
 
@@ -383,7 +408,8 @@ impl<'a> LiveModel<'a> {
     }
 }
 
-/// Whether the member `name` of an object is a part of a policy that never has a secret.
+/// Whether the member `name` of an object never has a secret. That holds for each member of a policy statement except
+/// its `Condition`, and for some condition keys.
 fn is_public_member(object: &Map<String, Value>, name: &str) -> bool {
     // In a statement, only the `Condition` may have a secret, such as an external id.
     let is_policy_statement = object.contains_key("Effect");
