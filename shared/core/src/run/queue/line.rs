@@ -137,8 +137,8 @@ impl WaitingRun {
         }
     }
 
-    /// Creates the document of a deploy that has not read its assembly yet. It may want any stack, and so blocks all
-    /// later runs. Its deadline is therefore `now`, which limits that to `GRACE_AFTER_DEADLINE`.
+    /// Creates the document of a deploy that has not read its assembly yet. The deploy may want any stack, and so
+    /// blocks all later runs. Its deadline is `now`, so that it blocks them no longer than `GRACE_AFTER_DEADLINE`.
     pub fn while_reading(position: Position, now: Timestamp) -> Self {
         Self { until: now, ..Self::while_publishing(position, Vec::new(), now) }
     }
@@ -155,9 +155,11 @@ impl WaitingRun {
         Self { is_publishing: true, ..Self::new(position, RunOperation::Deploy, stacks, timeout, now) }
     }
 
-    /// Merges this new document with the one that the run has stored earlier. Each poll creates a new document with a
-    /// new deadline, so all fields but the stacks are taken from the earlier one. If that one is from the time of
-    /// publishing, the timeout starts only now, and only `superseded_by` is taken from it.
+    /// Merges this new document with the document that the run has stored `earlier`. Each poll creates a new document
+    /// with a new deadline, but the deadline must not move. So all fields except the stacks come from `earlier`.
+    ///
+    /// If the run was still publishing when it stored `earlier`, its timeout starts only now. Then only `superseded_by`
+    /// comes from `earlier`.
     #[must_use]
     pub fn merged_with_stored(self, earlier: &Self) -> Self {
         if earlier.is_publishing {
@@ -195,8 +197,8 @@ impl WaitingRun {
             return false;
         }
 
-        // A run that is still reading may turn out to want none of these stacks. So at its own deadline, this run stops
-        // waiting for it, instead of failing.
+        // If `other` is still reading its assembly, it may turn out to want none of the stacks of this run. So this run
+        // waits for `other` only until its own deadline, and then tries to take its locks instead of failing.
         let may_want_the_same = other.is_reading() && now < self.until;
         let competes = self.common_stack(other).is_some() || may_want_the_same;
         competes && now < other.until + GRACE_AFTER_DEADLINE
@@ -205,7 +207,7 @@ impl WaitingRun {
     /// Returns the time until the next poll, in seconds. It grows with the time waited so far, so that a day
     /// of waiting fits into the history of an execution (requirement F2). Only the first in line can get its stacks,
     /// so it polls more often.
-    fn pause(&self, is_first: bool, now: Timestamp) -> u32 {
+    fn pause_seconds(&self, is_first: bool, now: Timestamp) -> u32 {
         let waited = now.since(self.since).as_secs();
         // One second of pause for each minute of waiting if the run is first in line, and otherwise two.
         let unlimited_pause = if is_first { waited / 60 } else { waited / 30 };
@@ -293,6 +295,7 @@ pub fn decide(
     let has_ended = |other: &WaitingRun| known_liveness.get(&other.position) == Some(&Liveness::Ended);
     let ahead = others.iter().filter(|other| this_run.is_behind(other, now) && !has_ended(other));
     let first = ahead.min_by_key(|other| &other.position);
+    // The run ahead may have died without removing its document. So Step Functions is asked before this run waits.
     let reason = match (lock_error, first) {
         (Some(lock_error), _) => lock_error.clone(),
         (None, None) => return Turn::TakeLocks,
@@ -306,7 +309,7 @@ pub fn decide(
         return Turn::End(this_run.deadline_error(&reason));
     }
     let is_first_in_line = first.is_none();
-    Turn::Wait { seconds: this_run.pause(is_first_in_line, now), reason }
+    Turn::Wait { seconds: this_run.pause_seconds(is_first_in_line, now), reason }
 }
 
 #[cfg(test)]
@@ -458,7 +461,7 @@ mod tests {
             let mut now = NOW;
             let mut looks = 0;
             while now < NOW + hours * 3600 * SECOND {
-                now += i64::from(own.pause(is_first, Timestamp::from_millis(now))) * SECOND;
+                now += i64::from(own.pause_seconds(is_first, Timestamp::from_millis(now))) * SECOND;
                 looks += 1;
             }
             looks * 9

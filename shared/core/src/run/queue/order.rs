@@ -35,11 +35,11 @@ type IndexEdges = BTreeSet<(usize, usize)>;
 pub struct Uses {
     /// The stacks in the order of their keys. The other fields refer to them by their positions.
     stacks: Vec<RecordKey>,
-    /// For each stack, those that it uses.
+    /// For each stack, the stacks that it uses directly.
     producers: Vec<BTreeSet<usize>>,
-    /// For each stack, those that use it.
+    /// For each stack, the stacks that use it directly.
     users: Vec<BTreeSet<usize>>,
-    /// For each stack, those that it uses directly or through others.
+    /// For each stack, the stacks that it uses directly or through other stacks.
     reach: Vec<BTreeSet<usize>>,
     /// For each stack, 0 if nobody uses it, else one more than the highest rank of its users. Stacks of a lower rank
     /// delete first.
@@ -74,7 +74,7 @@ impl Uses {
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
         for (user, producer) in edges.by_priority() {
             if !uses.reaches(producer, user) {
-                uses.add(user, producer);
+                uses.add_edge(user, producer);
             }
         }
 
@@ -90,7 +90,7 @@ impl Uses {
                 && let Ok(producer) = self.stacks.binary_search(&edge.producer)
                 && !self.reaches(producer, user)
             {
-                self.add(user, producer);
+                self.add_edge(user, producer);
             }
         }
         self.ranks = self.compute_ranks();
@@ -103,13 +103,14 @@ impl Uses {
         (self.keys_at(&self.users[stack_index]), self.ranks[stack_index])
     }
 
-    /// Returns the stacks in levels, consumers first. A level has the stacks of one rank in the order of
-    /// their keys, each with the stacks that it uses. Those that it also uses through others are left out.
+    /// Returns the stacks in levels, consumers first. A level has the stacks of one rank in the order of their keys,
+    /// each with the stacks that it uses. An edge that follows from others is left out: if `Web` uses `Api` and `Data`,
+    /// and `Api` uses `Data`, then `Web` lists only `Api`.
     pub fn levels(&self) -> Vec<Vec<Needs<'_>>> {
         let level_count = self.ranks.iter().max().map_or(0, |highest| highest + 1);
         let mut levels = vec![Vec::new(); level_count];
         for (stack_index, key) in self.stacks.iter().enumerate() {
-            levels[self.ranks[stack_index]].push((key, self.keys_at(&self.direct_producers(stack_index))));
+            levels[self.ranks[stack_index]].push((key, self.keys_at(&self.nearest_producers(stack_index))));
         }
         levels
     }
@@ -119,7 +120,7 @@ impl Uses {
     }
 
     /// Returns the stacks that a stack uses, without those that it also uses through others.
-    fn direct_producers(&self, stack_index: usize) -> BTreeSet<usize> {
+    fn nearest_producers(&self, stack_index: usize) -> BTreeSet<usize> {
         let all_producers = &self.producers[stack_index];
         let is_also_used_indirectly =
             |index: usize| all_producers.iter().any(|other| *other != index && self.reaches(*other, index));
@@ -132,7 +133,7 @@ impl Uses {
     }
 
     /// Adds an edge, and updates what each stack reaches.
-    fn add(&mut self, user: usize, producer: usize) {
+    fn add_edge(&mut self, user: usize, producer: usize) {
         self.producers[user].insert(producer);
         self.users[producer].insert(user);
         if self.reaches(user, producer) {
@@ -160,26 +161,28 @@ impl Uses {
     }
 }
 
-/// The edges that the records imply. Each field is one reason for which a stack uses another one. The fields are in
-/// the order of their priority, the highest first.
+/// The edges that the records imply. Each field is one reason for which a user has an edge to a producer. The fields
+/// are in the order of their priority, the highest first. If two edges would form a cycle, the edge of the higher
+/// priority wins.
 #[derive(Default)]
 struct EdgesByKind {
-    /// The stack imports from the other one.
+    /// The user imports from the producer.
     imports: IndexEdges,
-    /// In a destroy: the stack has got a resource from the other one by an unfinished move. A destroy reverses such a
-    /// move, so the resource counts as one of the old stack.
+    /// Only in a destroy: the user has got a resource from the producer by an unfinished move. The destroy reverses
+    /// that move, so the resource belongs to the producer again.
     reversed_moves: IndexEdges,
-    /// The stack uses a value of a resource of the other one, by whatever route.
+    /// The user has a value of a resource of the producer, by whatever route. For example, it imports the name of a
+    /// table from a third stack, which only passes the name on.
     used_values: IndexEdges,
-    /// The stack is moving a resource to the other one.
+    /// The user is moving a resource to the producer.
     moves: IndexEdges,
-    /// The stack reads an output of the other one.
+    /// The user reads an output of the producer with `Fn::GetStackOutput`.
     output_reads: IndexEdges,
-    /// The stack has read an output for a resource that has since moved to the other one.
+    /// The user has read an output of any stack, and the resource behind that output has since moved to the producer.
     moved_outputs: IndexEdges,
-    /// The stack declares a dependency on the other one.
+    /// The user declares a dependency on the producer, as with `addDependency`.
     dependencies: IndexEdges,
-    /// The stack exports a value of a resource of the other one. Except in a destroy, these count as `used_values`.
+    /// The user exports a value of a resource of the producer. Except in a destroy, these edges count as `used_values`.
     exported_values: IndexEdges,
 }
 
@@ -242,8 +245,10 @@ impl EdgesByKind {
         }
     }
 
-    /// Drops the edge of a reversed move if the old stack reads an output of the new stack or depends on it, so that
-    /// the old stack deletes first. The edge stays if a resource of the new stack depends on a moved one.
+    /// Decides between two edges that would form a cycle. For example, a table has moved from `Old` to `New`, and a
+    /// destroy reverses that move, so `New` would delete first. If `Old` reads an output of `New` or depends on it, the
+    /// edge of the move is dropped, and `Old` deletes first. But if another resource of `New` depends on a resource
+    /// that has moved in, the edge stays.
     fn drop_overruled_reversed_moves(&mut self, records: &[(usize, &Record)]) {
         self.reversed_moves.retain(|&(new_stack, old_stack)| {
             let opposite_edge = (old_stack, new_stack);
@@ -264,8 +269,9 @@ impl EdgesByKind {
         let region = |stack_index: usize| stacks.get(stack_index).map(|key| &key.region);
 
         // First find the stack that has each resource, and each export name. Records refer to the resources of other
-        // stacks by *fingerprints*, and `exposed` lists those that an export of the stack has ever referred to. Such a
-        // resource may have moved away since, so the stack to which it has moved wins.
+        // stacks by *fingerprints*. `exposed` has the fingerprint of each resource to which an export of the stack has
+        // ever referred, even if the resource has moved away since. So the stack to which a resource has moved
+        // overwrites that entry in `owners`.
         let mut owners = BTreeMap::new();
         let mut exporters = BTreeMap::new();
         for &(stack_index, record) in records {

@@ -131,25 +131,27 @@ impl Entry {
         }
     }
 
-    /// Whether the stack may still use a value that this run has produced.
+    /// Whether the stack may still use a value that this run has produced, such as the ARN of a new queue. That is so
+    /// if the stack is not undone yet, or has failed. The pass `Undo` then must not delete the queue.
     fn may_use_new_values(&self) -> bool {
         let has_failed = self.row.as_ref().is_some_and(|row| row.outcome == Outcome::Failed);
         self.progress == Progress::Held || has_failed
     }
 }
 
+/// How far a stack has come. `Held` is about the lock of the stack, and does not imply that it has held exports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Progress {
-    /// It was not started, or has failed.
+    /// The stack was not started, or has failed.
     None,
-    /// It is applied, and stays locked for a later pass: its clean-up, or a rollback after an alarm.
+    /// The stack is applied, and stays locked for a later pass: its clean-up, or a rollback after an alarm.
     Held,
-    /// It is rolled back, and stays locked because the run watches alarms.
+    /// The stack is rolled back, and stays locked because the run watches alarms.
     Undone,
-    /// It is applied, and its deletes wait for the next run.
+    /// The stack is applied, and its deletes wait for the next run.
     Applied,
-    /// It is applied and cleaned up, unchanged, or destroyed.
+    /// The stack is applied and cleaned up, unchanged, or destroyed.
     Done,
 }
 
@@ -181,7 +183,7 @@ pub struct StackEnd {
     pub succeeded: bool,
     /// The id of the stack, if it stays locked for a later pass, such as the clean-up.
     pub held: Option<String>,
-    /// Is set if the stack has finished its deletes.
+    /// The id of the stack, if it has finished its deletes.
     pub cleaned_up: Option<String>,
     pub row: Option<StackSummary>,
 }
@@ -198,12 +200,13 @@ struct LockedStack {
 
 impl WaveQueue {
     /// Creates the queue from a response that has the `levels` of a run. Returns `None` for any other response, and for
-    /// a run that is small enough to do without waves. A run that only publishes assets has no steps for single stacks,
-    /// so their number does not matter.
+    /// a run that is small enough to do without waves: its stacks fit into one wave, and its `levels` into the
+    /// variables of the state machine.
     pub fn from_response(execution: &str, response: &Value, per_wave: usize) -> Result<Option<Self>> {
         let Some(levels) = response.get("levels") else { return Ok(None) };
         let stack_count = count_stacks(levels);
         check_size(stack_count, MOST_STACKS)?;
+        // A run that only publishes assets has no steps for single stacks, so it needs no wave for them.
         let has_few_stacks = stack_count <= per_wave || response["publishOnly"] == true;
         if has_few_stacks && json_size(levels) <= MOST_BYTES_OF_LEVELS {
             return Ok(None);
@@ -226,6 +229,7 @@ impl WaveQueue {
             self.stacks.values().filter(|entry| is_selected(entry)).map(|entry| json!(entry.r#ref)).collect()
         };
         if payload.get("stacks").is_some() {
+            // `unchanged` is asked for before any wave, when only the unchanged stacks have a row.
             payload["stacks"] = match payload["which"].as_str() {
                 Some("publish") => json!(self.publish),
                 Some("unchanged") => refs_where(|entry| entry.row.is_some()),
@@ -239,8 +243,8 @@ impl WaveQueue {
         }
     }
 
-    /// Moves the lists of a response into the queue. A list that the state machine tests for emptiness keeps its
-    /// first item.
+    /// Moves the lists of a response into the queue, so that the response is small enough for the state machine. The
+    /// state machine tests whether `publish` and `unchanged` are empty, so these two lists keep their first item.
     pub fn take_lists_from(&mut self, response: &mut Value) -> Result<()> {
         take_list(response, "levels");
         for stack in take_list(response, "stacks") {
@@ -250,7 +254,7 @@ impl WaveQueue {
                 Some(_) => parse(&stack)?,
                 None => LockedStack { r#ref: parse(&stack)?, rank: 0, users: Vec::new() },
             };
-            let entry = self.entry(&r#ref.key())?;
+            let entry = self.entry_mut(&r#ref.key())?;
             entry.r#ref = r#ref;
             entry.rank = rank;
             entry.users = users;
@@ -262,11 +266,12 @@ impl WaveQueue {
 
         for row in take_list_leaving_first(response, "unchanged") {
             let row: StackSummary = parse(&row)?;
-            let entry = self.entry(&row.key())?;
+            let entry = self.entry_mut(&row.key())?;
             entry.row = Some(row);
             entry.progress = Progress::Done;
         }
 
+        // Unchanged stacks skip their steps. `needs` says for which stacks the others wait in their place.
         if let Some(needs_by_stack) = response.as_object_mut().and_then(|fields| fields.shift_remove("needs"))
         {
             for (id, needs) in parse::<BTreeMap<String, Vec<String>>>(&needs_by_stack)? {
@@ -286,15 +291,19 @@ impl WaveQueue {
         let pass = self.pass;
         for end in ends {
             let Some(r#ref) = end.r#ref else { continue };
-            let entry = self.entry(&r#ref.key())?;
+            let entry = self.entry_mut(&r#ref.key())?;
             let stays_locked = end.held.is_some();
             let has_finished_deletes = end.cleaned_up.is_some();
             entry.progress = match (pass, end.succeeded) {
+                // The stack waits for its consumers before it deletes, or the run still watches alarms.
                 (Some(Pass::Deploy), true) if stays_locked => Progress::Held,
+                // The stack has failed and rolled itself back in a run that watches alarms.
                 (Some(Pass::Deploy), false) if stays_locked => Progress::Undone,
+                // Whether or not its updates were reverted, the stack goes on to the pass `Undo`.
                 (Some(Pass::Restore), _) => Progress::Held,
                 (Some(Pass::Undo), true) => Progress::Undone,
                 (Some(Pass::Undo), false) if !stays_locked => Progress::None,
+                // In the next two cases the stack is deployed, but its deletes are left to the next run.
                 (Some(Pass::Deploy), true) if !has_finished_deletes => Progress::Applied,
                 (Some(Pass::CleanUp), false) => Progress::Applied,
                 (_, true) => Progress::Done,
@@ -320,7 +329,8 @@ impl WaveQueue {
     /// Returns the next wave of one pass. The wave is empty if all stacks have finished that pass.
     pub fn next_wave_of(&mut self, pass: Pass, per_wave: usize) -> Vec<Item> {
         // When a new pass begins, every stack gets another turn.
-        if self.pass.replace(pass) != Some(pass) {
+        let previous_pass = self.pass.replace(pass);
+        if previous_pass != Some(pass) {
             self.stacks.values_mut().for_each(|entry| entry.had_turn = false);
         }
 
@@ -364,8 +374,8 @@ impl WaveQueue {
         let (after, in_earlier_waves): (Vec<String>, Vec<String>) =
             predecessors.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
 
-        // A failed predecessor skips no stack in a rollback or clean-up. There, `is_needed` and `cleaned` tell the
-        // stack not to delete.
+        // In a rollback or a clean-up, a stack starts even if a predecessor has failed. `is_needed` or `cleaned` then
+        // tells the stack not to delete anything.
         let may_start = match pass {
             Pass::Restore | Pass::Undo | Pass::CleanUp => true,
             Pass::Recover | Pass::Deploy | Pass::Destroy => self.have_all_succeeded(&in_earlier_waves),
@@ -428,7 +438,7 @@ impl WaveQueue {
         dependents
     }
 
-    fn entry(&mut self, key: &RecordKey) -> Result<&mut Entry> {
+    fn entry_mut(&mut self, key: &RecordKey) -> Result<&mut Entry> {
         let found = self.stacks.get_mut(&id_in_run(key));
         found.ok_or_else(|| crate::run::unknown_stack(key))
     }

@@ -79,9 +79,11 @@ impl<'l> Attempts<'l> {
         Ok(attempts)
     }
 
-    /// Returns the attempts that begin with the run `first`, if they are the latest deploy of their stacks. Returns `None` if
-    /// these stacks have a later deploy whose attempts begin with another run. Clients and saved plans identify attempts by
-    /// their earliest run.
+    /// Returns the attempts that begin with the run `first`, if they are the latest deploy of their stacks. Clients and
+    /// saved plans identify attempts by their earliest run.
+    ///
+    /// For example, run 1 fails, and run 2 completes it. The result for run 1 then has both runs. After a run 3 that
+    /// changes the same stacks, the result for run 1 is `None`.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -97,8 +99,9 @@ impl<'l> Attempts<'l> {
         let latest_in_stacks = later_deploys().find(|later| !later.changed.is_disjoint(&stacks));
         let latest_of_owner = later_deploys().find(|later| later.owner == run.owner);
 
-        // An incomplete run may have been retried. Collect the attempts of each possible last retry, and see whether
-        // they begin with this run.
+        // An incomplete run may have been retried. The last retry is the latest deploy of the same app, or the latest
+        // deploy that has changed one of the stacks. Collect the attempts of each, and see whether they begin with
+        // `first`.
         if !log.is_marked_complete(run) {
             for last in [latest_of_owner, latest_in_stacks].into_iter().flatten() {
                 let attempts =
@@ -115,8 +118,10 @@ impl<'l> Attempts<'l> {
         Ok(Some(Self::only(first.clone())))
     }
 
-    /// Returns the latest run before the known attempts that has changed one of their stacks, together with its own
-    /// retries. Returns `None` if there is no further attempt: there is no such run, or one of these runs is complete,
+    /// Returns the next group of attempts, going back in time: the latest run before the known attempts that has
+    /// changed one of their stacks, together with the retries of that run.
+    ///
+    /// Returns `None` if there is no such run. Also returns `None` if that run or one of its retries is complete,
     /// confirmed, or of another app.
     async fn preceding_incomplete_runs<R: LogReader>(
         &self,
@@ -141,7 +146,9 @@ impl<'l> Attempts<'l> {
             return Ok(None);
         }
 
-        // The runs after `previous` that concern its stacks are its retries. They have to be attempts too.
+        // The later runs that concern the stacks of `previous` are its retries, and have to be attempts too. For
+        // example, `previous` has failed in `Data` and `Api`, and a later run has deployed only `Data` with success.
+        // Going back to before `previous` would undo that run too, so the search ends.
         let previous_stacks = connected_stacks(named, &summary);
         let possible_retries: Vec<&LoggedRun> =
             runs_before_last().filter(|run| run.at > previous.at && !self.contains(run)).collect();
@@ -181,7 +188,9 @@ impl<'l> Attempts<'l> {
             return Ok(false);
         }
 
-        // Only the connected stacks are examined. A run that has none of the named stacks is examined as a whole.
+        // If the user names stacks, only the stacks that are connected to them are examined. For example, a failure in
+        // `Test` does not make a run incomplete for a rollback of `Prod`. A run that has none of the named stacks is
+        // examined as a whole.
         let connected = connected_stacks(named, summary);
         let mut summary = summary.clone();
         let mut run = run.clone();
@@ -313,9 +322,10 @@ impl<'l> Attempts<'l> {
         run.is_deploy().then_some(run)
     }
 
-    /// Returns a clause with the command that rolls back `run`, or an empty string if there is no such command. A
-    /// rollback omits the stacks that later runs, other than these attempts, have changed. A destroy is not suggested
-    /// if it has such a stack.
+    /// Returns a clause with the command that rolls back `run`, or an empty string if there is no such command.
+    ///
+    /// Later runs, other than these attempts, may have changed some stacks of `run`. A suggested rollback leaves such
+    /// stacks out. If the way back is a destroy and includes such a stack, nothing is suggested.
     async fn advice_to_roll_back<R: LogReader>(
         &self,
         run: &LoggedRun,
@@ -426,8 +436,9 @@ fn rollback_advice(
     format!("; to roll that back{destroy_clause}, run {command}")
 }
 
-/// Returns the named stacks of a run with their direct and indirect producers and consumers. Two stacks are not
-/// connected merely because they share a producer.
+/// Returns the named stacks of a run with their direct and indirect producers and consumers, or all its stacks if none
+/// is named. For example, `Test` and `Prod` both import from `Shared`. Naming `Prod` gives `Prod` and `Shared`, but not
+/// `Test`.
 fn connected_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<RecordKey> {
     if named.patterns.is_empty() {
         return summary.keys();
@@ -458,8 +469,8 @@ fn connected_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<Re
     }
 }
 
-/// Whether an incomplete run was accepted as it is: before the run `later`, other deploys found nothing to change in
-/// all the stacks that `run` was to change. That means that the app has dropped the part that failed, and kept the
+/// Whether an incomplete run was accepted as it is. That is so if deploys between `run` and `later` have found nothing
+/// to change in all the stacks that `run` was to change. The app has then dropped the part that failed, and kept the
 /// rest.
 pub(super) async fn is_confirmed<R: LogReader>(
     run: &LoggedRun,
@@ -526,8 +537,9 @@ pub(super) async fn is_complete<R: LogReader>(
     }
 
     for RunEntry { stack, key, next_entry } in entries_of(run, log) {
-        // Skip the stacks that the caller has removed from `run.changed` because it does not ask about them. Followers
-        // (stacks that are redeployed to get new values) are never in `changed`, and are always checked.
+        // `is_unconfirmed_attempt` removes the stacks that it does not ask about from `run.changed`, so these are
+        // skipped. Followers (stacks that are redeployed to get new values) are never in `changed`, and are always
+        // checked.
         if key.occasion != RunKind::Follow && !run.changed.contains(stack) {
             continue;
         }
@@ -542,8 +554,9 @@ pub(super) async fn is_complete<R: LogReader>(
             continue;
         }
 
-        // The revision is unchanged. That is a failure, unless the run has deployed the same revision again. An entry
-        // has no revision if its run was to remove the stack, which leaves `Before::New`.
+        // The revision is unchanged, so the deploy of the stack has failed, unless it was to deploy the same revision
+        // again. In that case the history leaves a doubt, and `marks_completion` decides. An entry without a revision
+        // was to remove its stack, which leaves `Before::New`.
         let stored = reader.read_entry(stack, key).await?;
         let wanted_revision = stored.entry.revision.map_or(Before::New, Before::Revision);
         if wanted_revision != key.before || stored.is_rolled_back || summary.marks_completion {
@@ -559,7 +572,9 @@ fn was_not_reached(stack: &LoggedStack, run: &LoggedRun, log: &Log) -> bool {
     let Some(history) = log.histories.get(&stack.key()) else { return false };
     let Some(oldest) = history.entries.first() else { return false };
 
+    // Old entries are deleted first. If an older entry is still there, an entry of this run would be there too.
     let has_older_entry = oldest.time() < run.at;
+    // The run was to create the stack, but the history begins with another run that found no stack.
     let was_created_by_other_run = stack.is_new && oldest.before == Before::New;
     has_older_entry || was_created_by_other_run
 }

@@ -46,8 +46,8 @@ pub async fn live_commit<R: LogReader>(
     let Some(history) = log.histories.get(stack) else { return Ok(None) };
     let live_revision = present_revision(stack, reader.read_record(stack).await?.as_deref());
 
-    // Walk from the newest entry to the oldest. An entry does not say what its run has left behind, but the next run
-    // has found exactly that.
+    // Walk from the newest entry to the oldest. An entry names only the revision that its run has found (`before`). So
+    // the revision after a run is the `before` of the next entry, or the live revision for the newest entry.
     let mut revision_after_run = &live_revision;
     for key in history.entries.iter().rev() {
         if *revision_after_run == live_revision && key.occasion == RunKind::Deploy {
@@ -71,8 +71,8 @@ pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<
     let mut partial = Vec::new();
 
     for run in log.runs.iter().filter(|run| !log.is_marked_complete(run)) {
-        // Only a complete run supersedes this one. A retry that was rolled back leaves the stacks as this run left
-        // them.
+        // A run is no longer partial if complete runs have since deployed each stack that it has changed. An incomplete
+        // retry does not count: if it was rolled back, the stacks are still as this run left them.
         let is_superseded = |stack: &RecordKey| has_complete_run_since(stack, run, log);
         if run.kind == RunKind::Redeploy || run.changed.iter().all(is_superseded) {
             continue;
@@ -127,8 +127,8 @@ async fn is_covered_by_later_deploys<R: LogReader>(
         }
     }
 
-    // Deploys that found nothing to change count too, but they are not in `log.runs`. `is_confirmed` looks at those
-    // between two runs, so a made-up run at the end of time makes it look at all later ones.
+    // Deploys that found nothing to change count too, but they are not in `log.runs`. `is_confirmed` looks for such
+    // deploys between two runs. A made-up second run with the latest possible time makes it look at all later deploys.
     let end_of_log = LoggedRun { at: Timestamp::MAX, ..run.clone() };
     is_confirmed(run, summary, &end_of_log, log, reader).await
 }
@@ -160,9 +160,10 @@ async fn as_partial_deploy<R: LogReader>(
         let stored = reader.read_entry(&stack, key).await?;
         let live_revision = present_revision(&stack, reader.read_record(&stack).await?.as_deref());
 
-        // The stack has either the revision of this run, or still the earlier one. A stack with a third revision is
-        // ignored. Only a successful deploy changes the revision, so a stack with the earlier one may still have
-        // changes of this run, unless the run has rolled them back.
+        // The stack is finished if it has the revision of this run, and unfinished if it still has the earlier
+        // revision. Only a successful deploy changes the revision. So an unfinished stack may have live changes of this
+        // run, such as an updated function, unless the run has rolled them back. A stack with a third revision was
+        // deployed by another run since, and is ignored.
         let wanted_revision = stored.entry.revision.map_or(Before::New, Before::Revision);
         if !stored.is_rolled_back && live_revision == wanted_revision {
             has_live_changes = true;

@@ -1,12 +1,14 @@
 //! Decides which physical resources the stacks of a rollback [go back to](crate::stack_plan::rollback::resources).
 //!
-//! The earlier template alone is not enough: if a deploy has replaced a table and retained the old one, the rollback
-//! has to reuse that table instead of creating an empty one. The oldest history entry that is rolled back lists the
-//! earlier resources by their *identities*, the values that identify a physical resource. An entry of an earlier
-//! version of cdkd has no such list. Then the resources are traced through the changes of the rolled-back runs, as
-//! far as these leave no doubt.
+//! The earlier template alone is not enough. If a deploy has replaced a table and retained the old one, the rollback
+//! has to reuse that table instead of creating an empty one.
 //!
-//! Moves between stacks are always traced, whether or not a stack has such a list.
+//! The oldest history entry that is rolled back has a *list* of the earlier resources, with their *identities*: the
+//! values that identify a physical resource. An entry of an earlier version of cdkd has no such list. The resources are
+//! then *traced*: `Replay` goes through the moves and changes of the rolled-back runs, to see which of the present
+//! resources these runs have left in place.
+//!
+//! Moves between stacks are always traced, whether or not a stack has a list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,8 +47,8 @@ pub fn resources_by_stack(
     let mut resources_by_stack = BTreeMap::new();
     let mut errors = Vec::new();
 
-    // Each stack gets the runs of all stacks. A new stack may have created resources while it waited for another
-    // stack, and then only that other stack has a history entry of the run.
+    // `rolled_back_runs` has the runs of all stacks, and not only of one. A new stack may have created resources while
+    // it waited for another stack, and then only that other stack has a history entry of the run.
     let rolled_back = stacks.values().flat_map(|stack| &stack.entries_to_undo);
     let rolled_back_runs: BTreeSet<String> = rolled_back.map(|(key, _)| key.run.clone()).collect();
 
@@ -62,9 +64,9 @@ pub fn resources_by_stack(
             let resources = replay.earlier_resources(&key.stack, stack);
             let mut rollback_resources = RollbackResources {
                 point: point.clone(),
-                retained: replay.retained(&key.stack, &resources, log),
+                retained: replay.retained_resources(&key.stack, &resources, log),
                 rolled_back_runs: rolled_back_runs.clone(),
-                created: replay.created(&key.stack),
+                created: replay.created_without_origin(&key.stack),
                 has_moves,
                 resources,
             };
@@ -217,7 +219,8 @@ impl<'p> Replay<'p> {
     /// Replays the moves and the changes of one history entry.
     fn apply_entry(&mut self, stack: &StackName, stored: &'p StoredEntry) {
         for Moved { from, to } in &stored.entry.moves {
-            // A move is listed by every run until one succeeds, so a repetition is skipped.
+            // If a deploy with a move fails, each retry lists the move again. The old location is vacant by then, and
+            // the repeated move is skipped.
             if !self.vacant.contains(from) {
                 self.vacant.push(from.clone());
                 let trace = self.trace(from);
@@ -231,8 +234,8 @@ impl<'p> Replay<'p> {
                 ResourceLocation::new(stack, ResourceAddress::borrowed(&change.logical_id));
             let trace = self.trace(&present_location);
 
-            // If a rolled-back run had already put another resource here, the retained resource is not that of the
-            // earlier deploy.
+            // For example, two rolled-back runs have each replaced a table and retained the old one. Only the table
+            // that the first run retained is the table of the earlier deploy.
             if change.retained.is_some() && trace.last_step.is_none() {
                 self.retaining_changes.push((trace.original.clone(), change));
             }
@@ -334,7 +337,7 @@ impl<'p> Replay<'p> {
     }
 
     /// Returns the resources of the earlier deploy that have left the records and stayed in AWS, by their addresses.
-    fn retained(
+    fn retained_resources(
         &self,
         stack_name: &StackName,
         resources: &ResourceIdentities,
@@ -347,8 +350,8 @@ impl<'p> Replay<'p> {
             }
             let state = match self.last_removal(identity) {
                 Some(Removal::Retained(state)) => state,
-                // The new stack was destroyed together with its history, so the resource may still exist. The plan
-                // looks for it.
+                // The resource has moved to a stack that was destroyed since, together with its history. Nothing says
+                // whether the destroy has retained the resource, so the plan looks for it in AWS.
                 Some(Removal::Moved { to, state: Some(state) }) if !self.has_history(&to.stack, log) => state,
                 _ => continue,
             };
@@ -394,7 +397,7 @@ impl<'p> Replay<'p> {
 
     /// Returns the identities of the resources of a stack that a rolled-back run has created. A resource with an
     /// `origin` is left out, because its recorded state already says which run has brought it.
-    fn created(&self, stack_name: &StackName) -> BTreeSet<String> {
+    fn created_without_origin(&self, stack_name: &StackName) -> BTreeSet<String> {
         let mut identities = BTreeSet::new();
         for RecordedResource { present_location, state, trace } in self.recorded_resources() {
             let is_created = matches!(trace.last_step, Some(Operation::Create | Operation::Replace));
@@ -406,7 +409,8 @@ impl<'p> Replay<'p> {
     }
 
     /// Returns an error for each resource that has moved to a stack outside of the rollback, and so would be created a
-    /// second time. A move to a stack that has been destroyed since is not refused, nor is that of an attachment.
+    /// second time. There is no error if the new stack has been destroyed since, or if the resource is an attachment,
+    /// such as a bucket policy.
     fn refusals_of_departures(
         &self,
         stack_name: &StackName,
@@ -503,12 +507,13 @@ impl<'p> Replay<'p> {
     }
 
     /// Whether the stack from which a resource has moved is in the rollback, and either takes the resource back by its
-    /// trace, or does not need it.
+    /// trace, or does not need it. Only a stack without a list goes by the trace. `is_in_some_stack_after_rollback`
+    /// checks the lists.
     fn is_handled_by_former_stack(&self, resource: &RecordedResource<'_>) -> bool {
         let Some(former_stack) = self.stacks.get(&resource.trace.original.stack) else { return false };
 
-        // A resource need not go back if a rolled-back run has put it in the place of the one that had moved. Nor
-        // does a snapshot of other resources, such as a Lambda version.
+        // For example, a queue has moved, and a rolled-back run has then replaced it. The new queue was never in the
+        // former stack, and need not go back. Nor does a snapshot of other resources, such as a Lambda version.
         let is_disposable =
             resource.trace.last_step.is_some() || snapshot(resource.state.type_name()).is_some();
         is_disposable || !former_stack.has_resource_list()
@@ -559,7 +564,9 @@ impl<'p> Replay<'p> {
         ))
     }
 
-    /// Refuses to replace a resource with data whose predecessor was retained, if the history does not say which one that is.
+    /// Refuses the rollback if it needs a retained resource whose physical id is unknown. For example, a deploy of an
+    /// earlier version of cdkd has replaced a table and retained the old table, without saving its name. The rollback
+    /// would create an empty table instead of reusing the old one.
     fn refusals_of_unknown_predecessors(
         &self,
         stack_name: &StackName,
