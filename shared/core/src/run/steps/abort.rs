@@ -1,8 +1,8 @@
 //! Decides what the state records of a stack say when a run does not finish it.
 //!
 //! The `save-state` function uses this in two actions: `abort` ends a failed run, or its part in one stack, and
-//! `release` unlocks the stacks that were not started. Both first apply the *journal*, the log of the changes that
-//! the run has made, to the records.
+//! `release` unlocks the stacks that were not started. Both first apply the *journal*, the log of the changes that the
+//! run has made, to the records. `Keep` says what else is written, and `close_unfinished` writes it.
 
 use serde_json::Value;
 
@@ -81,8 +81,8 @@ impl Keep {
     /// `started` is not a failed deploy.
     pub fn after_error(error: &Error, started: bool) -> Self {
         let state = UnfinishedState::from_error(error);
-        // A stack that was not started may have created resources early. They are deleted by now, so its records are
-        // treated as after a rollback.
+        // A new stack may create resources early, while it waits for the stacks that it depends on. If its deploy then
+        // never starts, these resources are deleted again. So its records are treated as after a rollback.
         if state == UnfinishedState::NotStarted {
             return Self::FailedDeploy(UnfinishedState::RolledBack);
         }
@@ -104,8 +104,10 @@ pub struct StackProgress {
     pub started: bool,
 }
 
-/// Returns the summary of each stack when an error ends the whole run, and which changes to keep. An unfinished
-/// stack has failed if it was started, if the error names it, or if it is the only one.
+/// Returns the summary of each stack when an error ends the whole run, and which changes to keep.
+///
+/// A finished stack keeps its summary. If the error names a stack, or the run has only one, the error says in which
+/// state that stack was left. Any other stack has failed if it was started, and otherwise counts as not started.
 pub fn abort_all(stacks: &[StackProgress], error: &Error) -> Vec<(StackSummary, Keep)> {
     // Unlike `details()`, this includes the stack in the location of the error.
     let details = &error.cause()["details"];
@@ -153,12 +155,12 @@ pub struct ClosedStack {
 /// Updates the records of a stack that the run did not finish. `unfinished_state` is `None` if no deploy of the stack
 /// has failed. Then only the export names that it has claimed are given up.
 ///
-/// After a rollback, the exports that the run withdrew are restored, because nothing was deleted yet. After
-/// any other failure they stay withdrawn until a deploy publishes them again (requirement E26). A rollback
-/// also removes the imports that the run has added. `begun` says what the records had before the run. Without
-/// it, nothing is restored.
+/// After a rollback, the exports that the run has withdrawn are restored, because nothing was deleted yet. The imports
+/// that the run has added are removed. `begun` says what the records had before the run; without it, nothing is
+/// restored. After any other failure, the exports stay withdrawn until a deploy publishes them again (requirement E26).
 ///
-/// An `open` call may have created a resource. The record then stays even if it is empty, because it has the imports and the role.
+/// `open` are the AWS calls with an unknown outcome. Such a call may have created a resource. So the record stays even
+/// if it is empty, because it has the imports and the IAM role of that resource.
 pub fn close_unfinished(
     records: &mut StackRecords,
     unfinished_state: Option<UnfinishedState>,
@@ -167,19 +169,20 @@ pub fn close_unfinished(
 ) -> ClosedStack {
     let begun_to_restore = if unfinished_state == Some(UnfinishedState::RolledBack) { begun } else { None };
 
-    // Three kinds of resources survive a rollback, and may use one of the new imports: a moved resource, a pending
-    // delete, and one whose policy `Retain` is new in this run. If there is any, the new imports stay on record.
+    // Three kinds of resources survive a rollback: a resource in an unfinished move, a pending delete, and a resource
+    // that has got the policy `Retain` in this run. For example, a new, retained database stays in the imported VPC. If
+    // there is any such resource, the new imports stay on record.
     let has_no_surviving_resources = !records.record.has_unfinished_moves()
         && records.record.pending_resources().next().is_none()
         && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
 
-    let mut exports_again = false;
+    let mut has_restored_exports = false;
     for (path, record) in records.all_records_mut() {
         export_state::unclaim(record);
 
         let Some(begun) = begun_to_restore else { continue };
         let restored_exports = export_state::republish_except(record, begun.withdrawn(path));
-        exports_again |= !restored_exports.is_empty();
+        has_restored_exports |= !restored_exports.is_empty();
         if has_no_surviving_resources && let Some(earlier_reads) = begun.reads.get(path) {
             record_imports(record, earlier_reads, Save::RolledBack);
         }
@@ -192,11 +195,11 @@ pub fn close_unfinished(
         root.set_staged(begun.is_staged);
     }
     update_deploy_status(root, unfinished_state);
-    ClosedStack { has_restored_exports: exports_again, gone: is_nothing_left(root, open) }
+    ClosedStack { has_restored_exports, gone: is_nothing_left(root, open) }
 }
 
-/// Marks a stack as deployed if only its deletes are pending. After a rollback, it forgets the `attempt`: the IAM role
-/// that the failed deploy has used instead of the stack's.
+/// Marks a stack as deployed if only its deletes are pending. After a rollback, it clears `attempt`, the IAM role that
+/// the failed deploy has used in place of the stack's own role.
 fn update_deploy_status(record: &mut Record, unfinished_state: Option<UnfinishedState>) {
     let Some(deploy) = record.deploy() else { return };
     match unfinished_state {
@@ -358,11 +361,11 @@ mod tests {
             (false, false, Some(RolledBack), "Ours", true, false, true),
             (false, false, None, "", false, false, true),
         ];
-        for (deployed, filled, left, exports, exports_again, counts, gone) in table {
+        for (deployed, filled, left, exports, has_restored_exports, counts, gone) in table {
             let what = format!("{deployed} {filled} {left:?}");
             let (mut records, begun) = begun_and_worked_on(deployed, filled);
             let found = close_unfinished(&mut records, left, Some(&begun), &[]);
-            assert_eq!(found, ClosedStack { has_restored_exports: exports_again, gone }, "{what}");
+            assert_eq!(found, ClosedStack { has_restored_exports, gone }, "{what}");
             let record = &records.record;
             assert_eq!((record.export_names().join(" ").as_str(), record.was_deployed()), (exports, counts));
             assert!(record.claims().is_empty() && record.withdrawing().contains_key("Earlier"), "{what}");

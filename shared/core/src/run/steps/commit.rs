@@ -22,17 +22,18 @@ use crate::text::format_time;
 /// Updates the records of a deployed stack. Returns whether resources or exports are left that the template no longer
 /// has.
 ///
-/// `cleaned` says that the clean-up (the deletes) has run, or that there was nothing to delete. If not, the exports
-/// that were kept until the clean-up stay for the next run.
-pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, cleaned: bool) -> bool {
+/// `is_cleaned_up` says that the clean-up (the deletes) has run, or that there was nothing to delete. Otherwise the
+/// *held* exports, which were to stay only until the clean-up, stay for the next run.
+pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, is_cleaned_up: bool) -> bool {
     let held_exports: &[ExportName] =
-        if cleaned { &[] } else { &plan.coordination.exports_kept_until_clean_up };
+        if is_cleaned_up { &[] } else { &plan.coordination.exports_kept_until_clean_up };
     let has_exports_left = record_outputs(records, plan, evaluation, held_exports);
 
-    // The record may forget the earlier imports only if no resource is left that may use them (`is_complete`). A
-    // skipped clean-up prevents that only if it had work: exports to remove, or export names to add to the proxy stack.
-    // The difference matters when a run that watches alarms fails, because all its stacks skip the clean-up.
-    let awaits_clean_up = !cleaned && (has_exports_left || plan.proxy_awaits_exports());
+    // The record may forget the earlier imports only if nothing is left that may use them (`is_complete`). A skipped
+    // clean-up alone is no reason to keep them: when a run that watches alarms fails, all its stacks skip the clean-up,
+    // even the stacks with nothing to delete. So the clean-up counts only if it still has exports to remove, or export
+    // names to add to the proxy stack.
+    let awaits_clean_up = !is_cleaned_up && (has_exports_left || plan.proxy_awaits_exports());
     let is_complete = !awaits_clean_up && !evaluation.left_over;
     record_reads(records, plan, evaluation, is_complete);
 
@@ -64,8 +65,10 @@ pub fn warnings(
     warnings
 }
 
-/// Removes the plan's warnings about pending deletes whose resources are in use again. That happens if the handler of
-/// a custom resource returns an earlier physical id, which no plan can foresee.
+/// Removes the plan's warnings about pending deletes whose resources are in use again.
+///
+/// For example, the plan warns that the delete of a custom resource with the physical id `a` stays pending. Then an
+/// update of that resource returns the id `a` again, which no plan can foresee. The warning is no longer true.
 pub fn without_revived_leftovers(mut warnings: Vec<String>, steps: &[DoneStep]) -> Vec<String> {
     // A rollback may have reversed a step, so only the last step of each resource matters.
     let last_steps: BTreeMap<&str, &DoneStep> =
@@ -128,10 +131,11 @@ impl Committed<'_> {
         if !self.cleaned && (self.left_over || self.plan.proxy_awaits_exports()) {
             return Outcome::DeletesPending;
         }
-        // A planned `Check` is no change in itself: its resource changes only if something that it refers to does, and
-        // then `self.steps` reports that. A reported `Note` has changed only the record, and no resource.
+        // A planned `Check` is no change in itself. Its resource is updated only if a value that it refers to has
+        // changed, and `self.steps` then reports the update.
         let has_planned_changes =
             self.plan.publishes || self.plan.steps().any(|step| step.operation != Operation::Check);
+        // A reported `Note` has changed only the record, and no resource.
         let has_changed_resources = self.steps.iter().any(|step| step.operation != Work::Note);
         // Migrating a record to a newer format version is not a deploy.
         let has_changed_records = self.changed && self.migrated.is_none();

@@ -5,8 +5,11 @@
 //! what it was deployed from (its [revision](crate::revision)). `publish` and [`super::commit`] write all three at
 //! once.
 //!
-//! A *held* export has left the template, but stays until the deletes. A *leftover* is a recorded resource that waits
-//! for its delete; it may still use earlier imports, so these stay recorded too.
+//! A *held* export has left the template, but stays until the deletes. A *retired* export has left the template too,
+//! but stays beyond this run, because other stacks still import it.
+//!
+//! A *leftover* is a recorded resource that waits for its delete. It may still use earlier imports, as an old security
+//! group uses the VPC that the template no longer imports. So these imports stay on record too.
 //!
 //! The caller first makes an [`Evaluation`] of the templates. Then `record_outputs`, `record_reads` and `record_deploy`
 //! each write one of the three parts.
@@ -47,10 +50,12 @@ pub struct Evaluation {
     pub left_over: bool,
     /// The addresses of the leftovers, of the nested stacks that contain them, and of all their dependencies.
     leftovers: BTreeSet<ResourceAddress>,
-    /// As `leftovers`, for the snapshots (such as Lambda versions) that still have earlier values of their sources.
+    /// The addresses of the outdated snapshots, of the nested stacks that contain them, and of all their dependencies.
+    /// A *snapshot* captures another resource. For example, a Lambda version may still have the earlier environment of
+    /// its function, with an earlier imported value.
     outdated_snapshots: BTreeSet<ResourceAddress>,
-    /// The *fingerprints* (digests that identify physical resources) of the existing resources that the deploy has
-    /// imported. Other stacks may already use their values.
+    /// The *fingerprints* (digests that identify physical resources) of the existing AWS resources that the deploy has
+    /// imported into the stack, such as a bucket. Other stacks may already use their values.
     imported_fingerprints: BTreeSet<String>,
     /// The addresses that wait for a delete, as the record lists them in [`Deploy::left_over`]. Unlike `leftovers`, it
     /// has all custom resources too, and no dependencies.
@@ -181,7 +186,8 @@ impl Evaluation {
         let revision = self.revision.as_ref()?;
         let is_on_record = records.revision().as_ref() == Some(&revision.digest);
 
-        // The record named this revision already, but its document is missing: the plan has found no templates in it.
+        // A record may name a revision whose document is missing from S3. The plan has then found none of its templates
+        // stored, and the revision has to be written again.
         let is_lost = earlier_revision == Some(&revision.digest) && plan.stored_templates.is_empty();
 
         if is_on_record && !is_lost { None } else { Some(revision) }
@@ -197,8 +203,9 @@ impl Evaluation {
             }
         }
 
-        // A nested stack may pass a value on to leftovers in other nested stacks or in the root. So if the tree has any
-        // leftover or outdated snapshot, every stack gets the empty (*detached*) address, which stands for them.
+        // A nested stack may import a value, and pass it through an output to a leftover in the root or in another
+        // nested stack. Such a leftover has no logical id in this stack. So if the tree has any leftover or outdated
+        // snapshot, every stack gets the empty (*detached*) address, which stands for these users elsewhere.
         if self.left_over || !self.outdated_snapshots.is_empty() {
             users.insert(ResourceAddress::detached().clone());
         }
@@ -227,7 +234,7 @@ fn fingerprints_of_imported(plan: &Plan, bound: &BoundStack, record: &Record) ->
 /// Updates the records after the apply. The new outputs become visible, and held exports stay.
 pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation) {
     if evaluation.is_rollback {
-        retain_spared(&mut records.record, plan);
+        mark_retained_by_rollback(&mut records.record, plan);
     }
     record_outputs(records, plan, evaluation, &plan.coordination.exports_kept_until_clean_up);
 
@@ -238,15 +245,15 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
     record_deploy(records, plan, evaluation, has_succeeded);
 }
 
-/// Gives the policy `Retain` to the resources that a rollback leaves in AWS. If its clean-up does not run, no later
-/// run may delete them either.
-fn retain_spared(record: &mut Record, plan: &Plan) {
+/// Gives the policy `Retain` to the resources that a rollback leaves in AWS. Normally the clean-up takes them off the
+/// record. If the clean-up does not run, the policy keeps a later run from deleting them.
+fn mark_retained_by_rollback(record: &mut Record, plan: &Plan) {
     for step in &plan.deletes {
         if step.operation != Operation::Retain || step.has_moved_away() {
             continue;
         }
-        // `pending` returns the physical resource of any delete step. The record has that resource either among its
-        // pending deletes, or under the id of the step.
+        // `as_pending_delete` returns the physical resource of any delete step. The record has that resource either
+        // among its pending deletes (the old resource of a replacement), or under the id of the step.
         let Some(planned_delete) = step.as_pending_delete() else { continue };
 
         if step.is_pending_delete() {
@@ -291,7 +298,8 @@ pub(crate) fn record_outputs(
     let keys: BTreeMap<StackPath, RecordKey> =
         records.all_records().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
 
-    // Other stacks may use the values of both the earlier and the new outputs.
+    // Other stacks may use the values of both the earlier and the new outputs. So the exposed resources are collected
+    // before the outputs are replaced, and again afterwards.
     let mut exposed = exposed_fingerprints(records);
 
     let mut has_stale_exports = false;
@@ -314,7 +322,8 @@ pub(crate) fn record_outputs(
 
     // Resources that have left the record need not be remembered.
     if !exposed.is_empty() && plan.steps().any(Step::may_remove_resource) {
-        exposed = &exposed & &fingerprints(&records.record).collect();
+        let on_record: BTreeSet<String> = fingerprints(&records.record).collect();
+        exposed.retain(|exposed_fingerprint| on_record.contains(exposed_fingerprint));
     }
 
     records.record.set_exposed(exposed);
@@ -330,14 +339,14 @@ fn replace_outputs(
     plan: &Plan,
     held: &[ExportName],
 ) {
-    // A withdrawn export is restored only if the plan retires it and keeps resources for it. It was then withdrawn by a
-    // failed run. All others stay withdrawn.
+    // A failed run may have withdrawn an export that this run retires. That export is restored, provided that the plan
+    // keeps resources for it. All other withdrawn exports stay withdrawn.
     let mut staying_withdrawn: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
     staying_withdrawn.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
     export_state::republish_except(record, &staying_withdrawn);
 
-    // The earlier values are remembered first, because consumers may still use them. `origins`
-    // are the resources behind each value.
+    // Consumers may still use the earlier value of an export, such as the ARN of a replaced queue. So the earlier
+    // values are remembered before `publish` overwrites them. `origins` are the resources behind each value.
     export_state::remember_old_values(record, published, &plan.untraced);
     export_state::publish(record, published, held.iter().chain(plan.retired.keys()));
     origins::update(record, &published.origins, &plan.inferred);
@@ -357,8 +366,8 @@ fn exposed_fingerprints(records: &StackRecords) -> BTreeSet<String> {
 
 /// Writes the imports of the stacks to their records, and forgets the earlier values of exports that nobody needs.
 ///
-/// `is_complete` says that no leftover can use an earlier import. Then the records keep only the imports of the
-/// templates, and those that outdated snapshots have captured.
+/// `is_complete` says that the deploy has nothing left to delete, so that no leftover can use an earlier import. Then
+/// the records keep only the imports of the templates, and the imports that outdated snapshots have captured.
 pub(crate) fn record_reads(
     records: &mut StackRecords,
     plan: &Plan,
@@ -369,7 +378,7 @@ pub(crate) fn record_reads(
 
     for (path, record) in records.all_records_mut() {
         let reads = evaluation.stacks.get(path).map_or(&no_reads, |stack| &stack.reads);
-        let ids: BTreeSet<ResourceAddress> = record.addresses().cloned().collect();
+        let all_addresses: BTreeSet<ResourceAddress> = record.addresses().cloned().collect();
         let has_outdated_snapshots = !evaluation.outdated_snapshots.is_empty();
 
         let users = evaluation.users_of_earlier_imports(path);
@@ -379,15 +388,16 @@ pub(crate) fn record_reads(
         } else if has_outdated_snapshots {
             Save::Captured { users: &users }
         } else {
-            Save::Success { wanted: &ids }
+            Save::Success { wanted: &all_addresses }
         };
 
         record_imports(record, reads, save);
         // An earlier value of an export stays only if it is *untraced*: a consumer uses it without knowing the resources behind it.
         export_state::forget_superseded(record, &plan.untraced);
 
-        // This call adds no provenance (the resources behind a value). It only drops those of the values that are gone.
-        origins::update(record, &Provenances::new(), &Provenances::new());
+        // Drop the origins (the resources behind a value) of the values that were just forgotten.
+        let no_new_origins = Provenances::new();
+        origins::update(record, &no_new_origins, &no_new_origins);
     }
 }
 
@@ -429,7 +439,10 @@ pub(crate) fn record_deploy(
             held_exports,
             resources,
             deployed: has_succeeded || before.deployed,
-            // `built_on` has a digest of each imported value. Until the deploy has succeeded, the stack may still use the earlier ones.
+            // The next four fields are renewed or cleared only when the deploy has succeeded. Until then, the stack may
+            // still use the earlier imported values (`built_on` has their digests), and a retry still needs to know the
+            // accepted drift, the names of resources that were deleted by hand, and the unanswered calls of custom
+            // resources.
             built_on: if has_succeeded { plan.imports.built_on(record) } else { before.built_on },
             has_accepted_changes: !has_succeeded && before.has_accepted_changes,
             former_names: if has_succeeded { Map::new() } else { before.former_names },

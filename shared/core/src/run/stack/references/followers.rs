@@ -4,8 +4,8 @@
 //! templates, so that they get the new values. They are locked, ordered and planned like all other stacks. A follower
 //! that uses no outdated value is not deployed after all.
 //!
-//! `run/selection/followers.rs` adds the followers with the help of `Producers`. The plan of the run then asks the
-//! methods at the end of this file whether each of them needs its deploy.
+//! `run/selection/followers.rs` adds the followers with the help of `Producers`. Then `planner.rs` and `certainty.rs`
+//! in `run/plan` use the methods of `UnplannedStack` in this file to decide whether each follower needs its deploy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +29,11 @@ use crate::state::{Provenance, Record};
 pub struct Producers(pub BTreeMap<RecordKey, BTreeSet<RecordKey>>);
 
 impl Producers {
-    /// Adds the records of stacks. Unreadable records are ignored, because the scan for consumers refuses any delete
-    /// that they might forbid. `selected` are the stacks of the run, which may export a name for the first time.
+    /// Notes the producers of each stack in `records`. `selected` are the stacks of the run, which may export a name
+    /// for the first time.
+    ///
+    /// Unreadable records are ignored here. That is safe, because the later scan for consumers refuses a delete if it
+    /// finds an unreadable record.
     pub fn add<'r>(
         &mut self,
         records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
@@ -50,7 +53,7 @@ impl Producers {
         }
     }
 
-    /// Returns the stacks that import or read from any of these.
+    /// Returns the stacks that import an export or read an output of any of `stacks`.
     pub fn consumers_of<'p>(
         &'p self,
         stacks: &'p BTreeSet<RecordKey>,
@@ -93,15 +96,17 @@ fn producers_of(consumer: &RecordKey, reads: &Reads, exporters: &Exporters<'_>) 
         producers.extend(RecordKey::parse(import.source_stack.as_str(), import.source_region.as_str()).ok());
     }
 
-    // An imported value may have been passed on through the exports of further stacks. `holds` lists those stacks for
-    // each resource behind the value.
+    // An imported value may have come through further stacks. For example, `Data` exports a table name, `Api` exports
+    // it again, and `Web` imports it from `Api`. For each resource behind an imported value, `holds` lists the stacks
+    // that have passed the value on, and these stacks count as producers too.
     for imported_value in reads.holds.values().flatten() {
         for relaying_stack in imported_value.resources.values().flatten() {
             producers.extend(RecordKey::parse(relaying_stack.as_str(), consumer.region.as_str()).ok());
         }
     }
 
-    // An export may have moved since it was imported, so the stack that has it now is a producer too.
+    // An export may have moved since it was imported, say from `Old` to `New`. The record still names `Old`, but the
+    // next value comes from `New`. So the stack that has the export now is a producer too.
     if Safeguard::FollowExportNames.is_on() {
         let imported_names = reads.imports.iter().map(Import::export);
         for name in imported_names.chain(reads.cfn_imports.iter().map(CfnImport::export)) {
@@ -124,8 +129,9 @@ fn producers_of(consumer: &RecordKey, reads: &Reads, exporters: &Exporters<'_>) 
 /// Returns a resource of the revision that a failed destroy or deploy has deleted. A redeploy would create it again,
 /// so such a stack does not follow. `record` includes the resources of nested stacks.
 pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<ResourceAddress> {
-    // In two cases, a resource that the record lacks was not deleted by a failed run: it is in an unfinished move and
-    // goes back, or its absence is accepted drift, which a deploy is meant to revert.
+    // In two cases, the record may lack a resource that no failed run has deleted. The resource may be in an unfinished
+    // move to another stack, from where a deploy moves it back. Or somebody has deleted the resource by hand, and the
+    // user has accepted that drift so that the next deploy creates it again.
     if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
         return None;
     }
@@ -146,8 +152,8 @@ pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<R
 }
 
 impl UnplannedStack {
-    /// Whether a record of the stack lists an import, or a read of an output, that its templates do not have.
-    /// `has_left_over_imports` checks only the imports.
+    /// Whether a record of the stack lists an `Fn::ImportValue` or an `Fn::GetStackOutput` that the templates do not
+    /// have. `has_left_over_imports` checks only for `Fn::ImportValue`.
     pub fn has_left_over_reads(&self) -> bool {
         let outputs_in_templates = self.reads().outputs;
         let is_in_templates = |recorded_read: &OutputRead| {
@@ -162,8 +168,8 @@ impl UnplannedStack {
             || recorded_reads.flat_map(|reads| reads.output_reads).any(|read| !is_in_templates(&read))
     }
 
-    /// Whether a record of the stack lists an import that its templates do not have. A deploy that fails without a rollback leaves such
-    /// imports.
+    /// Whether a record of the stack lists an import that its templates do not have. For example, a deploy adds an
+    /// import and fails without a rollback. The import stays on record, but the stored templates lack it.
     pub fn has_left_over_imports(&self) -> bool {
         let imports_in_templates = self.reads().exports;
         let recorded_reads = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
@@ -172,8 +178,8 @@ impl UnplannedStack {
             .any(|import| !imports_in_templates.contains_key(import.export()))
     }
 
-    /// Whether the recorded values of the stack's imports and output reads are those of the plan, and come from the
-    /// same stacks.
+    /// Whether the stack already uses the values with which it is planned. Each planned import and output read must be
+    /// on record with the same value, and an import must also come from the same stack and the same resources.
     pub fn holds_current_values(&self, planned: &Planned) -> bool {
         self.records().all(|(path, record)| {
             let (Ok(recorded), Some(part)) = (Reads::from_record(record), planned.parts.get(path)) else {
@@ -199,13 +205,14 @@ fn is_import_current(import: &Import, recorded: &Reads, planned: &Reads) -> bool
         return false;
     }
 
-    // `holds` lists the values that the stack has got through each import, each with the resources behind it.
+    // `holds` lists the values that the stack has got through each import, each with the resources behind it. There can
+    // be several: after a deploy has failed halfway, one function may have the new queue URL, and another the old.
     let Some(recorded_values) = recorded.holds.get(name) else { return false };
     let planned_value = planned.holds.get(name).and_then(|values| values.first());
     recorded_values.iter().all(|recorded_value| is_planned_value(recorded_value, planned_value))
 }
 
-/// Whether a recorded value equals the planned one, and comes from no other resources.
+/// Whether a recorded value equals the planned value, and comes from no resource that the planned value lacks.
 fn is_planned_value(recorded: &Provenance, planned: Option<&Provenance>) -> bool {
     let Some(planned) = planned else { return false };
     recorded.value == planned.value

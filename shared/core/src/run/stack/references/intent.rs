@@ -25,8 +25,9 @@ use crate::state::tree::{self};
 use crate::state::{Change, Record};
 
 impl Planned {
-    /// Returns the intent of the stack for the handshake with others. `sources` are the stacks that it imports from, `claims` the
-    /// names that it is about to export for the first time, and `takes` the exports that its consumers lose.
+    /// Returns the intent of a deploy, which the handshake checks against the records of other stacks. `sources` are
+    /// the stacks that this stack imports from, `claims` are the names that it is about to export for the first time,
+    /// and `export_loss` has the exports that are removed or get other values.
     pub fn intent(&self) -> StackIntent {
         let key = &self.plan.key;
         let claims =
@@ -41,8 +42,9 @@ impl Planned {
         }
     }
 
-    /// Writes the intent: what the stack is about to import, to export for the first time, and to take away. The
-    /// changes of [`begin_nested`] must have been applied first. `stack_id` is for a stack that has no id on record.
+    /// Writes the intent into the records: the new imports, the claimed export names and the withdrawn exports. The
+    /// changes of [`begin_nested`] must have been applied first. `stack_id` is the `AWS::StackId` to use if the record
+    /// has none yet.
     pub fn write_intent(&self, records: &mut StackRecords, stack_id: &str) {
         let has_stored_record = records.stored(&StackPath::ROOT).is_some();
 
@@ -51,6 +53,7 @@ impl Planned {
         for (path, record) in records.all_records_mut() {
             // `parts` has the plan of the imports and exports of the root and of each nested stack.
             let Some(part) = self.parts.get(path) else { continue };
+            // `Midway` keeps the earlier imports too, because the deployed resources still use them.
             record_imports(record, &part.reads, Save::Midway);
             export_state::claim(record, part.difference.claims.iter());
             let withdrawn_names = part.difference.withdrawn_names();
@@ -64,8 +67,8 @@ impl Planned {
     }
 }
 
-/// Returns the changes that put new nested stacks on record. Their imports are in records of their own, which
-/// must exist before any resource is created in them.
+/// Returns the changes that put new nested stacks on record. A nested stack lists its imports in a record of its own.
+/// That record must exist before any resource of the nested stack is created.
 pub fn begin_nested(plan: &Plan, record: &Record) -> Vec<Change> {
     let missing = tree::missing(record, &plan.nested);
     missing.into_iter().map(|(address, state)| Change::Put { address, state }).collect()
@@ -86,10 +89,13 @@ pub fn destroy_intent(
     retained: &Retained<'_>,
 ) -> StackIntent {
     let has_any_export = records.values().any(export_state::has_exports);
-    let takes = if has_any_export { ExportLoss::All } else { ExportLoss::Nothing };
+    let export_loss = if has_any_export { ExportLoss::All } else { ExportLoss::Nothing };
 
     let deleted = exposed_deletes_of_destroy(key, records, retained);
-    StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), export_loss: takes, deleted }
+    // A destroy imports nothing, and claims no export name.
+    let sources = Vec::new();
+    let claims = Vec::new();
+    StackIntent { key: key.clone(), sources, claims, export_loss, deleted }
 }
 
 /// Returns the *exposed* resources that a destroy deletes. A resource is exposed if an export has referred to it, so
@@ -115,8 +121,8 @@ fn exposed_deletes_of_destroy(
     DeletedResources::exposed(&steps, &record)
 }
 
-/// Returns the changes that take the nested stacks of [`begin_nested`] off the record again. They come before
-/// [`roll_back`]. `records_before` are the records by their paths, as they were before the intent.
+/// Undoes [`begin_nested`]: returns the changes that take the new, still empty nested stacks off the record. The caller
+/// applies them before [`roll_back`]. `records_before` are the records by their paths, as they were before the intent.
 pub fn remove_empty_nested(record: &Record, records_before: &BTreeMap<StackPath, Record>) -> Vec<Change> {
     let was_on_record_before = |path: &ResourceAddress| {
         let (parent, logical_id) = path.parts();
@@ -126,8 +132,9 @@ pub fn remove_empty_nested(record: &Record, records_before: &BTreeMap<StackPath,
     empty.into_iter().map(|stack_address| Change::Remove { address: stack_address }).collect()
 }
 
-/// Rolls the intent back. A run that was refused before its first call leaves the records as it found them
-/// (requirement E28). Returns what has to be done with the record of the root.
+/// Takes the intent out of the records, so that a run which was refused before its first call leaves them as it found
+/// them (requirement E28). Returns whether the record of the root has to be saved, or deleted because the run has
+/// created it.
 pub fn roll_back(
     records: &mut StackRecords,
     records_before: &BTreeMap<StackPath, Record>,
@@ -137,8 +144,9 @@ pub fn roll_back(
     for (path, record) in records.all_records_mut() {
         let found = records_before.get(path);
         export_state::roll_back_intent(record, found, begun.withdrawn(path));
-        // The refused run has used no import, so it passes no reads. `AsFound` returns to those of `found`.
-        let action = record_imports(record, &Reads::default(), Save::AsFound { found });
+        // The refused run has used no import. `AsFound` restores the imports that the record had before.
+        let no_reads = Reads::default();
+        let action = record_imports(record, &no_reads, Save::AsFound { found });
         if path.is_root() {
             record_action = action;
         }

@@ -22,13 +22,15 @@ pub(super) fn is_secret(entry: &OutputEntry) -> bool {
 }
 
 impl UnplannedStack {
-    /// Adds the plan of the proxy stack, with warnings about the values that it cannot have.
+    /// Adds the plan of the proxy stack, with warnings about secret exports and about outputs that CloudFormation
+    /// stacks may read. `template` is the root template, whose metadata says what the proxy stack mirrors.
     pub(crate) fn plan_proxy(&self, template: &Template, planned: &mut Planned) -> Result<()> {
         let key = self.key();
         let recorded_settings = self.record.proxy();
-        // `proxy::settings` starts from the earlier settings. Those of the deployed revision take priority, because the
-        // record also has the settings of failed deploys.
-        let settings = proxy::settings(template, self.deployed.proxy.unwrap_or(recorded_settings))?;
+        // If the template's metadata does not name a setting, the setting keeps its earlier value. That value comes
+        // from the deployed revision if there is one, because the record also has the settings of failed deploys.
+        let earlier_settings = self.deployed.proxy.unwrap_or(recorded_settings);
+        let settings = proxy::settings(template, earlier_settings)?;
         // The stack has no proxy stack, and gets none.
         if !recorded_settings.or(settings).has_any() {
             return Ok(());
@@ -37,8 +39,8 @@ impl UnplannedStack {
         // The root stack has the empty path.
         let Some(root) = planned.parts.get("") else { return Ok(()) };
 
-        // In an adoption, the outputs that CloudFormation stacks use have to stay in the proxy stack, so they must not
-        // be secret.
+        // In an adoption, other CloudFormation stacks may use outputs of the adopted stack. These outputs have to stay
+        // in the proxy stack, which never mirrors a secret. So a secret in such an output refuses the adoption.
         let mut kept_outputs = self.adopted.iter().flat_map(|adopted| &adopted.kept_outputs);
         if let Some(name) = kept_outputs.find(|name| root.listing.entries.get(*name).is_some_and(is_secret)) {
             return Err(secret_in_use(&key.to_string(), name));
@@ -48,8 +50,9 @@ impl UnplannedStack {
             self.records().flat_map(|(_, record)| before(record).importable()).map(|(name, _)| name);
         let mut difference = planned.difference();
 
-        // An export of a resource that was deleted outside of cdkd does not count as changed: the resource is created
-        // again, and may get its earlier name. The export then keeps its value, which CloudFormation allows.
+        // Suppose that an export has the name of a bucket, and somebody has deleted the bucket by hand. The deploy
+        // creates the bucket again, perhaps under its earlier name. The export then keeps its value, which
+        // CloudFormation allows. So such a *dangling* export does not count as changed.
         let dangling = self.dangling_exports();
         difference.changed.retain(|name| !dangling.contains(name));
         let proxy_plan = ProxyPlan::new(
@@ -98,8 +101,9 @@ impl UnplannedStack {
 
 impl Planned {
     /// Lists in `ProxyPlan::arriving` the export names that this stack takes over from other stacks of the run.
-    /// CloudFormation allows one owner for a name, so they are added to this proxy stack only in the clean-up, after
-    /// they have left the other proxy stacks.
+    ///
+    /// For example, the export `VpcId` moves from `Old` to `New`. CloudFormation allows only one owner for a name. So
+    /// the proxy stack of `New` gets `VpcId` only in the clean-up, after the name has left the proxy stack of `Old`.
     pub fn note_arriving_exports(&mut self, dropped: &DroppedExports) {
         let key = &self.plan.key;
         let Some(proxy) = &mut self.plan.proxy else { return };
@@ -118,8 +122,8 @@ impl Planned {
 }
 
 impl Plan {
-    /// Whether the proxy stack takes over export names from other stacks of the run. It gets them only in the clean-up,
-    /// so the stack needs a clean-up even if it has nothing to delete.
+    /// Whether the proxy stack takes over export names from other stacks of the run. The proxy stack gets these names
+    /// only in the clean-up, so the stack needs a clean-up even if it has nothing to delete.
     pub fn proxy_awaits_exports(&self) -> bool {
         self.proxy.as_ref().is_some_and(|proxy| !proxy.arriving.is_empty())
     }

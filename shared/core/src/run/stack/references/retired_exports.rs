@@ -7,8 +7,9 @@
 //! `run/steps/resolve/retire.rs` calls [`decide`] to choose the exports. Planning then calls `keep_retired`, which
 //! takes their resources out of the deletes.
 //!
-//! A retired export is protected like any other. The first deploy that finds no importer withdraws it, and scans for
-//! importers again before it deletes anything. So safety does not depend on refusing new importers.
+//! A retired export is protected like any other export. The first deploy that finds no importer *withdraws* the export
+//! (begins to remove it), and scans for importers again before it deletes anything. So an import that another run adds
+//! at the same time is still safe.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,11 +39,11 @@ pub struct Candidate {
     key: RecordKey,
     /// The names that its templates import.
     imports: BTreeSet<ExportName>,
-    /// Whether the delete of one of its resources keeps failing. That resource may use any earlier import of the
-    /// stack.
+    /// Whether the delete of one of its resources keeps failing. That resource may use any earlier import of the stack,
+    /// as a security group that cannot be deleted still uses the imported VPC.
     has_stuck_delete: bool,
-    /// The stacks of cdkd whose records import an export that this stack may retire. One that is in the run may give
-    /// its import up. The caller fills in this field and `cloudformation_importers`.
+    /// The cdkd stacks whose records import an export that this stack may retire. A consumer that is in the run may
+    /// give its import up. The caller fills in this field and `cloudformation_importers`.
     pub consumers: Vec<Consumer>,
     /// The CloudFormation stacks that import such an export. They always count as keeping the import.
     pub cloudformation_importers: Vec<Consumer>,
@@ -72,7 +73,9 @@ type Retirements = BTreeMap<ExportName, Vec<String>>;
 
 /// Returns for each stack the exports to retire, each with the stacks that go on importing it.
 ///
-/// A stack that retires an export keeps resources, and with them its earlier imports. So one retirement may call for another.
+/// One retirement may call for another. For example, `Data` retires the export of a database, and so keeps the
+/// database. The database still uses the subnets that `Data` has imported from `Network`. So `Network` has to retire
+/// that export too, although no template imports it any more.
 pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
     let mut retired = vec![Retirements::new(); stacks.len()];
     // The loop ends, because a round can only add retirements.
@@ -114,7 +117,8 @@ fn drops_import(consumer: &Consumer, stacks: &[Candidate], retired: &[Retirement
     false
 }
 
-/// Returns a record without the `retired` exports, so that a plan does not see them as removed.
+/// Returns the record with the `retired` exports withdrawn, for comparison with the template. The template lacks these
+/// exports too, so the plan finds no difference, and does not remove them.
 pub fn without_retired<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n ExportName>) -> Record {
     export_state::withdraw(&mut record, retired);
     record
@@ -163,8 +167,9 @@ fn neighbours_by_id<'s>(steps: &[&'s Step]) -> BTreeMap<&'s ResourceAddress, Vec
 /// Removes the resources that the plan has kept for retired exports from `deletes`, a list that was computed again
 /// after the updates.
 ///
-/// The updates may have removed the dependencies for which a resource was kept, so the resources behind the exports are
-/// not enough to find them all. Every resource for which the plan has no step is kept too.
+/// For example, the plan has kept a route table because it was connected to the subnet of a retired export. The updates
+/// may have removed that dependency from the record, so the subnet no longer leads to the route table. Therefore every
+/// resource for which the plan has no step is kept too.
 pub(crate) fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
     if plan.retired.is_empty() {
         return;
@@ -188,12 +193,13 @@ impl UnplannedStack {
 
         let has_failed_delete = self.record.pending_resources().any(|pending| has_failed(&pending))
             || self.record.resource_states().filter(has_failed).any(|(address, _)| is_unwanted(address));
-        // A stack that is gone after the run abandons such a resource, and so keeps no import for it.
+        // A stack that the run removes, as in a prune, abandons such a resource, and so keeps no import for it.
         has_failed_delete && !self.reason().leaves()
     }
 
-    /// Returns the exports that the stack imports only for a resource whose delete keeps failing. Their producers
-    /// retire them without being asked to, because every deploy of a producer would fail otherwise.
+    /// Returns the exports that the stack imports only for a resource whose delete keeps failing. The producers retire
+    /// these exports even if the input does not ask for that. Otherwise each deploy of a producer that has removed such
+    /// an export would be refused.
     pub fn imports_of_leftovers(&self) -> BTreeSet<ExportName> {
         if !self.has_stuck_delete() {
             return BTreeSet::new();
@@ -289,7 +295,8 @@ impl UnplannedStack {
         addresses
     }
 
-    /// Infers the *provenance* (or *origins*) of each export whose record lacks it: the resources from which its value comes.
+    /// Infers the *provenance* (or *origins*) of exports: the resources from which their values come. If a record lacks
+    /// the provenance of any value, it is inferred for all exports of that record.
     pub(crate) fn inferred_origins(&self) -> Provenances {
         let mut inferred = Provenances::new();
         let records: Vec<_> =
@@ -309,9 +316,11 @@ impl UnplannedStack {
                     ExportName::borrowed(&name),
                     &value,
                 );
+                // The resources are in this stack, so no other stack has passed their values on.
+                let no_relaying_stacks = Vec::new();
                 let resources = all_resources
                     .fingerprints(&ids)
-                    .map(|fingerprint| (fingerprint.clone(), Vec::new()))
+                    .map(|fingerprint| (fingerprint.clone(), no_relaying_stacks.clone()))
                     .collect();
                 let provenance = Provenance { resources, ..Provenance::unknown(Some(digest(&value))) };
                 inferred.insert(name, vec![provenance]);
@@ -320,7 +329,9 @@ impl UnplannedStack {
         inferred
     }
 
-    /// Returns the resources that an export of the stack at `path` refers to, or may refer to.
+    /// Returns the resources that an export of the stack at `path` refers to, or may refer to. They come from three
+    /// sources: the resources that stay for the export if it is retired already, the resources that are named in
+    /// `value`, and the references of the deployed template's outputs.
     fn resources_named_by_export(
         &self,
         path: &StackPath,
@@ -329,9 +340,7 @@ impl UnplannedStack {
         name: &ExportName,
         value: &Value,
     ) -> BTreeSet<ResourceAddress> {
-        // If the export is retired already, the record lists the resources that stay for it. `remove` changes only a
-        // copy.
-        let mut ids = self.record.retired_exports().remove(name).unwrap_or_default();
+        let mut ids = self.record.retired_exports().get(name).cloned().unwrap_or_default();
         ids.extend(all_resources.found_in(value).cloned());
         let outputs = record.outputs();
         let Some(deployed) = self.deployed.templates.get(path) else {

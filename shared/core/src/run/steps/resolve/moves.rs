@@ -1,7 +1,8 @@
-//! Helpers for the search for [moves](crate::run::moves), the resources that get another logical id or stack.
+//! Decides when a run searches for [moves](crate::run::moves), and prepares the inputs of that search. A move gives a
+//! deployed resource another logical id or another stack.
 //!
-//! The `resolve` function searches before it plans the stacks. It makes the moves that the input asks for, and may
-//! *offer* further ones: the plan then suggests `--moves auto`.
+//! The search itself is in `functions/resolve/src/rounds/moves.rs`, and runs before the stacks are planned. It makes
+//! the moves that the input asks for, and may *offer* further moves: the plan then suggests `--moves auto`.
 
 use crate::error::Result;
 use crate::input::moves::MoveResources;
@@ -40,15 +41,16 @@ pub fn worth_offering(found: Vec<Move>) -> Vec<Move> {
     if found.iter().all(is_harmless) { Vec::new() } else { found }
 }
 
-/// Gives the stacks, in memory, the records that they have after the moves so far. `mover` must have the same stacks in
-/// the same order.
+/// Copies into each stack the record that it has after the moves so far. Nothing is saved. `mover` must have the same
+/// stacks in the same order.
 pub fn take_records(stacks: &mut [UnplannedStack], mover: &Mover) {
     for (stack, record) in stacks.iter_mut().zip(mover.records()) {
         stack.record.clone_from(record);
     }
 }
 
-/// Returns the names that the stacks will export.
+/// Returns the export names that each stack and nested stack will have. It fails if two stacks would export the same
+/// name.
 pub fn planned_stacks(stacks: &[UnplannedStack]) -> Result<PlannedStacks> {
     let mut planned_stacks = PlannedStacks::default();
     for stack in stacks {
@@ -60,9 +62,11 @@ pub fn planned_stacks(stacks: &[UnplannedStack]) -> Result<PlannedStacks> {
     Ok(planned_stacks)
 }
 
-/// Returns the exports that the search for moves treats as removed. There are none, unless a test has switched the
-/// safeguard off, because a removed export may be retired and so stay. The final plans refuse imports of those that do
-/// not stay.
+/// Returns the exports that cannot be imported during the search for moves. There are none, unless a test has switched
+/// the safeguard off.
+///
+/// An export that has left its template may still be retired, and so stay for its consumers. So the search lets a stack
+/// import any such export. If the export is not retired after all, the final plan refuses the import.
 pub fn dropped_during_search(planned_stacks: &PlannedStacks) -> DroppedExports {
     if Safeguard::MovesReadRetiredExports.is_on() { DroppedExports::new() } else { planned_stacks.dropped() }
 }

@@ -35,7 +35,8 @@ pub struct PrepareResponse {
     /// The summaries of the stacks that skip all later steps.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unchanged: Vec<StackSummary>,
-    /// For each stack that needs an unchanged one, the stacks that it has to wait for instead.
+    /// For each stack that depends on an unchanged stack, the stacks that it has to wait for instead. If `Api` depends
+    /// on the unchanged `Data`, which depends on `Network`, then `Api` waits for `Network`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub needs: BTreeMap<String, BTreeSet<String>>,
     /// Whether alarms have to be watched before anything is published.
@@ -85,6 +86,7 @@ pub struct Preparation {
     early: Vec<String>,
 }
 
+/// An entry to write to the history of `stack`.
 pub struct HistoryEntry {
     pub stack: RecordKey,
     pub key: EntryKey,
@@ -103,8 +105,9 @@ impl Preparation {
             prepared_stacks.entry(id_in_run(&summary.key())).or_default().unchanged = true;
         }
 
-        // Early creates are chosen only if the assets of all stacks are published. Otherwise a stack is going to fail,
-        // and they would only have to be rolled back.
+        // With *early creates*, a new stack starts to create resources before the stacks that it depends on have ended.
+        // If the assets of any stack could not be published, that stack is going to fail. Early creates would then only
+        // have to be rolled back, so none are chosen.
         if may_start_early && !stacks.iter().any(has_unpublished_assets) {
             early::choose(&plan, &mut prepared_stacks)?;
         }
@@ -161,8 +164,8 @@ fn unchanged_after_failed_deploy(plan: &RunPlan<'_>, unchanged: &UnchangedStacks
 fn entries_of_moves(plan: &RunPlan<'_>) -> Result<Vec<HistoryEntry>> {
     let mut entries = Vec::new();
     for Deployment { stack, planned } in plan.deployments() {
-        // A stack that had no revision gets no entry here: it is new (`Before::New`), or for example another tool has
-        // deployed it (`Before::Other`).
+        // Only a stack that had a revision gets an entry here. That leaves out a new stack (`Before::New`), and for
+        // example a stack that another tool has deployed (`Before::Other`).
         if plan.moves.involve(stack.key())
             && let Some((key, entry)) = StoredEntry::for_stack_plan(plan.config, stack, planned.plan())?
             && matches!(key.before, Before::Revision(_))
@@ -173,8 +176,8 @@ fn entries_of_moves(plan: &RunPlan<'_>) -> Result<Vec<HistoryEntry>> {
     Ok(entries)
 }
 
-/// Whether any stack of the plan can be skipped as unchanged. With moves none can, because the plans were made from
-/// records that exist only in memory.
+/// Whether any planned stack can be skipped as unchanged. In a run with moves, no stack can: the plans were made from
+/// the records as they will be after the moves, and these records exist only in memory so far.
 pub fn may_have_unchanged(plan: &RunPlan<'_>) -> bool {
     plan.moves.decided.is_empty()
 }
@@ -189,7 +192,8 @@ pub fn unchanged_stacks(
 ) -> UnchangedStacks {
     let mut unchanged = UnchangedStacks { execution: run.execution.clone(), stacks: Vec::new() };
 
-    // The stacks that joined the run only to get new values, and need no deploy, are unchanged in any case.
+    // `left_alone` has the followers that joined the run only to get new values, and need no deploy after all. They are
+    // unchanged even in a run with moves.
     for (key, warning) in &plan.left_alone {
         let report = StackReport { warnings: Vec::from_iter(warning.clone()), ..StackReport::default() };
         unchanged.stacks.push((StackSummary::new(key, Outcome::Unchanged), report));
@@ -201,13 +205,15 @@ pub fn unchanged_stacks(
 
     let planned_refs: Vec<&StackRef> = stacks.iter().filter(|stack| plan.has(&stack.key())).collect();
 
-    // A stack is certain to be unchanged only if no stack before it may give it another value.
+    // An idle plan is not enough. For example, `Api` imports the response of a custom resource that `Data` updates in
+    // this run. That value may still change, so `Api` keeps its turn. `Certainty` tracks such values in deploy order.
     let mut certainty = Certainty::new(&planned_refs.iter().map(|stack| stack.key()).collect::<Vec<_>>());
     for (Deployment { stack, planned }, stack_ref) in plan.deployments().zip(planned_refs) {
-        // A stack needs its turn to report unpublished assets, or the results of recovering from an earlier run. Before
-        // its turn, only such a recovery can have written `Done` documents.
-        let has_report = has_unpublished_assets(stack_ref) || Done::count(stack_ref) > 0;
-        let idle_commit = if has_report { None } else { idle_commits.remove(stack.key()) };
+        // `Done` documents report finished steps. Before the turn, only the recovery of an earlier run can have
+        // written any.
+        let has_recovered_steps = Done::count(stack_ref) > 0;
+        let needs_turn_to_report = has_unpublished_assets(stack_ref) || has_recovered_steps;
+        let idle_commit = if needs_turn_to_report { None } else { idle_commits.remove(stack.key()) };
         let is_certainly_unchanged = certainty.add(stack, planned, idle_commit.is_some());
         if is_certainly_unchanged {
             unchanged.stacks.extend(idle_commit);
@@ -220,8 +226,8 @@ pub fn unchanged_stacks(
     unchanged
 }
 
-/// Returns the stacks of a run without the unchanged ones. Those get no turn and keep their imports, so the checks of
-/// references treat them as outside of the run.
+/// Returns the stacks of a run without the unchanged ones. An unchanged stack gets no turn and keeps its imports, so
+/// the checks of references treat it as a stack outside of the run.
 pub fn stacks_with_turns(config: &RunConfig, prepared: Option<&Prepared>) -> Vec<RecordKey> {
     let mut stacks = config.stacks();
 

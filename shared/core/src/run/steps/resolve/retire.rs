@@ -1,8 +1,11 @@
 //! Finds the exports that a run [retires](retired_exports): they have left the template, but stay for the stacks that
 //! still import them.
 //!
-//! The `resolve` function calls [`exports_that_may_stay`], looks up the importers of these exports, and passes them
-//! to [`retire_exports`].
+//! The `resolve` function calls [`exports_that_may_stay`], looks up the importers of these exports, and passes them to
+//! [`retire_exports`].
+//!
+//! Here a *dropped* export is any export that has left the template of its stack. It then either moves to another stack
+//! of the run, or is retired, or is removed.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +15,15 @@ use crate::references::planned_stacks::PlannedStacks;
 use crate::run::stack::UnplannedStack;
 use crate::run::stack::references::retired_exports::{self, Candidate};
 
-/// Returns, for each stack, the removed exports that stay if another stack imports them.
+/// Returns, for each stack, the dropped exports that are retired if another stack imports them.
 ///
-/// `is_asked` says that the input asks to retire exports. Otherwise an export can stay only if it is retired already,
-/// or if a stack of the run imports it for a resource whose delete keeps failing.
+/// `is_retiring_requested` says that the input asks to retire exports. Otherwise an export can stay in only two cases:
+/// it is retired already, or a stack of the run imports it for a resource whose delete keeps failing. An example is the
+/// id of a VPC in which a security group of the consumer cannot be deleted.
 pub fn exports_that_may_stay(
     stacks: &[UnplannedStack],
     planned_stacks: &PlannedStacks,
-    is_asked: bool,
+    is_retiring_requested: bool,
 ) -> Vec<Vec<ExportName>> {
     let dropped = planned_stacks.dropped();
     let imported_by_leftovers: BTreeSet<ExportName> =
@@ -32,8 +36,9 @@ pub fn exports_that_may_stay(
 
         let mut names = Vec::new();
         for (_, name) in dropped.iter().filter(|(owner, _)| root_stack_of(owner) == *key) {
-            let may_be_retired =
-                is_asked || already_retired.contains_key(name) || imported_by_leftovers.contains(name);
+            let may_be_retired = is_retiring_requested
+                || already_retired.contains_key(name)
+                || imported_by_leftovers.contains(name);
             // An export may stay only if no stack of the run will export its name. Otherwise it moves to that stack.
             if may_be_retired && !planned_stacks.will_export(&key.region, name) {
                 names.push(name.clone());
@@ -44,8 +49,8 @@ pub fn exports_that_may_stay(
     exports
 }
 
-/// Marks in each stack the removed exports that stay for other stacks, and returns all of them. `candidates` has one
-/// entry for each of the `stacks`, in the same order.
+/// Decides which exports are retired, and notes them in their stacks. Returns the retired exports of all stacks, as a
+/// subset of the dropped exports. `candidates` has one entry for each of the `stacks`, in the same order.
 pub fn retire_exports(
     stacks: &mut [UnplannedStack],
     planned_stacks: &PlannedStacks,
