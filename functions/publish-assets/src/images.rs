@@ -41,7 +41,8 @@ use crate::{Address, Publishing, Stop};
 const MAX_CONCURRENT_IMAGES: usize = 64;
 /// How many archives are read at once.
 const MAX_CONCURRENT_ARCHIVES: usize = 2;
-/// How many layers are shared at once. This needs no memory.
+/// How many layers are *shared* at once. ECR then lets one repository use the layer of another, so no bytes are
+/// transferred, and no memory is needed.
 const MAX_CONCURRENT_SHARES: usize = 16;
 /// How many layers are uploaded at once. Each needs the memory of a few parts.
 const MAX_CONCURRENT_UPLOADS: usize = 2;
@@ -53,13 +54,14 @@ pub(crate) struct Images<'a> {
     publishing: &'a Publishing<'a>,
     /// The registries by region and account.
     registries: BTreeMap<(Region, String), ImageRegistry>,
-    /// The three semaphores enforce the limits `MAX_CONCURRENT_ARCHIVES`, `MAX_CONCURRENT_SHARES` and `MAX_CONCURRENT_UPLOADS`.
+    /// The three semaphores enforce the limits `MAX_CONCURRENT_ARCHIVES`, `MAX_CONCURRENT_SHARES` and
+    /// `MAX_CONCURRENT_UPLOADS` across all images.
     archive_permits: Semaphore,
     share_permits: Semaphore,
     upload_permits: Semaphore,
     pub builds: Builds<'a>,
-    /// How many layers this invocation has uploaded whose digests were known in advance. The next invocation finds them
-    /// in ECR by these digests and skips them, so they count as progress.
+    /// How many layers this invocation has uploaded that the next invocation can skip. These uploads count as progress,
+    /// even if no image is complete. A layer can be skipped only if its digest is known before the upload.
     pub reusable_layer_uploads: Cell<usize>,
 }
 
@@ -129,7 +131,8 @@ impl<'a> Images<'a> {
         concurrently(UNLIMITED, checks).await.into_iter().flatten().collect()
     }
 
-    /// Whether the image that ECR has under the tag (`stored_manifest`) is the one to publish.
+    /// Whether the image that ECR has under the tag (`stored_manifest`) is the one to publish. If the index lacks an
+    /// image that was built from a `Dockerfile`, this also adds it to the index.
     async fn is_published(&self, image: &Image, stored_manifest: Option<&StoredManifest>) -> bool {
         let Some(stored_manifest) = stored_manifest else { return false };
         let tag = &image.name.tag;
@@ -138,6 +141,7 @@ impl<'a> Images<'a> {
         let asset = AssetToPublish::default();
         let Address { storage, .. } = self.address(image);
         let index = &self.publishing.index;
+        // `collect-garbage` is deleting the image, so it is about to disappear.
         if self.publishing.being_deleted.assets.contains(&tagged_name(&image.name.repository, tag)) {
             return false;
         }
@@ -147,9 +151,12 @@ impl<'a> Images<'a> {
         {
             return published.is_unchanged(tag, &stored_manifest.digest, &asset);
         }
-        // ECR has the tag, but the index does not know it. A built image is accepted and added to the index, because
-        // every build gives another digest, so there is nothing to compare. An archive is published again, which skips
-        // the layers that ECR already has.
+
+        // ECR has the tag, but the index does not know it. For example, CodeBuild has pushed the image after the
+        // invocation that started the build had ended.
+        //
+        // Every build gives another digest, so there is nothing to compare, and a built image is accepted. An image
+        // from an archive is published again, which skips the layers that ECR already has.
         let is_build = matches!(image.source, ImageSource::Build(_));
         if is_build {
             index.insert(&storage, tag, &stored_manifest.digest, &asset).await;
@@ -165,7 +172,7 @@ impl<'a> Images<'a> {
     pub async fn publish(&self, images: Vec<&Image>) {
         let work = images.into_iter().map(|image| async move {
             let address = self.address(image);
-            if self.publishing.must_not_start(&image.title, &address) {
+            if self.publishing.skip_if_blocked(&image.title, &address) {
                 return;
             }
 
@@ -173,10 +180,11 @@ impl<'a> Images<'a> {
                 Ok(digest) => {
                     self.publishing.published.set(self.publishing.published.get() + 1);
                     let Address { storage, name } = address;
-                    self.publishing.index.insert(&storage, &name, &digest, &AssetToPublish::default()).await;
+                    let no_size_or_checksum = AssetToPublish::default();
+                    self.publishing.index.insert(&storage, &name, &digest, &no_size_or_checksum).await;
                 }
                 Err(Stop::OutOfTime) => self.publishing.mark_out_of_time(&image.title),
-                Err(Stop::Refused(refusal)) => {
+                Err(Stop::Failed(refusal)) => {
                     self.publishing.mark_refused(address, image.destination(), refusal);
                 }
             }
@@ -200,7 +208,7 @@ impl<'a> Images<'a> {
                 Ok(manifests.get(&image.name.tag).map(|manifest| manifest.digest.clone()).unwrap_or_default())
             }
 
-            // `read-assembly` refuses these.
+            // `read-assembly` has refused any image that an executable would have to produce.
             ImageSource::Executable(_) => Err(Error::new(
                 Code::InternalError,
                 format!(
@@ -213,8 +221,9 @@ impl<'a> Images<'a> {
         }
     }
 
-    /// If the registry has the image under one of its `other_names`, such as the one in the repository of `cdk
-    /// bootstrap`, copies it from there and returns its digest. Returns `None` if it has none of them.
+    /// Copies the image from another repository of the registry, and returns its digest. For example, an earlier
+    /// `cdk deploy` has pushed the image to the repository of `cdk bootstrap`. Returns `None` if the registry has the
+    /// image under none of its `other_names`.
     async fn copy_from_other_repository(
         &self,
         image: &Image,
@@ -309,8 +318,10 @@ struct ImageCopy<'a> {
 }
 
 impl ImageCopy<'_> {
-    /// Copies a manifest, after the child manifests and layers that it refers to. Its bytes stay the same, and so does
-    /// its digest.
+    /// Copies a manifest, and returns its digest. ECR accepts a manifest only if it has all that the manifest refers
+    /// to, so the child manifests and the blobs are copied first. The bytes stay the same, and so does the digest.
+    ///
+    /// Only the top manifest gets a `tag`. A child, such as the manifest for one platform, is found by its digest.
     fn copy_manifest<'f>(
         &'f self,
         manifest: &'f StoredManifest,
@@ -373,7 +384,7 @@ fn child_digests(manifest: &Value) -> Vec<&str> {
     children.iter().filter_map(|child| child["digest"].as_str()).collect()
 }
 
-/// Returns the blobs of a manifest that are stored in the registry.
+/// Returns the digest and the size of each blob of a manifest, except the blobs that are not stored in the registry.
 fn blob_sizes_by_digest(manifest: &Value) -> BTreeMap<&str, u64> {
     let layers = manifest["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
     let mut sizes = BTreeMap::new();
@@ -398,8 +409,8 @@ struct Archive<'a> {
 }
 
 impl Archive<'_> {
-    /// Uploads the layers and configurations to which a manifest and its children refer. Returns them by their offsets in
-    /// the archive.
+    /// Uploads the blobs of a manifest and its children, unless the repository has them already. Returns all of these
+    /// blobs, uploaded or not, by their offsets in the archive.
     async fn upload_blobs(&self, manifest: &Manifest) -> Result<BTreeMap<u64, Published>, Stop> {
         let mut blobs = BTreeMap::new();
         collect_blobs(manifest, &mut blobs);
@@ -465,7 +476,8 @@ impl Archive<'_> {
             upload.write(&encoder.finish().unwrap_or_default()).await?;
         }
         let published = upload.finish().await?;
-        // The next invocation cannot look up a blob whose digest is not known in advance, so its upload is no progress.
+        // Some digests are not known in advance, for example that of a layer which is gzipped here. The next invocation
+        // cannot look such a layer up, and uploads it again. So only a blob with a known digest counts as progress.
         if let Some(expected_digest) = &blob.digest {
             if *expected_digest != published.digest {
                 return Err(broken(self.file, "has a layer that does not match its digest").into());
@@ -475,7 +487,8 @@ impl Archive<'_> {
         Ok(published)
     }
 
-    /// Publishes a manifest after its children.
+    /// Publishes a manifest after its children, which get no `tag`. `blobs` is the result of `upload_blobs`. The
+    /// manifest gets the digests and sizes from there, because gzipping a layer changes both.
     fn put_manifest<'f>(
         &'f self,
         manifest: &'f Manifest,

@@ -72,8 +72,8 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let run = &payload.run;
     check_not_dry_run(run)?;
 
-    // Several stacks may need one asset. `merge_stack_assets` lists it only once, and returns `None` if there are no
-    // stacks.
+    // Several stacks may need the same asset, and `merge_stack_assets` lists it only once. `needed_by_stack` remembers
+    // who needs what, so that a failed asset stops only those stacks. The result is `None` if there are no stacks.
     let documents = &invocation.runs.documents(run);
     let reads = payload.stacks.iter().map(|stack| documents.read_of::<StackAssets>(stack));
     let lists = try_concurrently(MAX_CONCURRENT_LIST_READS, reads).await?;
@@ -120,10 +120,11 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let skipped = assets.len() - missing_count - failed_before_publishing;
     let left = missing_count - published - failed_while_publishing;
     if left > 0 {
-        // A failed write of the index matters only if assets are left: the next invocation would then publish the same
-        // assets again.
+        // Without the index, the next invocation would publish the same assets again, and never reach the assets that
+        // are left. If no asset is left, a failed write only makes a later deploy publish some assets again.
         index_write_result?;
 
+        // A large image may need several invocations. Its uploaded layers and its running build are progress too.
         let has_made_progress = published > 0
             || images.reusable_layer_uploads.get() > 0
             || images.builds.has_unfinished_build.get();
@@ -133,7 +134,8 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         return respond(&Response { published, skipped, left, ..Response::default() });
     }
 
-    // The error is stored for each affected stack, which then fails when it is its turn to deploy.
+    // No asset is left, but some may have failed. A stack that needs a failed asset gets a document with the error, and
+    // fails when its turn comes. The other stacks are deployed.
     let mut writes = Vec::new();
     for (stack, needed) in payload.stacks.iter().zip(&needed_by_stack) {
         let Err(error) = publishing.check_no_failures_among(needed) else { continue };
@@ -201,6 +203,7 @@ async fn protect_from_garbage_collection(
     let mut being_deleted = PublishAgain::default();
     for of_region in try_concurrently(UNLIMITED, requests).await? {
         being_deleted.assets.extend(of_region.assets);
+        // Publishing has to wait for the region whose deletes end last.
         being_deleted.after = being_deleted.after.max(of_region.after);
     }
     Ok(being_deleted)
@@ -210,19 +213,20 @@ async fn protect_from_garbage_collection(
 pub(crate) enum Stop {
     /// The invocation is near its time limit. The asset has not failed, and is left to the next invocation.
     OutOfTime,
-    /// The asset has failed. This is not always a refusal by S3 or ECR, because `Refusal::Other` has any other error.
-    Refused(Refusal),
+    /// The asset has failed. S3 or ECR has refused a request, or `Refusal::Other` has another error, such as a damaged
+    /// file.
+    Failed(Refusal),
 }
 
 impl From<Refusal> for Stop {
     fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal)
+        Self::Failed(refusal)
     }
 }
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        Self::Refused(Refusal::Other(error))
+        Self::Failed(Refusal::Other(error))
     }
 }
 
@@ -268,9 +272,11 @@ impl<'a> Publishing<'a> {
         }
     }
 
-    /// Whether an asset must not be started. If its storage has refused all assets, this also marks the asset as
-    /// failed. If time is short, the asset is left to the next invocation.
-    fn must_not_start(&self, asset: &str, address: &Address) -> bool {
+    /// Returns `true` if the caller has to skip an asset, and records the reason.
+    ///
+    /// If the bucket or repository has already turned out to be missing or forbidden, the asset fails with the same
+    /// error. If time is short, the asset is left to the next invocation.
+    fn skip_if_blocked(&self, asset: &str, address: &Address) -> bool {
         let storage_error = self.unusable_storages.borrow().get(&address.storage).cloned();
         if let Some(error) = storage_error {
             self.failed.borrow_mut().insert(address.clone(), error);
@@ -358,7 +364,7 @@ impl<'a> Publishing<'a> {
     }
 }
 
-/// Returns the errors without duplicates, because several assets may share one.
+/// Returns each error once. For example, all assets of a missing bucket share the same error.
 fn distinct_errors<'e>(errors: impl Iterator<Item = &'e Rc<Error>>) -> Vec<Error> {
     let mut unique: Vec<&Rc<Error>> = Vec::new();
     for error in errors {

@@ -18,9 +18,8 @@ use crate::{Address, Publishing};
 pub(crate) struct Job<'a> {
     pub file: &'a File,
     pub body: Body<'a>,
-    /// What the object has to be: its size, its checksum or its `source`, which is a fingerprint of its files or the
-    /// execution that writes it. The index stores a hash of this and of the `ETag`, so an existing object is skipped
-    /// only if neither has changed.
+    /// What is known about the content before the upload, such as its size and checksum. The index stores a hash of
+    /// this and of the `ETag`, so an existing object is skipped only if neither has changed.
     pub wanted: AssetToPublish,
     pub content_type: String,
     /// Its largest possible size in bytes.
@@ -54,8 +53,8 @@ pub(crate) fn address(file: &File) -> Address {
     Address { storage: file.bucket.clone(), name: file.key.clone() }
 }
 
-/// Plans one file asset. If it is to be a zip, `list_folder_files` lists the files of its folder. A file asset follows
-/// symbolic links there, and the context of an image build keeps them.
+/// Plans one file asset. If the asset is to be a zip, `list_folder_files` lists the files of its folder. The callers
+/// differ in symbolic links: `plan_files` follows them, and `builds` keeps them as links in the context of an image.
 pub(crate) fn plan_job<'a>(
     assembly: &'a OpenAssembly,
     file: &'a File,
@@ -98,7 +97,8 @@ pub(crate) fn plan_job<'a>(
         }
     };
 
-    // If the key is not a hash of the content, an existing object may be outdated. So each execution writes it once.
+    // With a fixed key such as `site.zip`, an existing object may have older content. The name of the execution makes
+    // each run write the object again, but only once, even if this function is invoked several times.
     if !is_content_addressed(&file.key) {
         wanted.content_marker = Some(execution.to_owned());
     }

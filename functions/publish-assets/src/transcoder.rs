@@ -116,10 +116,11 @@ impl Transcoder {
         Ok(())
     }
 
-    /// Returns the last bytes. For a file in an archive, also returns the entry with its compressed size and
-    /// CRC-32.
+    /// Checks the size and the checksum of the file, and returns the last bytes to write. For a file in an archive, it
+    /// also returns the entry with its compressed size and CRC-32.
     pub fn finish(mut self, source: &SourceFile) -> Result<(Vec<u8>, Option<FinishedEntry>)> {
-        // Compressed bytes that go from one zip into another keep their checksum, and cannot be checked.
+        // A file that goes from one zip into another is never inflated, so its size and checksum cannot be checked. The
+        // archive takes both from the entry of the uploaded zip.
         let is_zip_to_zip_copy = self.archive_entry.is_some() && matches!(self.mode, Mode::Copy);
 
         let last_bytes = match self.mode {
@@ -132,9 +133,10 @@ impl Transcoder {
 
         self.output_size += last_bytes.len() as u64;
 
-        // If the file leaves a zip, the last bytes are content that has not been counted yet. If it enters one, they
-        // are compressed bytes, whose content `push` has counted.
-        if source.entry.is_some() && self.archive_entry.is_none() {
+        // If the file leaves a zip, the last bytes are inflated content that has not been counted yet. If the file
+        // enters an archive, they are compressed bytes, whose content `push` has counted.
+        let leaves_zip = source.entry.is_some() && self.archive_entry.is_none();
+        if leaves_zip {
             self.crc.update(&last_bytes);
             self.content_size += last_bytes.len() as u64;
         }

@@ -30,9 +30,9 @@ use crate::{Publishing, Stop};
 const MAX_CONCURRENT_COPIES: usize = 32;
 /// The most bytes that S3 copies in one request.
 const MAX_COPY_BYTES: u64 = 5 << 30;
-/// How many ranges of the zip, each with the files of several objects, are read at once.
+/// How many groups are in memory at once.
 const MAX_CONCURRENT_GROUPS: usize = 2;
-/// How many objects from one of these ranges are written at once.
+/// How many objects of one group are written at once.
 const WRITES_PER_GROUP: usize = 16;
 /// How many objects are streamed at once.
 const MAX_CONCURRENT_STREAMS: usize = 2;
@@ -41,8 +41,8 @@ const MAX_CONCURRENT_STREAMS: usize = 2;
 const MEMORY_KILOBYTES: u32 = 32 << 10;
 /// The size of one read of a stream, in bytes.
 const BYTES_PER_READ: u64 = 4 << 20;
-/// How many bytes are processed before other work gets its turn. Inflated, they are at most a thousand times
-/// as many.
+/// How many bytes are converted before other uploads get their turn. A step is small, because inflating can make it a
+/// thousand times as large.
 const BYTES_PER_STEP: usize = 8 << 10;
 
 impl<'a> Publishing<'a> {
@@ -61,6 +61,7 @@ impl<'a> Publishing<'a> {
                 && extent.len <= WINDOW
                 && job.max_size <= WINDOW
             {
+                // Both sizes count: a compressed file can be small in the zip, and large once it is inflated.
                 small_jobs.push(SmallJob { job, extent });
             } else {
                 large_jobs.push(job);
@@ -94,7 +95,7 @@ impl<'a> Publishing<'a> {
 
     /// Lets S3 copy a file that is an object of its own, so that this function does not have to read it.
     async fn copy(&self, job: &Job<'a>, source: &SourceFile) {
-        if self.must_not_start(&job.file.name, &address(job.file)) {
+        if self.skip_if_blocked(&job.file.name, &address(job.file)) {
             return;
         }
 
@@ -140,7 +141,7 @@ impl<'a> Publishing<'a> {
     /// Builds one object from the bytes that were read for its group, writes it, and records the outcome.
     async fn write_from_memory(&self, job: &Job<'_>, span: &Span, span_bytes: &[u8], memory: &Semaphore) {
         let file = job.file;
-        if self.must_not_start(&file.name, &address(file)) {
+        if self.skip_if_blocked(&file.name, &address(file)) {
             return;
         }
 
@@ -158,13 +159,13 @@ impl<'a> Publishing<'a> {
 
     /// Streams one large object, and records the outcome.
     async fn write_streamed(&self, job: &Job<'a>) {
-        if self.must_not_start(&job.file.name, &address(job.file)) {
+        if self.skip_if_blocked(&job.file.name, &address(job.file)) {
             return;
         }
 
         match self.stream(job).await {
             Ok(etag) => self.record_outcome(job, Ok(etag)).await,
-            Err(Stop::Refused(refusal)) => self.record_outcome(job, Err(refusal)).await,
+            Err(Stop::Failed(refusal)) => self.record_outcome(job, Err(refusal)).await,
             Err(Stop::OutOfTime) => self.mark_out_of_time(&job.file.name),
         }
     }
@@ -183,6 +184,9 @@ impl<'a> Publishing<'a> {
     }
 
     /// Reads the files of an object in order, and writes them to the sink as they come.
+    ///
+    /// One read has either several whole files, or one piece of a large file. For example, a Lambda asset has a hundred
+    /// small files and a binary of 20 MiB. One read may get all the small files, and the binary takes several reads.
     async fn write_body(&self, job: &Job<'_>, sink: &mut Sink<'_>) -> Result<(), Stop> {
         let files: Vec<&SourceFile> = source_files(&job.body).collect();
         let mut writer = BodyWriter { publishing: self, job, sink, archive: Writer::default() };
@@ -202,7 +206,8 @@ impl<'a> Publishing<'a> {
         });
         let mut reads = stream::iter(reads).buffered(READS_AHEAD);
 
-        // A transcoder converts one file from its form in the upload to its form in the published object.
+        // A transcoder converts one file from its form in the upload to its form in the published object. The
+        // transcoder of a large file is kept from one read to the next.
         let mut current_file: Option<Transcoder> = None;
         while let Some(read) = reads.next().await {
             let (range, bytes, _permit) = read?;
@@ -210,7 +215,7 @@ impl<'a> Publishing<'a> {
                 return Err(Stop::OutOfTime);
             }
 
-            for file_index in range.items.clone() {
+            for file_index in range.file_indexes.clone() {
                 let Some(source) = files.get(file_index).copied() else { continue };
                 let mut content = bytes.as_slice();
                 if range.has_file_start {
@@ -337,8 +342,9 @@ impl BodyWriter<'_, '_> {
     }
 
     async fn write(&mut self, bytes: &[u8]) -> Result<(), Stop> {
-        // The refusal becomes a plain error that names the bucket of this object. So `mark_refused` does not take it
-        // for a refusal of all assets.
+        // The refusal becomes an error here, while it is known which bucket has refused. For example, `builds` streams
+        // the context of an image to the runs bucket, and its caller would blame the image's repository. The result is
+        // a `Refusal::Other`, so `mark_refused` fails only this asset.
         let written = self.sink.write(bytes).await;
         written.map_err(|refusal| {
             Stop::from(self.publishing.refusal_error(self.job.file.destination(), refusal))
@@ -395,8 +401,10 @@ fn build_in_memory(job: &Job<'_>, span: &Span, span_bytes: &[u8]) -> Result<Vec<
                     body.extend_from_slice(raw(zip_entry, bytes_from(item.source))?);
                 }
 
-                // The size and checksum arguments matter only for a file that is compressed while it is written.
-                body.extend_from_slice(&archive.trailer(&entry, 0, 0));
+                // The file is copied as it is, so its header already has its size and checksum. The trailer needs them
+                // only for a file that is compressed while it is written.
+                let (unused_size, unused_crc32) = (0, 0);
+                body.extend_from_slice(&archive.trailer(&entry, unused_size, unused_crc32));
             }
             body.extend_from_slice(&archive.finish());
             Ok(body)
@@ -406,18 +414,22 @@ fn build_in_memory(job: &Job<'_>, span: &Span, span_bytes: &[u8]) -> Result<Vec<
 
 /// One range request of a streamed asset.
 pub(crate) struct StreamRead<'a> {
+    /// The first file in the range. It says which S3 object to read.
     file: &'a SourceFile,
+    /// The start of the range in that S3 object.
     pub offset: u64,
     pub len: u64,
-    /// The indexes of the files in this range: several whole files, or a single file of which it has one piece.
-    items: std::ops::Range<usize>,
-    /// Whether it contains the beginning of its files.
+    /// The positions of the range's files among the files of the asset. The range has several whole files, or one piece
+    /// of a single file.
+    file_indexes: std::ops::Range<usize>,
+    /// This is true for whole files, and for the first piece of a large file.
     has_file_start: bool,
-    /// Whether it contains the end of its files.
+    /// This is true for whole files, and for the last piece of a large file.
     has_file_end: bool,
 }
 
-/// Returns the reads for these files, in their order.
+/// Returns the reads for these files, in their order. Neighbours in a zip share a read, and a large file is split into
+/// several reads.
 fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
     let Some(first_file) = files.first() else { return Vec::new() };
     let mut ranges_to_read = Vec::new();
@@ -434,14 +446,14 @@ fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
     for span in spans(&ranges) {
         let Some(file) = files.get(span.items.start).copied() else { continue };
         if span.len > WINDOW {
-            // Such a span has only one file.
+            // `spans` joins files only up to `WINDOW`, so a longer span is a single large file.
             ranges_to_read.extend(split_into_reads(span.items.start, file));
         } else {
             ranges_to_read.push(StreamRead {
                 file,
                 offset: span.offset,
                 len: span.len,
-                items: span.items,
+                file_indexes: span.items,
                 has_file_start: true,
                 has_file_end: true,
             });
@@ -462,7 +474,7 @@ pub(crate) fn split_into_reads(file_index: usize, file: &SourceFile) -> Vec<Stre
             file,
             offset,
             len: BYTES_PER_READ.min(end - offset),
-            items: file_index..file_index + 1,
+            file_indexes: file_index..file_index + 1,
             has_file_start,
             has_file_end,
         }
@@ -470,7 +482,8 @@ pub(crate) fn split_into_reads(file_index: usize, file: &SourceFile) -> Vec<Stre
     (0..piece_count).map(read_of_piece).collect()
 }
 
-/// Converts bytes to the kilobytes that a semaphore counts, but never to more than it has.
+/// Converts bytes to permits of a memory semaphore, which counts kilobytes. The result is at most `MEMORY_KILOBYTES`,
+/// because a request for more permits than the semaphore has would wait forever.
 fn kilobytes(bytes: u64) -> u32 {
     u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX).clamp(1, MEMORY_KILOBYTES)
 }

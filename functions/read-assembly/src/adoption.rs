@@ -38,9 +38,10 @@ use crate::templates::Descriptions;
 /// The stacks that a run takes over.
 #[derive(Default)]
 pub(crate) struct Adoption {
-    /// The stacks that are not on record, or not with all of their resources.
+    /// The stacks that are not on record. An interrupted adoption may have recorded some of their resources already.
     pub stacks: BTreeMap<RecordKey, AdoptedStack>,
-    /// All stacks that CloudFormation has to delete. An earlier run may have put some of them on record.
+    /// All stacks that leave CloudFormation at the end of the run, including the stacks on record. A stack with
+    /// `kept_outputs` becomes a proxy stack instead of being deleted.
     pub cloudformation_stacks: Vec<StackTreeIds>,
     pub warnings: Vec<String>,
     /// Only in a dry run: the reasons for which the adoption would be refused.
@@ -64,7 +65,8 @@ pub(crate) async fn read_stacks(
     let all_ids: Vec<String> = found_stacks.iter().flat_map(|(_, found)| found.ids()).collect();
     let adopted_names: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();
 
-    // Search for the stacks that read these outputs with `Fn::GetStackOutput`.
+    // CloudFormation can list the importers of an export, but not the *readers* of an output, which use
+    // `Fn::GetStackOutput`. So cdkd has to search for them.
     let reader_search = if found_stacks.iter().any(|(_, found)| found.has_outputs()) {
         // The other half of the time is for the rest of this step.
         let time_limit = invocation.time_left(Duration::ZERO) / 2;
@@ -97,8 +99,8 @@ pub(crate) async fn read_stacks(
                     outputs_to_keep_of_recorded_stack(invocation, &key, &record, &adopted_names).await;
                 let kept_outputs = adoption.ok_or_add_obstacle(kept_outputs)?.unwrap_or_default();
 
-                // The other outputs disappear from CloudFormation, so it is an obstacle if a stack is known to read
-                // one.
+                // The other outputs disappear from CloudFormation. For example, somebody has deployed a reader of such
+                // an output since the interrupted adoption. That reader would break, so it is an obstacle.
                 outputs.retain(|name| !kept_outputs.contains(name));
                 adoption.ok_or_add_obstacle(reader_search.check_has_no_readers(&key, &outputs))?;
                 (None, kept_outputs)
@@ -111,14 +113,16 @@ pub(crate) async fn read_stacks(
             kept_outputs,
         });
     }
-    // Some custom resources return values that are used as names, as credentials, or by another handler. A release back
-    // to CloudFormation would create them again, and they might return other values. So they are listed as
-    // `name_sources`, which stay in CloudFormation until they change.
+
+    // For example, a custom resource returns a random suffix for the name of a bucket. If the stack is later released
+    // to CloudFormation, the custom resource would be created again, and return another suffix. So such custom
+    // resources become `name_sources`, which stay in CloudFormation until they change.
     add_name_sources(&stacks, &mut adoption.stacks);
 
-    // `fail_on_obstacles` fails if there are any. A real run ends with them here, and so does a dry run without a stack to
-    // plan. Any other dry run keeps them, and later adds those that only a plan shows.
-    if !run.dry_run || stacks.is_empty() {
+    // A dry run keeps its obstacles, and later adds the obstacles that only a plan shows. A real run fails with them
+    // here, and so does a dry run that has no stack to plan.
+    let reports_obstacles_with_plan = run.dry_run && !stacks.is_empty();
+    if !reports_obstacles_with_plan {
         fail_on_obstacles(std::mem::take(&mut adoption.obstacles))?;
     }
     Ok((stacks, adoption))
@@ -168,8 +172,10 @@ impl Adoption {
         }
     }
 
-    /// Adds a stack that is not on record. Returns the outputs that stay in CloudFormation: those in `in_use`, and
-    /// those that other stacks read with `Fn::GetStackOutput`.
+    /// Adds a stack that is not on record, with its warnings, and marks its template for the plan.
+    ///
+    /// Returns the outputs that stay in CloudFormation. These are the outputs in `in_use`, and the outputs that other
+    /// stacks read with `Fn::GetStackOutput`. An output that may contain a secret becomes an obstacle instead.
     fn add_stack(
         &mut self,
         key: &RecordKey,
@@ -182,9 +188,10 @@ impl Adoption {
         // deployed by CloudFormation. The record then lacks both policies, and the next deploy adds them as a change.
         stack.mark_as_deployed_by_cloudformation();
 
+        // `stack.exports` maps each export name to the name of its output.
         let has_export_in_use = stack.exports.values().any(|output| in_use.contains(output));
         if has_export_in_use || !read_outputs.names.is_empty() {
-            // This makes the plan keep a proxy stack with the exports.
+            // This entry in the metadata makes the plan keep a proxy stack with the exports.
             stack.template["Metadata"][proxy::REQUEST] = json!({ "exports": true });
         }
         self.warnings.extend(proxy_warning(key, in_use));
@@ -239,10 +246,10 @@ enum FoundStack {
     ToAdopt(Box<StackDescription>),
     /// An earlier run has put the stack on record.
     OnRecord {
-        /// The stacks that CloudFormation may still have.
+        /// The recorded ARNs of the stack and its nested stacks. CloudFormation may have deleted them already.
         ids: Vec<String>,
         record: Box<Record>,
-        /// The names of the outputs, if CloudFormation still has the stack with its resources.
+        /// The names of the outputs. This is empty unless CloudFormation still has the stack with its resources.
         outputs: Vec<String>,
     },
 }
@@ -278,7 +285,9 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<FoundSta
     let id_in_cloudformation = invocation.cloudformation.stack_id(region, name).await?;
     let has_resources =
         id_in_cloudformation.is_some() && invocation.cloudformation.has_resources(region, name).await?;
-    if has_resources && id_in_cloudformation.is_some_and(|id| id != recorded_stack_id) {
+    // An adoption keeps the stack id. So another id means that this is not the stack that an earlier run has adopted.
+    let has_other_id = id_in_cloudformation.is_some_and(|id| id != recorded_stack_id);
+    if has_resources && has_other_id {
         let message = format!(
             "{key} cannot be adopted: both cdkd and CloudFormation have a separate stack of that name"
         );
@@ -313,8 +322,8 @@ async fn read_cloudformation_stack(invocation: &Invocation, key: &RecordKey) -> 
         .hint("check the name and the region; a stack that was never deployed needs no adoption"))
 }
 
-/// Refuses a stack with `NoEcho` parameters for which the input has no value, because their defaults may not be what
-/// was deployed. Each gets a placeholder, so that a dry run can continue.
+/// Refuses a stack with `NoEcho` parameters for which the input has no value. CloudFormation hides the deployed value,
+/// and it may differ from the default. Each such parameter also gets a placeholder, so that a dry run can continue.
 fn require_no_echo_parameters(
     stack: &mut StackDescription,
     key: &RecordKey,
@@ -342,9 +351,10 @@ fn require_no_echo_parameters(
     Error::all(errors)
 }
 
-/// Returns the outputs that have to stay in CloudFormation, because stacks outside the adoption import them, or because other
-/// accounts read them. Fails if such a stack imports from one of this stack's nested stacks, because only the root stack stays
-/// as a proxy stack.
+/// Returns the outputs that a CloudFormation stack outside the adoption imports, and the outputs that CDK has generated
+/// for other accounts. They have to stay in CloudFormation. Readers in this account are not covered here.
+///
+/// Fails if an outside stack imports from a nested stack, because only the root stack stays as a proxy stack.
 ///
 /// `adopted_names` are the names of all stacks that this run adopts.
 async fn outputs_in_use(
@@ -399,8 +409,11 @@ fn outputs_for_other_accounts(key: &RecordKey, stack: &StackDescription) -> BTre
     template.outputs.keys().filter(|name| name.starts_with(PUBLISHED_OUTPUT_PREFIX)).cloned().collect()
 }
 
-/// Like [`outputs_in_use`], for a stack that an earlier run has put on record. Exports stay only if the record says
-/// that the proxy stack has exports. The record also lists the outputs for which that run found readers.
+/// Returns the outputs that stay in CloudFormation, for a stack that an interrupted adoption has put on record.
+///
+/// That adoption has recorded what the proxy stack is for, and this run keeps to that. So an imported export stays only
+/// if the record says that the proxy stack has exports. The outputs for which that adoption found readers stay too.
+/// Fails if a kept output is a secret.
 async fn outputs_to_keep_of_recorded_stack(
     invocation: &Invocation,
     key: &RecordKey,
@@ -418,7 +431,8 @@ async fn outputs_to_keep_of_recorded_stack(
 
     let mut kept = outputs_in_use(invocation, key, &stack, adopted_names).await?;
     if !record.proxy().exports {
-        kept.retain(|name| stack.exports.values().all(|exported| exported != name));
+        let is_exported = |name: &String| stack.exports.values().any(|output| output == name);
+        kept.retain(|name| !is_exported(name));
     }
     kept.extend(record.proxy_outputs());
     match kept.iter().find(|name| record.is_secret_output(name)) {

@@ -1,6 +1,6 @@
 //! Validates the selected stacks before a run changes anything: their asset manifests, templates, parameters and
-//! resource types. These checks use no state records, so errors that a value from the last deploy could fix are ignored
-//! here and left to the plan.
+//! resource types. The checks of a template use no state record. So they ignore an error that the record may
+//! remove, and leave it to the plan. For example, a parameter without a value may keep its value from the last deploy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,8 @@ use serde_json::{Map, Value};
 
 use crate::IN_FLIGHT;
 
-/// Removes the stacks without resources from the selection (requirement T16). Returns those of them that are deployed,
-/// which are treated as removed from the app.
+/// Removes the stacks without resources from the selection (requirement T16). An empty stack that has no record gets
+/// only a notice. The empty stacks that have a record are returned, and count as removed from the app.
 pub(crate) async fn leave_out_empty(
     invocation: &Invocation,
     selection: &mut Selection,
@@ -57,8 +57,9 @@ pub(crate) async fn configure_and_check(
     for stack in &mut selection.stacks {
         // The stack takes the tags and the notification topics of the input.
         stack.apply_tags_and_topics(input);
-        // `admit_readers` lets cdkd in other accounts assume the roles that CDK generates for reading the stack's outputs. A run
-        // that uses already deployed templates must not change these roles.
+        // CDK generates a role through which stacks in other accounts read this stack's outputs. `admit_readers` lets
+        // cdkd in those accounts assume the role. A redeploy, a rollback or an adoption uses templates that are already
+        // deployed, and must not change the role.
         if matches!(input.source, AssemblySource::Upload(_)) {
             stack.admit_readers();
         }
@@ -82,10 +83,11 @@ async fn check_stack(
     stack.check_synthesizer()?;
     let target = DeployTarget { account: &stack.account, region: &stack.region };
 
-    // Collecting the assets validates their manifests. They are not redirected yet, so the declared destinations
-    // apply.
+    // Collecting the assets validates their manifests. `rewrite-template` redirects the assets to cdkd's own storage
+    // only later. Without a storage, the table is empty, and the destinations stay as the manifests declare them.
+    let no_storage = None;
     let declared_destinations =
-        AssetRedirections::new(&stack.asset_manifests, &Keys::default(), target, None);
+        AssetRedirections::new(&stack.asset_manifests, &Keys::default(), target, no_storage);
     let destination_of =
         |bucket: &str, key: &str, region: Option<&str>| declared_destinations.address(bucket, key, region);
     let files =
@@ -101,8 +103,9 @@ async fn check_stack(
     Ok(Assets { files, images })
 }
 
-/// Checks a stack of a run that only publishes assets. Publishing needs no parameters, but a plaintext secret is still
-/// refused, because it has been exposed (requirement S21).
+/// Checks the parameters of a stack in a run that only publishes assets. Publishing needs no parameters, so a missing
+/// value is no error. But a plain text for a `NoEcho` parameter is refused, because the input has exposed that secret
+/// (requirement S21).
 fn check_before_publishing(stack: &SelectedStack, parameter_sources: &ParameterSources) -> Result<()> {
     // Assets can be published even for a template that cdkd cannot deploy.
     let Ok(template) = Template::parse(&stack.template, stack.name.as_str()) else { return Ok(()) };
@@ -137,7 +140,8 @@ async fn check_before_deploying(
     let mut unknown_types = invocation.lookups.evaluate(&stack.region, &lookups, check_with_lookups).await?;
 
     if changes_registry {
-        // The run itself may register any type outside the `AWS::` namespace.
+        // For example, one stack of the run activates a third-party resource type, and another stack uses it. The
+        // registry does not have that type yet, so only the types of the `AWS::` namespace are looked up.
         unknown_types.retain(|type_name, _| type_name.starts_with("AWS::"));
     }
     check_registry(invocation, &stack.region, unknown_types).await
@@ -158,8 +162,10 @@ async fn check_registry(invocation: &Invocation, region: &Region, unknown_types:
 /// The resource types that cdkd does not know, each with the location of a resource that uses it.
 type UnknownTypes = BTreeMap<ResourceType, TemplateLocation>;
 
-/// Checks what can be checked without the record, and returns the resource types that cdkd does not know. A secret in plain text
-/// is refused before it is written anywhere (requirement S17).
+/// Checks the parameters, conditions, rules and resources of a stack and its nested stacks, as far as that is possible
+/// without the record. Returns the resource types that cdkd does not know.
+///
+/// A plain text for a `NoEcho` parameter is refused here, before it is written anywhere (requirement S17).
 fn check_template(
     stack: &SelectedStack,
     template: &Template,
@@ -194,15 +200,16 @@ fn check_template(
         lookups,
     };
 
-    // `whole_with_unknown_imports` builds the tree of nested stacks without reading any record, so imports stay unknown. Each nested stack
-    // gets the stack id of the root, with another name in it.
+    // No record is read, so imports stay unknown, and nested stacks have no ids yet. The closure makes one up from the
+    // id of the root stack, by replacing the name `App` with a name such as `App-Network`.
     let tree = StackTree::whole_with_unknown_imports(root, |path| {
         let nested_name_segment = format!("/{}-{}/", stack.name, flatten(path));
         pseudo_parameters.stack_id.replace(&format!("/{}/", stack.name), &nested_name_segment)
     })?;
 
     let uses_default_value = parameters.sources.values().any(|origin| *origin == ParameterOrigin::Default);
-    match tree.check(ValueSources::nothing()) {
+    let no_resources_or_imports = ValueSources::nothing();
+    match tree.check(no_resources_or_imports) {
         // A parameter that has its default here may get another value from the record. So a violated rule of the
         // template's `Rules` section is left to the plan, which checks it again.
         Err(error) if uses_default_value => ignore_only(Code::RuleViolation, error)?,

@@ -43,8 +43,8 @@ pub(crate) struct Findings<'f> {
     pub adoption: Adoption,
     /// What the expansion of macros has produced.
     pub macros: Expanded,
-    /// The execution whose results of macros the run uses. It is this one, unless a saved plan names the dry run that
-    /// has expanded them.
+    /// The execution that has expanded the macros. It is normally this execution. A run that deploys a saved plan
+    /// reuses the expansions of the dry run that made the plan, so it is then that dry run.
     pub expanded_by: String,
 }
 
@@ -68,7 +68,8 @@ pub(crate) async fn select(
         account: invocation.settings.account.clone(),
         parameters: input.parameters.clone(),
         publish_only: input.options.publish_only,
-        // For an uploaded assembly, `StoredAssembly::select` narrows this to the exports that are not deployed yet.
+        // A selected stack may import an export of another stack in the app, which is then selected too. For an
+        // uploaded assembly, `StoredAssembly::select` narrows this to the exports that are not deployed yet.
         exporters: Exporters::All,
     };
 
@@ -106,23 +107,29 @@ pub(crate) async fn expand_and_check<'i>(
         Code::InvalidInput,
         "existing resources",
     )?;
+    // `emptied` are the deployed stacks whose templates have no resources any more.
     let emptied =
         if will_deploy { check::leave_out_empty(invocation, &mut selection).await? } else { Vec::new() };
     let outcome_of_checks = check::configure_and_check(invocation, &mut selection, input).await;
+    // The error gets the construct path of its resource. In an adoption, it is reported together with the obstacles.
     let assets_to_publish =
         outcome_of_checks.map_err(|error| adoption.with_obstacles(constructs.locate(error)))?;
 
-    // Nobody else may own the stacks or their resources. A rollback has checked that in `rollback::read_stacks`.
+    // Neither CloudFormation nor another stack may own what this run deploys. Only the stacks of an uploaded app are
+    // checked against CloudFormation. The stacks of a redeploy or a rollback are cdkd's already, and an adoption is
+    // meant to take its stacks from CloudFormation.
     let records =
         if deploys_uploaded_app { owners::read_records(invocation, &selection).await? } else { Vec::new() };
     let task = deploy_task(invocation, &records, input, &adoption).await?;
+    // A rollback has checked the owners of its resources in `rollback::read_stacks`.
     if rollback.is_none() {
         owners::check_resources_to_import(invocation, &selection, input).await?;
     }
     let notices = notices_of_non_expiring_stacks(input, &selection, &records, &invocation.settings.rules);
     selection.notices.extend(notices);
 
-    // A deploy reports a missing asset only if it has to publish it. A dry run cannot know that, so it warns of each.
+    // The upload may lack an asset that is published already, and a deploy fails only if it has to publish that asset.
+    // A dry run does not look at what is published, so it warns of each missing asset.
     let (upload, warnings_of_missing_assets) =
         templates.current_upload(invocation, run, &assets_to_publish).await?;
     if run.dry_run {
@@ -135,8 +142,9 @@ pub(crate) async fn expand_and_check<'i>(
     Ok((stacks, Findings { templates, upload, task, constructs, adoption, macros, expanded_by }))
 }
 
-/// Returns what the input asks of the run as a whole. Refuses stacks that CloudFormation has deployed. `records` is empty
-/// unless the run deploys an uploaded assembly.
+/// Returns what the input asks of the run as a whole. Refuses the stacks in `records` that CloudFormation has deployed.
+///
+/// `records` is empty unless the run deploys an uploaded assembly. The task's rollback alarms cover only these stacks.
 async fn deploy_task(
     invocation: &Invocation,
     records: &Records,
@@ -145,8 +153,8 @@ async fn deploy_task(
 ) -> Result<DeployTask> {
     let refusals = owners::refusals_of_cloudformation_stacks(invocation, records).await?;
     let refusal_causes = refusals.iter().chain(&adoption.obstacles).map(Cause::from).collect();
-    // A real run fails with the refusals here. A dry run may be the first thing that somebody tries, so it goes on, and
-    // keeps them in the task to report them with its plan.
+    // A real run fails with the refusals here. But somebody may try cdkd with a dry run on an app that CloudFormation
+    // has deployed. So a dry run goes on, and reports the refusals together with its plan.
     if !input.options.dry_run {
         Error::all(refusals)?;
     }
@@ -179,7 +187,8 @@ fn rollback_triggers(input: &DeployInput, record: Option<&Record>) -> Option<Rol
 
 fn run_kind(input: &DeployInput) -> RunKind {
     match input.source {
-        // New parameters make a new revision, so such a run counts as a deploy that can be rolled back.
+        // `Records` deploys the current revisions again. With new parameters, that makes a new revision, so such a run
+        // counts as a deploy that can be rolled back.
         AssemblySource::Records if input.parameters == StackValues::default() => RunKind::Redeploy,
         AssemblySource::Upload(_) | AssemblySource::Records => RunKind::Deploy,
         AssemblySource::CloudFormation => RunKind::Adopt,
