@@ -53,7 +53,8 @@ enum LockHolder {
     Gone,
     /// A run that may need assets.
     Run(Run),
-    /// The run only examines the stack and so needs no assets, or the lock is another tool's and has expired.
+    /// The holder needs no assets. Either its run only examines the stack, or it is another tool whose lock has
+    /// expired.
     Irrelevant,
 }
 
@@ -70,10 +71,13 @@ impl GarbageStore {
     /// Removes the marks from the assets on which a run relies, so that they are not deleted. This costs one read if none is
     /// marked.
     ///
-    /// A run calls this before it publishes, with all assets that it needs, whether or not they are there already. The
-    /// name of an asset is the key of the object, or [`tagged_name`](cdkd_core::assets::images::tagged_name). Returns
-    /// the assets that are being deleted at this moment. They have to be published after the returned time, even if they
-    /// seem to be there.
+    /// A run calls this before it publishes, with all assets that it needs, whether or not they are there already.
+    /// `assets` has the S3 key of each file, and the [`tagged_name`](cdkd_core::assets::images::tagged_name) of each
+    /// image.
+    ///
+    /// Returns the assets that the garbage collection is deleting at this moment. The run has to publish these assets
+    /// even if they seem to be there. It must wait until `PublishAgain::after`, because a delete may still remove them
+    /// before that time.
     pub async fn unmark_needed_assets(&self, region: &Region, assets: &[String]) -> Result<PublishAgain> {
         let mut publish_again = PublishAgain::default();
         self.change_marks(region, |marks| {
@@ -110,10 +114,13 @@ impl GarbageStore {
     ///
     /// Fails if a document cannot be read or parsed, and with `StackLocked` if another tool is running.
     pub async fn used_hashes(&self, margin: Duration) -> Result<Option<BTreeSet<ShortHash>>> {
-        // A run that ends after the listing may have written records that the listing lacks, or shows with an old
-        // `ETag`. Its assets could then be missed, so the listing is repeated until every listed lock is still there.
+        // A run may write its record and unlock its stack just after the listing. The listing then lacks the new
+        // record, or has its old `ETag`, and the lock no longer leads to the run's documents. So the new assets of that
+        // run could seem unused. The listing is therefore repeated until every listed lock is still there when it is
+        // read.
         let (listed, run_folders) = loop {
-            let listed = self.aws.store.list(&self.settings.state_bucket, "").await?;
+            let whole_bucket = "";
+            let listed = self.aws.store.list(&self.settings.state_bucket, whole_bucket).await?;
             if let Some(run_folders) = self.folders_of_active_runs(&listed).await? {
                 break (listed, run_folders);
             }
@@ -213,8 +220,9 @@ impl GarbageStore {
         Ok(run.map_or(LockHolder::Irrelevant, LockHolder::Run))
     }
 
-    /// Returns the bucket with the documents of a run. Installations in several regions may share the state bucket, but each
-    /// has a runs bucket of its own.
+    /// Returns the bucket with the documents of a run. Installations in several regions may share the state bucket, but
+    /// each has a runs bucket of its own. So for a run of another region, the name of that region's bucket is built
+    /// here.
     fn runs_bucket(&self, run: &Run) -> String {
         match region_of(&run.execution) {
             Some(region) if region != self.settings.region.as_str() => {
@@ -234,6 +242,7 @@ impl GarbageStore {
         read_so_far: &mut HashesByDocument,
         margin: Duration,
     ) -> Result<bool> {
+        // Each permit stands for one kilobyte, so that many large templates cannot fill the function's memory at once.
         let memory = Semaphore::new(MAX_KILOBYTES_IN_MEMORY as usize);
         let while_time_is_left = listed.iter().take_while(|_| !time_left(self.deadline, margin).is_zero());
         let reads = while_time_is_left.map(|object| self.read_document(bucket, object, &memory));
@@ -258,7 +267,8 @@ impl GarbageStore {
         memory: &Semaphore,
     ) -> Result<Option<DocumentHashes>> {
         let kilobytes = u32::try_from(object.size.div_ceil(1 << 10)).unwrap_or(u32::MAX);
-        // The semaphore is never closed, so this cannot fail.
+        // A document that is larger than the limit takes all permits, and so is read alone. The semaphore is never
+        // closed, so this cannot fail.
         let _permits = memory.acquire_many(kilobytes.clamp(1, MAX_KILOBYTES_IN_MEMORY)).await;
 
         let Some(found) = self.aws.store.get(bucket, &object.key).await? else { return Ok(None) };

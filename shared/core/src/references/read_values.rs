@@ -12,7 +12,8 @@ use super::extract::digest;
 use super::imports::Reads;
 use crate::state::{CURRENT_VERSION, CfnOutputRead, OutputRead, ReadValues, Record};
 
-/// Stands for a value that was read by a version of cdkd or a tool that does not note values.
+/// Stands in place of a digest if the value was read by an earlier version of cdkd, or by another tool, which did not
+/// record it.
 const UNKNOWN: &str = "unknown";
 
 /// Takes the place of the output name in the id of a read, and stands for any output of that stack.
@@ -25,7 +26,7 @@ pub enum Match {
     Same,
     /// The reader has at least one different value.
     Different,
-    /// No known value of the reader differs, but its record does not say which value it has read in some deploy.
+    /// No recorded value of the reader differs, but the reader may also have a value that was not recorded.
     Unknown,
 }
 
@@ -35,7 +36,7 @@ impl Reads {
     pub fn compare(&self, read: &OutputRead, value: Option<&Value>) -> Match {
         let Some(read_digests) = self.read_values.get(&read.id()) else { return Match::Unknown };
         let current_digest = value.map(digest);
-        // One known value that differs decides the matter, whatever the unknown ones are.
+        // If one recorded value differs, the reader is outdated, whatever its unrecorded values are.
         let mut known_digests = read_digests.iter().filter(|read_digest| *read_digest != UNKNOWN);
         if known_digests.any(|read_digest| Some(read_digest) != current_digest.as_ref()) {
             Match::Different
@@ -52,9 +53,10 @@ impl Reads {
         let id = read.id();
         let read_digests = self.read_values.get(&id);
 
-        // For a resource that has moved to another stack, `sought_values` lists the digests of its physical id and
-        // attributes under the output name `*`, because any output may have had them. For these, only an equal digest
-        // counts, and an unknown one does not.
+        // Suppose that a table has moved from `Data` to another stack. An output of `Data` may have had the table's
+        // ARN, and may be gone by now. So `sought_values` lists the digests of the table's physical id and attributes
+        // under the output name `*`. A read of any output of `Data` matches if it has got one of these digests. An
+        // unrecorded value (`UNKNOWN`) does not match here.
         let any_output = OutputRead { output_name: ANY_OUTPUT.to_owned(), ..read.clone() };
         if let Some(read_digests) = read_digests
             && let Some(sought_digests) = sought_values.get(&any_output.id())
@@ -70,22 +72,27 @@ impl Reads {
     }
 }
 
-/// Returns the values in a record.
+/// Returns the field `readValues` of a record, or nothing if a newer version has written the record.
 pub(super) fn on_record(record: &Record) -> ReadValues {
     // Another tool has written a newer record. It may have changed the reads without updating this field.
     if record.version() > CURRENT_VERSION { ReadValues::new() } else { record.read_values() }
 }
 
-/// Combines the values in the record with those that this deploy reads (`now`). `is_applied` says that all resources of
-/// the template have their new values, and then the earlier values are dropped. Call it before the new reads are added
-/// to the record. Otherwise a new read would look like an earlier one with an unknown value.
+/// Combines the values in the record with the values that this deploy reads (`now`). If `is_applied`, all resources of
+/// the template have their new values, so the earlier values are dropped.
+///
+/// Call this before the new reads are added to the record. Otherwise a new read would look like an earlier read with an
+/// unknown value.
 pub(super) fn combine(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
     let mut recorded_values = on_record(record);
     let mut combined_values = now.read_values.clone();
     for read in recorded_reads(record) {
         let values = combined_values.entry(read.id()).or_default();
         if !is_applied {
-            values.extend(recorded_values.remove(&read.id()).unwrap_or_else(|| [UNKNOWN.to_owned()].into()));
+            // If the record lists the read without digests, the stack has read a value that was not recorded.
+            let earlier_values =
+                recorded_values.remove(&read.id()).unwrap_or_else(|| [UNKNOWN.to_owned()].into());
+            values.extend(earlier_values);
         }
     }
     combined_values
@@ -99,9 +106,11 @@ pub(super) fn set(record: &mut Record, mut values: ReadValues) {
     record.set_read_values(values);
 }
 
+/// Returns the outputs that a record lists as read, both from stacks of cdkd and from CloudFormation stacks.
 fn recorded_reads(record: &Record) -> BTreeSet<OutputRead> {
-    let foreign = record.reads::<CfnOutputRead>().unwrap_or_default().into_iter().map(|read| read.0);
-    record.reads::<OutputRead>().unwrap_or_default().into_iter().chain(foreign).collect()
+    let from_cloudformation =
+        record.reads::<CfnOutputRead>().unwrap_or_default().into_iter().map(|read| read.0);
+    record.reads::<OutputRead>().unwrap_or_default().into_iter().chain(from_cloudformation).collect()
 }
 
 #[cfg(test)]

@@ -41,8 +41,9 @@ pub struct Reader<'r> {
     /// The record that has the output. It may be that of a nested stack.
     #[serde(skip)]
     pub source: RecordKey,
-    /// If the value refers to a resource that has since moved, the resource's new stack. That stack is then the
-    /// producer.
+    /// The stack to which the resource behind the value has moved, if it has. For example, `Api` has read the ARN of a
+    /// table from `Data`, and the table has since moved to `Storage`. Then `source` is still `Data`, but `Storage` is
+    /// the producer, because only `Storage` can delete the table.
     #[serde(skip)]
     pub new_owner: Option<RecordKey>,
     /// The entry for this output in the reader's record.
@@ -96,13 +97,15 @@ pub(crate) fn for_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>
     let mut readers = Vec::new();
     for (key, extract) in records {
         let Ok(extract) = extract else { continue };
-        // `former_outputs` has the output values with which other stacks referred to resources that have since moved to this one.
+        // If a resource has moved into this stack, `former_outputs` has the output values of its former stack that
+        // referred to the resource.
         if extract.former_outputs.is_empty() {
             continue;
         }
 
         let new_root = root_stack_of(key);
         for reader in all(records) {
+            // The new stack does not depend on itself, and `all` already has the reads of its own outputs.
             let is_between_other_stacks =
                 root_stack_of(reader.key) != new_root && root_stack_of(&reader.source) != new_root;
             if is_between_other_stacks && reader.may_have(&extract.former_outputs) {
@@ -131,9 +134,11 @@ pub(crate) fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> R
     Ok(())
 }
 
-/// Refuses to read from a stack that a destroy has locked. The handshake calls this and then `recheck_source` for a
-/// stack that has an expiry time, after it has recorded the read. The destroy of an expired stack looks for readers
-/// only after it has taken its lock, so either it sees the reader, or the reader sees the lock (requirement G14).
+/// Refuses to read from a stack that a destroy has locked.
+///
+/// This matters for a stack with an expiry time, which cdkd destroys only if it has no readers. The destroy first takes
+/// the lock, and then looks for readers. The reader's handshake first records the read, and then calls this function
+/// and `recheck_source`. So either the destroy sees the reader, or the reader sees the lock (requirement G14).
 ///
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.
@@ -141,7 +146,9 @@ pub(crate) fn check_source_lock(source: &RecordKey, lock: Option<&Lock>) -> Resu
     if lock.and_then(Lock::operation) == Some("destroy") { Err(being_destroyed(source)) } else { Ok(()) }
 }
 
-/// Refuses to read from a stack whose destroy has ended since its outputs were read, with or without success.
+/// Refuses to read from a stack whose destroy has released the lock before `check_source_lock` could see it. If that
+/// destroy has succeeded, the record is gone. If it has failed halfway, the record says that the stack is being
+/// destroyed.
 ///
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.
@@ -159,13 +166,17 @@ fn being_destroyed(source: &RecordKey) -> Error {
         .hint("wait until the destroy has ended; then deploy that stack again, or remove the `Fn::GetStackOutput` references to it")
 }
 
-/// The stacks that may have got a value of a producer through a read, directly or through further stacks. The caller reads the
-/// outputs of [`Self::sources`], and passes them to [`Self::check`].
+/// The stacks that may have got a value of a producer through a read, directly or through further stacks. For example,
+/// `Api` reads the ARN of a table from `Data` and exports it, and `Web` imports it from `Api`. Both `Api` and `Web` are
+/// downstream of `Data`.
+///
+/// The caller reads the outputs of [`Self::sources`], and passes them to [`Self::check`].
 pub struct Downstream<'r> {
     producer: &'r RecordKey,
     records: &'r [Extract<'r>],
-    /// The references along which a value may have spread to a stack that has to be current. They are *unprotected*: each is an
-    /// `Fn::GetStackOutput` or an import after one, and only an unbroken chain of imports keeps a resource from being deleted.
+    /// The dependencies to check: each `Fn::GetStackOutput` that may carry a value of the producer, and each import
+    /// after such a read. They are *unprotected*, because only an unbroken chain of imports keeps a resource from being
+    /// deleted. An edge is left out if its consumer need not be current (see `new`).
     edges: BTreeSet<Edge>,
 }
 
@@ -190,6 +201,7 @@ impl<'r> Downstream<'r> {
         })
     }
 
+    /// Returns the reads that belong to one of the `edges`.
     fn readers(&self) -> impl Iterator<Item = Reader<'r>> {
         let readers = all(self.records).chain(for_moved_resources(self.records));
         readers.filter(|reader| self.has_edge(EdgeKind::Read, reader.key, &reader.producer()))
@@ -200,9 +212,10 @@ impl<'r> Downstream<'r> {
         self.readers().map(|reader| reader.source).collect()
     }
 
-    /// Returns the stacks that import a value which a reader exports again, and that still have an earlier value.
+    /// Returns the stacks that come after a read, such as `Web` in the example above, and have imported a value that
+    /// the export no longer has. An import for which the record lists no values does not count.
     fn outdated_importers(&self) -> BTreeSet<&'r RecordKey> {
-        let by_key: BTreeMap<_, _> = self.records.iter().copied().collect();
+        let extracts_by_key: BTreeMap<_, _> = self.records.iter().copied().collect();
         let mut importers = BTreeSet::new();
         for (key, reads) in readable(self.records) {
             for import in &reads.imports {
@@ -213,7 +226,7 @@ impl<'r> Downstream<'r> {
                     continue;
                 }
 
-                let current_digest = match by_key.get(&source) {
+                let current_digest = match extracts_by_key.get(&source) {
                     Some(Ok(exporter)) => exporter.exports.get(import.export()).map(digest),
                     _ => None,
                 };
@@ -233,7 +246,8 @@ impl<'r> Downstream<'r> {
     pub fn check(&self, outputs: &Outputs) -> Result<()> {
         let mut outdated = self.outdated_importers();
         for reader in self.readers() {
-            // A reader is outdated if it has another value (`Other`), and also if its record does not say (`Unknown`).
+            // A reader is outdated if it has another value (`Different`), and also if its record does not say which
+            // value it has (`Unknown`).
             if reader.compare(reader.value_in(outputs)) != Match::Same {
                 outdated.insert(reader.key);
             }

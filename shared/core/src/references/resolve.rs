@@ -32,15 +32,16 @@ pub struct FoundValue {
     pub producer: RecordKey,
     /// The value in stored form, as it is in the producer's record.
     pub value: Value,
-    /// The record's note that says which pieces of `value` are secrets. It is not the text of the value. It is `None`
-    /// if the dynamic references in `value` show that by themselves.
+    /// The record's note that says which pieces of `value` are secrets. It is `None` if the dynamic references in
+    /// `value` show that by themselves.
     pub secrets_note: Option<Value>,
     /// The resources from which the value was computed, if the record says so.
     pub provenance: Option<Provenance>,
-    /// Whether the caller has to write this export to the index, because the index has not led to this value.
+    /// Whether the caller has to write this export to the index, because the index lacks the name, or has another
+    /// producer or an outdated value for it. It is always true for an export that a scan has found.
     pub needs_index_patch: bool,
-    /// Whether AWS may still be creating or updating a resource of the producer. The importer then has to check the
-    /// producer's record before it uses the value.
+    /// Whether AWS may still be working on a resource of the producer, such as a new `CloudFront` distribution. The
+    /// importer then has to check the producer's record before it uses the value.
     pub may_be_stabilizing: bool,
 }
 
@@ -62,13 +63,13 @@ impl FoundValue {
         value: Value,
         needs_index_patch: bool,
     ) -> Self {
-        let text = record.output_texts().shift_remove(name);
+        let secrets_note = record.output_texts().shift_remove(name);
         let provenance = origins::find(record.origins(), name, &value).cloned();
         let may_be_stabilizing = record.resource_states().any(|(_, state)| state.stabilizing().is_some());
         Self {
             producer: producer.clone(),
             value,
-            secrets_note: text,
+            secrets_note,
             provenance,
             needs_index_patch,
             may_be_stabilizing,
@@ -105,9 +106,9 @@ impl FoundValue {
 
     /// Returns the value in the form in which the consumer's template is evaluated. `name` is that of the output or export, for errors.
     ///
-    /// A dynamic reference in it becomes a secret again. The secret is in the producer's region (requirements S6, G5), or
-    /// in the region from which the producer has it (requirement S19). A value that is not text stays as it is. Only
-    /// other tools store such values.
+    /// A dynamic reference in the value becomes a secret again. The secret is read in the producer's region, not in the
+    /// consumer's (requirements S6, G5). If the producer has itself got the secret from a third region, it is read
+    /// there (requirement S19). A value that is not text, which only other tools store, stays as it is.
     ///
     /// # Errors
     /// Returns [`Code::IntrinsicResolutionRefusalError`] for a masked value if nothing says where the secret
@@ -115,7 +116,8 @@ impl FoundValue {
     pub fn node(&self, name: &str) -> Result<Node> {
         let Some(text) = self.value.as_str() else { return Ok(Node::literal(&self.value)) };
 
-        // The note says which pieces of the text are secrets. Notes are kept by JSON pointer, and the empty one is the whole value.
+        // `lift` splits the text into plain pieces and secrets. It takes its notes by JSON pointer, and the empty
+        // pointer stands for the whole value.
         let notes = self.secrets_note.as_ref().map(|note| json!({ "": note }));
         let Node::Text(pieces) = placeholders::lift(&self.value, notes.as_ref()) else {
             return Ok(Node::text(text));
@@ -127,10 +129,11 @@ impl FoundValue {
                 Piece::Plain(plain) if plain.contains(MASK) => {
                     return Err(self.masked_value_error(&name.into()));
                 }
-                // `None` names no account, because a `FoundValue` knows only the region of its producer.
                 Piece::Secret(secret) => {
-                    located_text
-                        .push(Piece::Secret(secret.clone().located_in(None, self.producer.region.as_str())));
+                    // A `FoundValue` knows the region of its producer, but not the account.
+                    let no_account = None;
+                    let located_secret = secret.clone().located_in(no_account, self.producer.region.as_str());
+                    located_text.push(Piece::Secret(located_secret));
                 }
                 other => located_text.push(other.clone()),
             }
@@ -194,8 +197,9 @@ enum SearchState {
 }
 
 impl Resolver {
-    /// Looks up the `names` that the stack `own` imports in the index. Exports in `dropped` do not count:
-    /// stacks of this run take them away, and another one may export the name (requirement E29).
+    /// Looks up in the index the `names` that the stack `own` imports. An entry is ignored if it is in `dropped`. For
+    /// example, the run moves `VpcId` from `Network` to `Shared`, so the entry for `Network` must not be used
+    /// (requirement E29).
     pub fn new<'n>(
         own: &RecordKey,
         names: impl IntoIterator<Item = &'n ExportName>,
@@ -238,10 +242,11 @@ impl Resolver {
         producers
     }
 
-    /// Verifies the hits on a producer with its record, which is `None` if there is none. A name that the
-    /// record does not confirm becomes a miss.
+    /// Checks the names for which the index has named the producer `key` (the *hits*). `record` is the producer's
+    /// record, or `None` if it has none. A name that the record does not export becomes a *miss*, which [`Self::scan`]
+    /// searches for.
     ///
-    /// Two more kinds of hits become misses, because the scan may find a better producer:
+    /// In two cases a name becomes a miss although the record has it, because the scan may find a better producer:
     ///
     /// - The record does not list which of its outputs are exports (`lists_exports`), as below format version 9. A stack
     ///   that lists the name takes precedence (requirement E1).
@@ -297,7 +302,8 @@ impl Resolver {
             return Ok(());
         }
 
-        // Several records may have a name, for example while it moves. The one with the lowest rank counts.
+        // Several records may have a name, for example while it moves to another stack. `index::precedence` ranks them,
+        // and the lowest rank wins.
         let mut best_matches: BTreeMap<ExportName, (Rank<'_>, FoundValue)> = BTreeMap::new();
         for (key, record) in records {
             if key.region != self.own.region {
@@ -310,7 +316,7 @@ impl Resolver {
                 continue;
             }
 
-            // These names and those in `exported_by_others` only help to explain a name that is not found.
+            // `unpublished` and `exported_by_others` serve only the hints of `not_found`.
             for name in record.claims.iter().chain(&record.withdrawing) {
                 self.unpublished.insert(name.clone(), key.clone());
             }
@@ -331,6 +337,7 @@ impl Resolver {
                     continue;
                 }
 
+                // This record replaces any earlier match, so it alone decides whether the export is retired.
                 if record.retired.contains_key(name) {
                     self.retired.insert(name.clone());
                 } else {

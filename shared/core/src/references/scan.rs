@@ -45,10 +45,12 @@ pub struct Scan {
     pub with_unknown_imports: Vec<RecordKey>,
 }
 
-/// Finds the stacks that import from `producer` or from a stack nested in it: any export, or one of
-/// `only_exports`. Stacks of that same tree are not consumers, because they are deleted with it (requirement E27).
+/// Finds the stacks that import from `producer` or from a stack nested in it. Only the names in `only_exports` count,
+/// or all exports if it is `None`. The producer's own nested stacks are not consumers, because they are deleted with it
+/// (requirement E27).
 ///
-/// An import that got its value from CloudFormation counts too if the producer exports that name, as it does after its adoption.
+/// An import from CloudFormation counts too if the producer exports that name. For example, `App` has imported `VpcId`
+/// while CloudFormation managed `Network`, and cdkd has adopted `Network` since.
 ///
 /// # Errors
 /// Returns [`Code::StrongReferenceScanIncomplete`], which names the record that cannot be read (requirement E21).
@@ -58,9 +60,10 @@ pub fn consumers<'r>(
     records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
 ) -> Result<Scan> {
     let mut consumers = BTreeSet::new();
-    let mut cannot_say = Vec::new();
+    let mut with_unknown_imports = Vec::new();
 
-    // An import from CloudFormation does not name its source stack. It is found by the name of the export.
+    // An import from CloudFormation does not name its source stack, so only the export name can match. The producer's
+    // names may be known only after the loop, so these imports are collected first and checked afterwards.
     let mut producer_exports: BTreeSet<ExportName> = only_exports.into_iter().flatten().cloned().collect();
     let mut cloudformation_imports: Vec<(&RecordKey, &CfnImport)> = Vec::new();
 
@@ -69,14 +72,14 @@ pub fn consumers<'r>(
         let is_in_same_region = key.region == producer.region;
 
         if is_in_same_region && is_within(key.stack.as_str(), &producer.stack) {
-            // This is the producer or a stack nested in it. Without a list, all of its exports count.
+            // This is the producer or a stack nested in it. Without `only_exports`, all of its exports count.
             if only_exports.is_none() {
                 producer_exports.extend(extract.exports.keys().chain(&extract.withdrawing).cloned());
             }
             continue;
         }
         if is_in_same_region && !extract.says_imports {
-            cannot_say.push(key.clone());
+            with_unknown_imports.push(key.clone());
         }
 
         let reads = extract.reads.as_ref().map_err(|error| incomplete(producer, key, error))?;
@@ -99,8 +102,8 @@ pub fn consumers<'r>(
         }
     }
 
-    cannot_say.sort();
-    Ok(Scan { consumers: consumers.into_iter().collect(), with_unknown_imports: cannot_say })
+    with_unknown_imports.sort();
+    Ok(Scan { consumers: consumers.into_iter().collect(), with_unknown_imports })
 }
 
 /// Whether an import names `producer` or a stack nested in it as its source. A source whose name is redacted may
@@ -112,33 +115,34 @@ fn may_be_from_producer(import: &Import, producer: &RecordKey) -> bool {
     is_within(&import.source_stack, &producer.stack) || is_redacted(&import.source_stack)
 }
 
-/// Returns those of `only_exports` that an import may use. An import whose name is redacted may use all of them.
-/// If `only_exports` is `None`, every export counts, so the result is the imported name.
+/// Returns the names in `only_exports` that an import may use. An import whose name is redacted may use all of these
+/// names. If `only_exports` is `None`, every export counts, so the result is the imported name.
 fn matching_exports(import: &Import, only_exports: Option<&[ExportName]>) -> Vec<ExportName> {
     let imported_name = import.export();
     let Some(only_exports) = only_exports else { return vec![imported_name.clone()] };
     only_exports.iter().filter(|name| *name == imported_name || is_redacted(imported_name)).cloned().collect()
 }
 
-/// Whether the npm tool `cdkd`, which writes the same records, has hidden a name because a secret went into it. It may then stand for
-/// any name.
+/// Whether the name of a stack or an export is hidden. The npm tool `cdkd`, which writes the same records, hides a name
+/// that contains a secret. Such a name may stand for any name.
 pub(super) fn is_redacted(name: &str) -> bool {
     name.contains(MASK) || name.contains("{{resolve:")
 }
 
 impl Scan {
-    /// Removes consumers that are `inside` the run, because they stop importing or are destroyed too.
+    /// Removes the consumers that `is_excluded` selects. A caller typically excludes the stacks of its own run, because
+    /// they stop importing or are destroyed too.
     #[must_use]
-    pub fn without(mut self, inside: impl Fn(&Consumer) -> bool) -> Self {
-        self.consumers.retain(|consumer| !inside(consumer));
+    pub fn without(mut self, is_excluded: impl Fn(&Consumer) -> bool) -> Self {
+        self.consumers.retain(|consumer| !is_excluded(consumer));
         self
     }
 
-    /// Returns the exports that consumers `inside` the run import.
-    pub(crate) fn exports_within(&self, inside: impl Fn(&Consumer) -> bool) -> BTreeSet<ExportName> {
+    /// Returns the exports that are imported by the consumers for which `is_in_run` is true.
+    pub(crate) fn exports_within(&self, is_in_run: impl Fn(&Consumer) -> bool) -> BTreeSet<ExportName> {
         self.consumers
             .iter()
-            .filter(|consumer| inside(consumer))
+            .filter(|consumer| is_in_run(consumer))
             .map(|consumer| consumer.export.clone())
             .collect()
     }
@@ -215,7 +219,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     let is_imported =
         |withdrawal: &&Withdrawal| scan.consumers.iter().any(|consumer| consumer.export == withdrawal.name);
     let imported_withdrawals: Vec<&Withdrawal> = withdrawals.iter().filter(is_imported).collect();
-    let reasons: Vec<String> = imported_withdrawals.iter().copied().map(reason).collect();
+    let reasons: Vec<String> = imported_withdrawals.iter().copied().map(describe_withdrawal).collect();
     let reasons_in_parentheses = if reasons.is_empty() {
         String::new()
     } else {
@@ -282,7 +286,7 @@ pub(super) fn destroy_commands<'k>(stacks: impl Iterator<Item = &'k RecordKey>) 
 }
 
 /// Says why an export is taken away.
-fn reason(Withdrawal { name, why }: &Withdrawal) -> String {
+fn describe_withdrawal(Withdrawal { name, why }: &Withdrawal) -> String {
     match why {
         Why::NotExported => format!("`{name}` is no longer exported"),
         Why::Moves => format!(
@@ -335,7 +339,9 @@ pub fn combine_errors(mut errors: Vec<Error>) -> Result<()> {
     let messages: Vec<String> = errors.iter().map(|error| error.message().to_owned()).collect();
     let mut combined = Error::new(first.code(), abridged(&messages, 20, "; "));
 
-    // The first error's hint may have a command that destroys its consumers. Replace it with one for the consumers of all errors.
+    // The combined error gets the hint of the first error. That hint may have a command that destroys the first error's
+    // consumers, such as `App`. If a second error names `Web`, the command is replaced with one that destroys both
+    // `App` and `Web`.
     if let Some(hint) = first.hint_text() {
         combined = if first.advises_to_destroy_consumers() {
             let errors_advising_destroy = errors.iter().filter(|error| error.advises_to_destroy_consumers());
@@ -403,12 +409,12 @@ fn is_held_by_other_tool(lock: &Lock, now: Timestamp) -> bool {
     now <= lock.expires_at() + SKEW
 }
 
-/// Returns the error for a record or lock that cannot be read. Its `cause` knows how to repair it.
+/// Returns the error for a record or lock that cannot be read. The hint comes from `cause`, if that has one.
 pub(super) fn incomplete(producer: &RecordKey, key: &RecordKey, cause: &Error) -> Error {
     undetermined(producer, key, cause.message()).hint(repair_hint(key, cause))
 }
 
-/// Says how to repair the record of another stack that stands in the way.
+/// Says how to repair the unreadable record of the stack `key`, which blocks the run.
 pub(crate) fn repair_hint(key: &RecordKey, cause: &Error) -> String {
     match cause.hint_text() {
         Some(hint) => format!("{hint}. Then run this command again"),
@@ -447,7 +453,8 @@ pub(crate) fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
     }
     combined_scan.consumers.sort();
 
-    // Build the error as if the first producer had all consumers. For several producers, only its message is replaced.
+    // `refuse` takes only one producer, so it gets the first producer with the consumers of all. Its hint and its list
+    // of consumers are then complete. If there are several producers, only the message has to be replaced.
     let Err(error) = refuse(first_producer, &combined_scan, Intent::Destroy) else { return Ok(()) };
     if producers_in_use.len() == 1 {
         return Err(error);

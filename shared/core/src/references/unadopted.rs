@@ -5,8 +5,9 @@
 //! values, and each update changes or removes one of them. They have `DeletionPolicy: Retain`, so deleting the stack
 //! deletes none of them.
 //!
-//! A *single-resource stack* is the CloudFormation stack through which cdkd otherwise provisions such a resource. An
-//! unadopted resource is described by the same template, which is merged into the template of the proxy stack.
+//! If cdkd itself creates a resource that only CloudFormation can manage, it uses a *single-resource stack*. cdkd
+//! writes the same single-resource template for an unadopted resource, but merges it into the template of the proxy
+//! stack.
 //!
 //! For example, if `Db` stays in the stack `Shop`, its `Address` is `Shop#Db`. The template of `Shop` has `Db`, and has
 //! the outputs of its single-resource template under names that begin with `CdkdRemains` and a digest of `Db`.
@@ -30,11 +31,15 @@ use crate::template::for_cloudformation::probes::{self, Probe};
 use crate::value::MASK;
 use crate::value::{Node, Secret};
 
-/// The key in the metadata of an unadopted resource and of its helpers, such as its probe secret. The object there has the logical id
-/// of the unadopted resource (`of`), the update that wrote it last (`call`), and the macro that it needs, if any (`macro`).
+/// The key in the metadata of an unadopted resource and of its helpers, such as its probe secret. The object under this
+/// key has these fields:
+///
+/// - `of` is the logical id of the unadopted resource.
+/// - `call` identifies the update that has last written the resource.
+/// - `macro` is the macro that the resource needs, if any.
 const OWNER_KEY: &str = "cdkd:remains";
-/// The key in the metadata of an import template that keeps the unadopted resources as they were before macros ran, as
-/// JSON text.
+/// The key under which the template of a resource import keeps the unadopted resources as they were before macros ran,
+/// as JSON text. It has the same text as `OWNER_KEY`, but is in the metadata of the template, not of a resource.
 const BEFORE_MACROS_KEY: &str = "cdkd:remains";
 /// The prefix of the outputs that expose the attributes of unadopted resources.
 const OUTPUT_PREFIX: &str = "CdkdRemains";
@@ -101,17 +106,19 @@ impl<'a> Address<'a> {
 /// CloudFormation does not resolve references to secrets for a custom resource. So a secret attribute of another
 /// resource is written as `Fn::GetAtt`, which works only if that resource is in the same stack.
 pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Option<Value> {
-    // A template can express only a plain dynamic reference in the stack's own account and region, which is what
-    // `Secret::own` builds. It cannot express a secret that has only a mask.
-    if properties
+    // A template cannot say that a secret is in another account or region, as it may be after `Fn::GetStackOutput`. Nor
+    // can it refer to a secret that AWS has generated, of which the record has only a mask.
+    let has_inexpressible_secret = properties
         .secrets()
         .iter()
-        .any(|secret| **secret != Secret::own(secret.token.as_str()) || secret.token == MASK)
-    {
+        .any(|secret| **secret != Secret::own(secret.token.as_str()) || secret.token == MASK);
+    if has_inexpressible_secret {
         return None;
     }
 
-    // Pair each secret attribute in this stack, as the record has it, with the `Fn::GetAtt` that returns it.
+    // The record has a secret attribute, such as a password that another custom resource returns, as a dynamic
+    // reference to an attribute store. For the resources in this stack, each such reference is paired with the
+    // `Fn::GetAtt` that returns the attribute.
     let mut secret_attributes = Vec::new();
     for (_, state) in record.resource_states() {
         let Some(source) = Address::in_stack(state, stack) else {
@@ -124,7 +131,8 @@ pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Op
         }
     }
 
-    // A reference that is left belongs to a resource outside of this stack.
+    // If a reference to an attribute store is left afterwards, its resource is outside of this stack, where
+    // `Fn::GetAtt` cannot reach it.
     let expression = with_expressions(&properties.stored().ok()?, &secret_attributes);
     if refers_to_attribute_store(&expression) { None } else { Some(expression) }
 }
@@ -134,8 +142,9 @@ fn refers_to_attribute_store(value: &Value) -> bool {
     crate::json::strings(value).any(|text| store_named_in(text).is_some())
 }
 
-/// Replaces recorded attributes by the expressions that return them. `attributes` pairs each recorded value with its `Fn::GetAtt`. A
-/// string that only contains such a value becomes an `Fn::Join`.
+/// Replaces recorded attributes by the expressions that return them. `attributes` pairs each recorded value with its
+/// `Fn::GetAtt`. If the value is only a part of a string, such as the password in a database URL, the string becomes an
+/// `Fn::Join`.
 fn with_expressions(value: &Value, attributes: &[(Value, Value)]) -> Value {
     if let Some((_, expression)) = attributes.iter().find(|(recorded, _)| recorded == value) {
         return expression.clone();
@@ -225,26 +234,27 @@ impl UnadoptedResources {
         self.resources.contains_key(logical_id)
     }
 
-    /// Removes the `Address` from each recorded resource that is said to be in the CloudFormation stack `stack_name`, but is no longer
-    /// there. The resource itself stays in the record.
+    /// Removes the `Address` from each resource that the record places in the CloudFormation stack `stack_name`, but
+    /// that is not among these resources. The resource itself stays in the record.
     pub fn clear_stale_addresses(&self, stack_name: &str, record: &mut Record) {
-        let mut lost: Vec<(ResourceAddress, ResourceState)> = Vec::new();
+        let mut stale: Vec<(ResourceAddress, ResourceState)> = Vec::new();
         for (id, state) in record.resource_states() {
             if let Some(address) = Address::in_stack(state, stack_name)
                 && !self.has(address.logical_id)
             {
-                lost.push((id.clone(), state.clone()));
+                stale.push((id.clone(), state.clone()));
             }
         }
-        for (id, mut state) in lost {
+        for (id, mut state) in stale {
             state.leave_stack();
             record.put_resource(&id, state);
         }
     }
 
     /// Refuses to release a stack to CloudFormation while the stack `name` has an unadopted resource that `record` no
-    /// longer lists. The app's template would remove the resource from that stack, and its new owner could no longer
-    /// change it.
+    /// longer lists. For example, `Db` has moved to another stack of the app, but CloudFormation still has it in
+    /// `Shop`. The release would deploy the app's template of `Shop`, which lacks `Db`. The new owner of `Db` could
+    /// then no longer change it.
     ///
     /// # Errors
     /// Returns `CannotRelease`.
@@ -253,9 +263,11 @@ impl UnadoptedResources {
             let address = Address { stack: name, logical_id };
             record.resource_states().any(|(_, state)| Address::from_state(state) == Some(address))
         };
-        let owners =
+        let mut unadopted_ids =
             self.resources.values().filter_map(|resource| resource["Metadata"][OWNER_KEY]["of"].as_str());
-        let Some(unrecorded) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };
+        let Some(unrecorded) = unadopted_ids.find(|logical_id| !is_on_record(logical_id)) else {
+            return Ok(());
+        };
         let message = format!(
             "the stack cannot go back to CloudFormation yet. `{unrecorded}` has stayed in the CloudFormation \
              stack `{name}` since the adoption, but is no longer part of that stack in the app"
@@ -282,14 +294,15 @@ impl UnadoptedResources {
         self.resources.values().any(|resource| macro_of(resource).is_some())
     }
 
-    /// Whether a resource needs a macro, which generates a nested stack for it.
+    /// Whether a resource needs a macro that generates a nested stack for it, as `AWS::Serverless::Application` does.
     pub fn has_macro_for(&self, logical_id: &str) -> bool {
         self.resources.get(logical_id).and_then(macro_of).is_some()
     }
 
-    /// Like [`Self::add_to`], for the template of a resource import. An import must not change the other resources, but
-    /// each run of a macro changes the resources that it generates. So those are copied from the stack's `processed`
-    /// template, and no macro runs.
+    /// Like [`Self::add_to`], for the template of a resource import. CloudFormation refuses an import that changes
+    /// other resources, but each run of a macro changes the nested stack that it generates. So the result declares no
+    /// macro. Instead it copies the results of the last run from `processed`, the stack's present template after its
+    /// macros.
     pub fn add_to_import(&self, template: Value, processed: &Value) -> Value {
         let mut template = self.add_to(template);
         if !self.has_macros() {
@@ -297,8 +310,8 @@ impl UnadoptedResources {
         }
 
         for (id, resource) in processed["Resources"].as_object().into_iter().flatten() {
-            // Copy the unadopted resources and the nested stacks that macros have generated for them. The latter are recognized only
-            // by a prefix of their logical id, so a resource that is being imported must be excluded.
+            // A generated nested stack is recognized only because its logical id begins with that of its unadopted
+            // resource. A nested stack that is being imported could match by chance, so it is skipped first.
             let is_being_imported = template["Resources"].get(id).is_some() && !self.has(id);
             if is_being_imported {
                 continue;
@@ -316,7 +329,8 @@ impl UnadoptedResources {
         template
     }
 
-    /// Whether a resource of the processed template is a nested stack that a macro has generated for one of these.
+    /// Whether a resource of the processed template is a nested stack that a macro has generated for an unadopted
+    /// resource.
     fn is_generated_by_macro(&self, id: &str, resource: &Value) -> bool {
         self.resources
             .keys()
@@ -336,8 +350,8 @@ impl UnadoptedResources {
             if name == logical_id {
                 resource["DeletionPolicy"] = json!("Retain");
             }
-            // If a custom resource is replaced although the plan has not foreseen it, other resources may still use the
-            // old one.
+            // A handler may respond to an update with a new physical id, which the plan has not foreseen.
+            // CloudFormation would then delete the old custom resource, although other resources may still use it.
             if schema::is_custom(resource["Type"].as_str().unwrap_or_default()) {
                 resource["UpdateReplacePolicy"] = json!("Retain");
             }
@@ -356,8 +370,10 @@ impl UnadoptedResources {
             .is_some_and(|resource| resource["Metadata"][OWNER_KEY]["call"] == call_mark)
     }
 
-    /// Makes the next change towards removing a resource from the stack. CloudFormation applies the `DeletionPolicy` of
-    /// the previous template. So a first update may have to set the policy, and a second one removes the resource.
+    /// Makes the next change towards removing a resource from the stack. When a resource leaves a template,
+    /// CloudFormation applies the `DeletionPolicy` of the previous template, which `insert` has set to `Retain`. So to
+    /// delete the resource, a first update sets the policy to `Delete`, and a second update removes the resource. To
+    /// retain it, one update is enough.
     pub fn advance_removal(&mut self, logical_id: &str, deletion_policy: &str) {
         match self.resources.get_mut(logical_id) {
             Some(resource) if resource["DeletionPolicy"] != deletion_policy => {
